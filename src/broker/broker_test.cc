@@ -110,8 +110,8 @@ TEST(Broker, LateSubscriberGetsTheLastValues) {
   EXPECT_TRUE(inbox.wait_for(progress(1, 2, 30)));
 }
 
-// A restarted broker must recover all values although it stores nothing. No new value is published after the restart,
-// and a new subscriber must still receive all of them.
+// The broker stores nothing on disk, so after a broker restart the publishers must resend their last values by
+// themselves. The test does not call publish() after the restart, and a new subscriber must still receive every value.
 TEST(Broker, PublishersResendTheirLastValuesAfterARestart) {
   Inbox before;
   Inbox after;
@@ -170,7 +170,8 @@ TEST(Broker, ClientsStopWithOrWithoutARunningBroker) {
   }
 }
 
-// The client never closes its streams, so a server that waited for them would hang here.
+// Stopping the broker must cancel the open streams. The client never closes its streams, so a server that waited for
+// them to end would hang in this test.
 TEST(Broker, StopsWithStreamsOpen) {
   Inbox inbox;
   auto server = start_broker();
@@ -183,8 +184,8 @@ TEST(Broker, StopsWithStreamsOpen) {
   EXPECT_TRUE(tcp_listen(listened_at).has_value()) << "the stopped broker still listens";
 }
 
-// A burst of updates must not cost the receiver memory or time. A slow subscriber receives only some of the values,
-// ending with the newest.
+// A burst of updates must not build up a backlog for a slow subscriber. The subscriber receives only some of the
+// values, ending with the newest.
 TEST(Broker, SlowSubscriberSkipsToTheNewestValue) {
   Inbox inbox;
   const auto server = start_broker();
@@ -262,7 +263,8 @@ TEST(Broker, SafekeepersPublishOnlyTheirOwnProgressAndOnlyDaemonsSubscribe) {
     const auto stream = stub->Subscribe(&context, make_subscribe_request(std::nullopt));
     v1::TimelineProgress message;
     const bool got_message = stream->Read(&message);
-    if (got_message) keys.rotate();  // The rotation ends the stream.
+    // Rotating the signing key invalidates the subscriber's token, which makes the broker end the stream.
+    if (got_message) keys.rotate();
     EXPECT_FALSE(stream->Finish().ok());
     return got_message;
   };

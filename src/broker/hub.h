@@ -51,7 +51,8 @@ class Hub {
   // wake() as soon as a new value is available.
   std::optional<TimelineProgress> next_update(SubscriberId id);
 
-  // `entries` and `subscribers` are current numbers. The other two count values since the hub was created.
+  // Statistics of the hub. `entries` and `subscribers` are the current numbers of stored values and of subscribers.
+  // `published` and `delivered` are the total numbers of values published and delivered since the hub was created.
   struct Counts {
     size_t entries = 0;
     size_t subscribers = 0;

@@ -129,7 +129,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
       const MutexLock lock(mutex_);
       if (id_ != 0) hub_.unsubscribe(id_);
     }
-    self_.reset();  // This may delete the object.
+    self_.reset();  // This may delete the reactor, because self_ can be the last reference to it.
   }
 
  private:
@@ -231,7 +231,8 @@ uint16_t BrokerServer::port() const { return static_cast<uint16_t>(impl_->port);
 Hub::Counts BrokerServer::counts() const { return impl_->hub.counts(); }
 
 void BrokerServer::stop() {
-  // There is no grace period, because the streams never end by themselves.
+  // The deadline "now" makes gRPC cancel all streams immediately. A grace period would be useless, because the streams
+  // never end by themselves.
   impl_->server->Shutdown(std::chrono::system_clock::now());
   impl_->server->Wait();
 }

@@ -9,7 +9,8 @@
 
 namespace helium::cli {
 
-enum class Colour { kFaint = 2, kRed = 31, kGreen = 32, kYellow = 33 };  // ECMA-48
+// The values are the codes that select each colour in an ANSI escape sequence (ECMA-48).
+enum class Colour { kFaint = 2, kRed = 31, kGreen = 32, kYellow = 33 };
 
 inline std::string paint(Colour colour, std::string_view text, int fd = STDOUT_FILENO) {
   const char *no_colour = std::getenv("NO_COLOR"), *terminal = std::getenv("TERM");

@@ -31,7 +31,8 @@ const CLI::App* find_command(const CLI::App& app, std::string_view word) {
   return nullptr;
 }
 
-// Returns the error message for the first word that is not a command of its group, or nullopt if all words are known.
+// Returns an error message for the first word on the command line that is not a subcommand of the command before it, or
+// nullopt if there is no such word.
 std::optional<std::string> describe_unknown_command(const CLI::App& app, const std::vector<std::string>& arguments) {
   const CLI::App* group = &app;
   std::string path;
@@ -48,7 +49,9 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
     std::vector<std::string> suggestions = state::similar_commands(word, paths);
-    if (suggestions.empty() && group != &app) {  // Search all groups, for cases like 'helium endpoint branch'.
+    // If the current command group has no similar subcommand, search all groups, because the user may have typed a
+    // valid subcommand under the wrong group, as in 'helium endpoint branch'.
+    if (suggestions.empty() && group != &app) {
       paths.clear();
       collect_paths(app, "", paths);
       suggestions = state::similar_commands(word, paths);
@@ -77,7 +80,8 @@ std::string describe_unknown_option(const CLI::App& app, const std::string& what
 }
 
 int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::vector<std::string>& arguments) {
-  if (error.get_exit_code() == 0) return app.exit(error);  // --help, --version
+  // CLI11 reports --help and --version as a ParseError with exit code 0. app.exit() prints the requested text.
+  if (error.get_exit_code() == 0) return app.exit(error);
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
     fmt::print(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
                command_path(app));

@@ -15,7 +15,8 @@ namespace {
 // PostgreSQL's user owns the endpoint's directory, and could replace a log with a symlink or a pipe.
 Fd open_log(const std::string& path) { return open_untrusted_file(path, O_RDONLY).value_or(Fd()); }
 
-// A log is rotated long before it reaches these limits. Of a larger file, only the end is read.
+// Limits on the bytes and lines that one read of a log returns. If more is unread, only the end of the file is read. A
+// log is normally rotated long before it reaches these limits.
 constexpr size_t kUnreadBytesMax = 2 * kLogFileBytes;
 constexpr ptrdiff_t kUnreadLinesMax = 500'000;
 

@@ -13,7 +13,9 @@
 namespace helium::cli {
 namespace {
 
-constexpr size_t kOtherDatabasesChecked = 20;  // Each one needs its own connection.
+// The maximum number of databases that are examined besides the one that psql connects to. The number is limited
+// because each database needs its own connection.
+constexpr size_t kOtherDatabasesChecked = 20;
 
 // Looks for ways in which non-superuser roles ("tenants") could affect a superuser's session. Its columns are the
 // fields of TenantFindings. One way is overloading: pg_catalog wins only among functions with identical argument types,
@@ -90,7 +92,8 @@ std::optional<TenantFindings> examine_database(const std::vector<std::string>& a
 }  // namespace
 
 PsqlTarget parse_psql_target(std::vector<std::string> arguments) {
-  // The long options that take a value. Others are skipped as unknown.
+  // Declare only those of psql's long options that take a value, so that a value is not mistaken for the database or
+  // user name. getopt skips all other long options as unknown.
   std::vector<option> long_options{{"dbname", required_argument, nullptr, 'd'},
                                    {"username", required_argument, nullptr, 'U'}};
   for (const char* name : {"command", "file", "field-separator", "host", "log-file", "output", "port", "pset",
@@ -118,7 +121,8 @@ std::string psql_session_options(const std::vector<std::string>& arguments, int 
   if (!found) return pg::admin_session_options(pg_version);  // psql itself will report why it cannot connect.
   if (!found->has_tenants) return "";
 
-  // \connect keeps the options, so they must also be safe in the other databases.
+  // psql's \connect command reuses PGOPTIONS when it switches to another database, so the session settings must also be
+  // safe in the other databases that non-superusers control.
   for (size_t i = 0; i < found->other_databases.size(); ++i) {
     const std::optional<TenantFindings> other =
         i < kOtherDatabasesChecked ? examine_database(arguments, found->other_databases[i], pg_version) : std::nullopt;
@@ -130,12 +134,14 @@ std::string psql_session_options(const std::vector<std::string>& arguments, int 
                "database, so search_path is pg_catalog. Write public.NAME to use objects in that schema.\n",
                stderr);
   }
-  // With an encoding such as SJIS, which the database's owner can set, the server would split statements differently.
+  // Set client_encoding to the server's encoding. Otherwise the database's owner could set a client encoding such as
+  // SJIS, with which the server would split the input into statements differently than psql does.
   std::string options = "-c client_encoding=" + found->encoding;
   for (auto [name, value] : pg::admin_session_settings(pg_version)) {
     const bool is_limit =
         name.ends_with("_timeout") || name == "default_transaction_read_only" || name == "exit_on_error";
-    // No database overrides these settings, so keep the endpoint's values.
+    // Override the timeouts, default_transaction_read_only and exit_on_error only if ALTER DATABASE has set one of them
+    // for some database. Otherwise the session keeps the values from the endpoint's configuration.
     if (is_limit && !found->has_database_limits) continue;
     // Set event_triggers only if necessary. Only a superuser may set it, so it makes \connect as another role fail.
     if (name == "event_triggers" && !found->has_event_triggers) continue;

@@ -19,7 +19,8 @@ using walclient::MembershipChange;
 
 bool contains_id(const std::vector<uint64_t>& ids, uint64_t id) { return std::ranges::find(ids, id) != ids.end(); }
 
-// Returns the first free port above the ports of this kind that the safekeepers already use.
+// Returns a port for a new safekeeper: the first free one above the highest value that the field `port` (pg_port or
+// http_port) has among the existing safekeepers.
 uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::SafekeeperConfig::* port) {
   uint16_t candidate = 0;
   for (const state::SafekeeperConfig& safekeeper : config.safekeepers)
@@ -35,7 +36,8 @@ uint16_t next_free_port(const state::ClusterConfig& config, uint16_t state::Safe
   return candidate;
 }
 
-// Adds a spare safekeeper to `config`. The caller must hold the cluster lock and store the configuration afterwards.
+// Adds a safekeeper to `config` as a spare, which holds no timelines until it replaces another safekeeper. The caller
+// must hold the cluster lock and store the configuration afterwards.
 Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig& config, uint64_t id,
                             const SafekeeperAddOptions& options) {
   state::SafekeeperConfig added;
@@ -108,7 +110,8 @@ Status store_membership(state::Cluster& cluster, const TenantId& tenant, const T
     timeline->generation = membership.generation;
     std::erase_if(timeline->confirmed_by, [&](uint64_t each) { return !wire::is_in(membership.members, each); });
     for (const wire::Member& member : membership.members) {
-      // The membership change gave a new member the timeline, so never send it a request to create the timeline.
+      // A new member has already received the timeline through the membership change. Add it to confirmed_by, so that
+      // it is never sent a request to create the timeline.
       const bool is_new = std::ranges::find(before, member.id) == before.end();
       const bool is_confirmed = std::ranges::find(timeline->confirmed_by, member.id) != timeline->confirmed_by.end();
       if (is_new && !is_confirmed) timeline->confirmed_by.push_back(member.id);
@@ -204,8 +207,8 @@ Status finish_abort(state::Cluster& cluster, const SafekeeperReplaceOptions& opt
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     state::SafekeeperConfig* old = config.find_safekeeper(options.old_id);
     if (is_used(config, options.old_id)) old->role = state::SafekeeperRole::kActive;
-    // The new safekeeper's partial copies of the WAL are useless, so retire it. A later attempt must use a different
-    // one.
+    // After an aborted replacement, the new safekeeper may hold incomplete copies of the WAL, which are useless. Retire
+    // it unless a timeline uses it. A later replacement must use a different safekeeper.
     state::SafekeeperConfig* added = config.find_safekeeper(options.new_id);
     if (added != nullptr && !is_used(config, options.new_id)) added->role = state::SafekeeperRole::kRetired;
     return {};

@@ -64,7 +64,7 @@ int print_error(const Error& error) {
 // Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
-  // open_store() would create the directory.
+  // Do not use open_store() for a directory-backed store. It would create a missing directory, and fsck only reads.
   std::shared_ptr<ObjectStore> store = DirectoryStore::open_unavailable(arguments.object_store.text);
   if (!arguments.object_store.is_directory()) {
     HELIUM_ASSIGN(store, open_store(arguments.object_store));
@@ -118,7 +118,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   if (arguments.object_store.text.empty()) return {};
   options.owner = owner_name(arguments);
   HELIUM_ASSIGN(options.object_store,
-                // The periodic maintenance logs that the store is unreachable.
+                // Ignore an unreachable store here, because the periodic maintenance logs that error.
                 open_store(arguments.object_store, [](const Error&) {}));
   return {};
 }
@@ -166,7 +166,8 @@ Result<int> run(const Arguments& arguments) {
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();
   imports.stop();
-  tenants->cancel_rebuilds();  // Otherwise http.stop() would wait for them.
+  // Cancel running rebuilds first, because http.stop() waits for the requests that run them.
+  tenants->cancel_rebuilds();
   http.stop();
   verifications.stop();
   page_service.stop();

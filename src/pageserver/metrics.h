@@ -45,7 +45,8 @@ class Metrics {
   void count_redo_check(bool differs);
   // Adds 1 or -1 to the number of open page service connections.
   void count_connection(int delta);
-  // Counts a logical message that falsely claims to come from a compute.
+  // Counts a logical message in the WAL that claims to carry a file from the compute's data directory, but that ingest
+  // rejected, for example as forged or malformed.
   void count_rejected_message(std::string_view reason);
 
   // A callback that appends further metrics at each scrape (scraped_metrics.h). Once set_source() returns, the previous

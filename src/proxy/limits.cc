@@ -92,7 +92,8 @@ PasswordThrottle::Time PasswordThrottle::reserve_check(Time now, const Attempt& 
   if (count == nullptr) return now;
   count->oldest_waiter = std::min(count->oldest_waiter, since);
   if (now < count->next_check) return count->next_check;
-  // The oldest waiter may have disconnected, so the next check is reserved for it only for a limited time.
+  // The next password check is reserved for the client that has waited longest. The reservation expires after half of
+  // kCheckInterval, because that client may have disconnected.
   const Time reserved_until = count->next_check + kCheckInterval / 2;
   if (since > count->oldest_waiter && now < reserved_until) return reserved_until;
   count->oldest_waiter = Time::max();

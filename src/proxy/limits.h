@@ -92,7 +92,8 @@ class PasswordThrottle {
   using Time = std::chrono::steady_clock::time_point;
   static constexpr std::chrono::milliseconds kCheckInterval{500};
   static constexpr size_t kEntriesMax = 100'000;  // a full table is cleared
-  // Throttling begins after this many times `per_minute` wrong passwords for one endpoint, or for all endpoints.
+  // An address is throttled after kEndpointFactor * `per_minute` wrong passwords for one endpoint, or after
+  // kAddressFactor * `per_minute` wrong passwords for all endpoints together.
   static constexpr uint64_t kEndpointFactor = 3, kAddressFactor = 30;
 
   struct Attempt {
@@ -118,7 +119,8 @@ class PasswordThrottle {
   struct Count {
     uint64_t failures = 0;
     Time next_check;
-    Time oldest_waiter = Time::max();  // the earliest `since` of the callers deferred since the last check
+    // When the longest-waiting client first called reserve_check(), among those deferred since the last password check.
+    Time oldest_waiter = Time::max();
   };
   void expire(Time now) REQUIRES(mutex_);
   // Returns the count that throttles this attempt, or null. That is the client address's count at this endpoint, or

@@ -71,7 +71,7 @@ TEST(PasswordThrottle, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   EXPECT_EQ(throttle.reserve_check(now, eve, now), now);
   EXPECT_EQ(throttle.reserve_check(now, bob, now), now + PasswordThrottle::kCheckInterval);
   EXPECT_EQ(throttle.reserve_check(now, ann, now), now);
-  throttle.record_success(now, ann);  // this must not give the guesser another turn
+  throttle.record_success(now, ann);  // ann's correct password must not let eve guess again sooner
   EXPECT_EQ(throttle.reserve_check(now, eve, now), now + PasswordThrottle::kCheckInterval);
   EXPECT_EQ(throttle.reserve_check(now, {ip("1::1"), "ep-b", "bob"}, now), now);
   EXPECT_FALSE(throttle.is_locked_out(now, bob));
@@ -86,10 +86,12 @@ TEST(PasswordThrottle, TheLongestWaiterIsCheckedNextUnlessItDisconnected) {
   EXPECT_EQ(throttle.reserve_check(start, eve, start), start);
   EXPECT_EQ(throttle.reserve_check(start, bob, start), turn);
   EXPECT_EQ(throttle.reserve_check(later, eve, later), turn);
-  EXPECT_GT(throttle.reserve_check(turn, eve, later), turn);  // the guesser retries first, but has waited less
+  // eve retries first, but is deferred again because bob has waited longer.
+  EXPECT_GT(throttle.reserve_check(turn, eve, later), turn);
   EXPECT_EQ(throttle.reserve_check(turn, bob, start), turn);
 
-  const PasswordThrottle::Time next = throttle.reserve_check(turn, eve, later);  // this client disconnects
+  // eve becomes the longest waiter and never retries, as if she had disconnected.
+  const PasswordThrottle::Time next = throttle.reserve_check(turn, eve, later);
   const PasswordThrottle::Time released = throttle.reserve_check(next, bob, next);
   EXPECT_EQ(released, next + PasswordThrottle::kCheckInterval / 2);
   EXPECT_EQ(throttle.reserve_check(released, bob, next), released);

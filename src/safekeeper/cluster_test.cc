@@ -82,7 +82,8 @@ TEST(Cluster, KilledSafekeepersComeBackAndCatchUp) {
   Cluster cluster(3);
   cluster.create_timeline();
   auto options = cluster.proposer_options();
-  // Small, so that a restarted safekeeper must get its missed WAL from a peer.
+  // Keep the proposer's WAL buffer small, so that the WAL that a restarted safekeeper missed is no longer in it and
+  // must come from another safekeeper.
   options.buffer_bytes = 1024 * 1024;
   WalProposer proposer(options);
   ASSERT_TRUE(proposer.elect(kElection).has_value());
@@ -161,7 +162,8 @@ TEST(Cluster, SecondProposerTakesOverAndTheFirstIsFencedAtOnce) {
   EXPECT_EQ(elected->start_lsn, second.commit_lsn());
   EXPECT_TRUE(eventually([&] { return fenced_by == 2; }, 500ms));
 
-  // The first proposer's late WAL must be rejected. It has the same length as the second's but different bytes.
+  // Both proposers now append a record of the same length but with different bytes. The first proposer's record must be
+  // rejected, because the second proposer has won a later term.
   WalGenerator late = maker.fork('x'), next = maker.fork('y');
   first.append(x, late.record(3000));
   const Bytes fresh = next.record(3000);
@@ -327,7 +329,8 @@ TEST(Cluster, DamagedSyncedWalFailsItsTimelineAndReportsTheLocation) {
     file.write("damage", 6);
   }
   cluster.start(1);
-  // The timeline was closed cleanly, so the damage is found on first use and remembered afterwards.
+  // A timeline that was closed cleanly is not verified at startup, so the safekeeper finds the damage only when this
+  // proposer uses the timeline. From then on it lists the timeline as broken.
   WalProposer proposer(cluster.proposer_options());
   const auto elected = proposer.elect(3s);
   ASSERT_FALSE(elected.has_value());
@@ -396,7 +399,8 @@ TEST(Cluster, WithoutAComputeMembersCatchUpFromPeersAndFindTheCommitThemselves) 
       http::expect_ok(http::request(cluster.http(3), "POST", cluster.timeline_path() + "/catch_up", body));
   ASSERT_TRUE(response.has_value()) << response.error().message;
   EXPECT_EQ(cluster.field(3, "flush_lsn"), to_string(maker.end()));
-  // Safekeeper 3 can learn what is committed only from its peers' positions, received through the broker.
+  // No proposer sends commit_lsn to safekeeper 3, so it must derive that from the LSNs that the other safekeepers
+  // publish through the broker.
   EXPECT_TRUE(eventually([&] { return cluster.field(3, "commit_lsn") == to_string(maker.end()); }))
       << cluster.status(3);
 }
@@ -482,7 +486,9 @@ TEST(Cluster, FullDisksDelayCommitsUntilThereIsFreeSpace) {
   proposer.append(at, maker.records(10 << 20, 100'000));
   const auto until = std::chrono::steady_clock::now() + 700ms;
   while (std::chrono::steady_clock::now() < until) {
-    block();  // Each failed attempt removes the link.
+    // Recreate the symlinks to /dev/full, because a safekeeper removes its symlink each time it fails to create the
+    // segment.
+    block();
     std::this_thread::sleep_for(1ms);
   }
   const bool refused = read_text_file(cluster.log(1))->find("No space left on device") != std::string::npos ||

@@ -41,8 +41,8 @@ struct Environment {
   std::function<Result<TermHistory>(const HostPort& peer, const TenantTimelineId& id, Lsn at)> read_peer_history =
       read_history_over_network;
 
-  // Limits how far one message may raise the promised term. With authentication, each compute's token already limits
-  // its terms, so this is set to wire::kTermMax.
+  // The maximum amount by which one message may raise the safekeeper's promised term. With authentication, each
+  // compute's token already limits its terms, so the safekeeper then sets this to wire::kTermMax (no limit).
   uint64_t term_step = wire::kTermStep;
 
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);

@@ -166,7 +166,9 @@ Status Safekeeper::create_files(const ControlFile& initial) {
 Status Safekeeper::undo_creation(const TenantTimelineId& id) {
   Disk& disk = *options_.environment.disk;
   remove_files(id);
-  if (disk.exists(timeline_dir(id))) return {};  // Keep the marker, so that the next start retries.
+  // If the directory could not be removed, keep the ".creating" marker file, so that the next start retries the
+  // cleanup.
+  if (disk.exists(timeline_dir(id))) return {};
   HELIUM_TRY(disk.sync_dir(timeline_dir(id).parent_path()));
   return remove_creation_marker(id);
 }
@@ -447,8 +449,8 @@ void Safekeeper::publish_loop() {
          is_full_round || !changed.empty() ? timelines() : std::vector<TimelineListing>()) {
       ++index;
       if (!listing.timeline || !listing.timeline->recovered()) continue;
-      // Closed timelines do not change, so they are published less often. The broker client resends them by itself
-      // after a reconnect.
+      // Timelines whose WAL files are closed do not change, so they are published to the broker less often. After a
+      // reconnect, the broker client resends their last published state by itself.
       const bool due = is_full_round && (listing.timeline->wal().is_open() ||
                                          index % kClosedTimelineBatches == closed_batch || index == 1);
       if (due || changed.contains(listing.id)) publish(listing.id, *listing.timeline);

@@ -17,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Wraps the real disk and fails permanently from the n-th change on.
+// Wraps the real disk. The first `changes` modifying operations succeed, and all later ones fail.
 class FailingDisk : public Disk {
  public:
   explicit FailingDisk(int changes) : changes_left_(changes) {}

@@ -73,7 +73,8 @@ Status run_rotation_step(Status (auth::Keyring::*step)()) {
 Status rotate_keys() {
   HELIUM_TRY(run_rotation_step(&auth::Keyring::begin_rotation));
   print_line("All processes now have tokens signed with the new key.");
-  std::this_thread::sleep_for(std::chrono::seconds(1));  // Let requests in flight finish.
+  // Give requests that carry a token signed with the old key time to finish, before that key becomes invalid.
+  std::this_thread::sleep_for(std::chrono::seconds(1));
   HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
   print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   return {};

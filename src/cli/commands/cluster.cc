@@ -168,7 +168,8 @@ Status init_cluster(InitOptions options) {
   }
   HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
   if (cluster.config.auth) HELIUM_TRY(state::create_keys(cluster));
-  HELIUM_TRY(cluster.store());  // This comes last, because it turns the directory into a cluster.
+  // Store the configuration last, because a directory counts as an initialized cluster as soon as it has one.
+  HELIUM_TRY(cluster.store());
   warn_of_taken_ports(cluster);
   return {};
 }
@@ -204,7 +205,8 @@ Status start_cluster(bool with_endpoints) {
   keep_first_error(first_error, start_front(cluster));
   std::vector<std::string> autostart_names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    // Skip endpoints that may not start, and auto-suspending ones, which the next client wakes.
+    // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
+    // is not allowed to start, for example because it is disabled.
     if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))
       continue;
     if (endpoint.autostart && !control::find_compute(cluster, endpoint)) autostart_names.push_back(endpoint.name);
@@ -229,7 +231,8 @@ Status stop_cluster(node::StopMode mode) {
   Status computes = control::stop_computes(cluster, endpoints, mode,
                                            mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);
   if (!computes && mode == node::StopMode::kFast) {
-    // Without a majority of safekeepers, a compute cannot write its final WAL record. It is safe to stop without it.
+    // A fast stop can fail if no majority of safekeepers is running, because the compute then cannot commit its
+    // shutdown checkpoint. Stopping without that checkpoint is safe, so report the error and retry in immediate mode.
     print_line("{}", computes.error().full_text());
     computes = control::stop_computes(cluster, endpoints, node::StopMode::kImmediate, kImmediateStopTimeout);
   }

@@ -17,10 +17,12 @@
 namespace helium::cli {
 
 struct InitOptions {
-  state::ClusterConfig
-      config;  // Ports and PostgreSQL distribution. The fields below define pageservers and safekeepers.
+  // The cluster's ports and PostgreSQL distribution. Its pageservers and safekeepers are generated from the other
+  // fields of InitOptions.
+  state::ClusterConfig config;
   uint64_t pageserver_count = 1;
-  state::PageserverConfig pageserver;  // The first pageserver. The others use the following ports.
+  // The configuration of the first pageserver. Further pageservers use the next higher port numbers.
+  state::PageserverConfig pageserver;
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
@@ -39,7 +41,8 @@ struct TenantCreateOptions {
   std::string timeline_id;  // Empty to generate an id.
   state::InitdbOptions cluster;
   bool set_default = false;
-  std::optional<uint64_t> pageserver;  // If unset, the pageserver with the fewest tenants.
+  // The id of the pageserver that will own the tenant. If unset, the pageserver with the fewest tenants is chosen.
+  std::optional<uint64_t> pageserver;
 };
 Status create_tenant_command(const TenantCreateOptions& options);
 Status list_tenants(bool as_json);
@@ -79,8 +82,10 @@ Status delete_tenant_command(const std::string& tenant_id);
 Status set_tenant_attached(const std::string& tenant_id, bool attached);
 struct RestoreOptions {
   BranchSelector branch;
-  bool to_parent = false;  // True for a reset to the parent branch.
-  std::string from;        // For a restore, the source branch. Empty for the branch's own history.
+  // If true, the branch is reset to its parent branch (`timeline reset`) instead of being restored.
+  bool to_parent = false;
+  // The name of the branch to restore from. If empty, the branch is restored from its own history.
+  std::string from;
   clients::PointInTime moment;
 };
 Status restore_timeline(const RestoreOptions& options);
@@ -107,18 +112,20 @@ struct EndpointCreateOptions {
   std::string branch_name = "main";
   clients::PointInTime moment;  // If set, the endpoint is read-only and shows the branch as of this time or LSN.
   bool hot_standby = false;
-  std::optional<int> pg_version;  // If unset, the version of the branch.
+  std::optional<int> pg_version;  // The PostgreSQL major version. If unset, the branch's version is used.
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
-  std::vector<std::string> settings;      // "name=value"
-  std::vector<std::string> backpressure;  // Lag limits such as "received=64MB:512MB".
-  std::string cache_size;                 // A size such as "1GB", or "auto".
-  std::string temp_limit{};               // Same format as cache_size.
+  std::vector<std::string> settings;  // PostgreSQL settings, each as "name=value".
+  // Limits on how far the pageserver may lag before writes are slowed, each as LAG=SOFT:HARD, such as
+  // "received=64MB:512MB". Writes slow down at SOFT and almost stop at HARD.
+  std::vector<std::string> backpressure;
+  std::string cache_size;    // The size of the endpoint's local page cache, such as "1GB", or "auto".
+  std::string temp_limit{};  // The maximum disk space for temporary files, such as "1GB", or "auto".
 };
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options);
 struct EndpointSetOptions {
   std::string name;
-  std::vector<std::string> settings;  // "name=value"
+  std::vector<std::string> settings;  // PostgreSQL settings to add or change, each as "name=value".
   std::vector<std::string> unset;     // Names of the settings to remove.
   std::vector<std::string> backpressure;
   std::string cache_size;
@@ -146,8 +153,10 @@ struct VerifyOptions {
   std::string tenant_id;  // The tenant, if `name` is a branch. Empty for the default tenant.
   std::string from_lsn;   // Empty for the start of the branch.
   std::string to_lsn;     // Empty for the end of the branch.
-  bool records = true;    // Whether to compare redo with the consistency-check images in the stored WAL.
-  bool pages = true;      // Whether to check the stored pages, and those of a running compute.
+  // Whether to replay the stored WAL records and compare each resulting page with the page image that
+  // wal_consistency_checking added to the record.
+  bool records = true;
+  bool pages = true;  // Whether to check the stored pages, and those of a running compute.
   bool as_json = false;
 };
 // Prints the verification report. Returns kCorrupt if it found a difference.
@@ -158,7 +167,8 @@ Status start_pageserver(std::optional<uint64_t> id);
 Status stop_pageserver(std::optional<uint64_t> id, node::StopMode mode);
 Status pageserver_status(std::optional<uint64_t> id);
 Status list_pageservers(bool as_json);
-// Adds and starts a pageserver. A port of 0 selects a free port. Empty budgets are copied from the newest pageserver.
+// Adds and starts a pageserver. A port of 0 selects a free port. If the disk, memory or job budget (a size limit) in
+// `requested` is empty, it is copied from the most recently added pageserver.
 Status add_pageserver(state::PageserverConfig requested);
 Status remove_pageserver(uint64_t id);
 // Moves all tenants off a pageserver. If `to` is unset, each tenant goes to the reachable pageserver with the fewest

@@ -62,7 +62,8 @@ Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const Co
   const Status started = control::start_one_endpoint(cluster, endpoint.name, control::IfBranchInUse::kRefuse);
   ::dup2(saved_stdout.get(), STDOUT_FILENO);
   HELIUM_TRY(started);
-  return control::load_endpoint(cluster, endpoint.name);  // The start may have changed its ports.
+  // Reload the endpoint, because starting it may have changed its ports.
+  return control::load_endpoint(cluster, endpoint.name);
 }
 
 // Returns the port that the running compute listens on. `endpoint set` may have changed the stored port since the
@@ -79,7 +80,8 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
     target.name = arguments.front();
     arguments.erase(arguments.begin());
   }
-  // The parser stops at the branch name, so handle a --tenant-id that follows it here.
+  // The command-line parser leaves everything after the branch name unparsed, to be passed to psql. A --tenant-id among
+  // those arguments is meant for helium, so extract it here.
   if (const auto option = std::ranges::find(arguments, "--tenant-id"); arguments.end() - option >= 2) {
     target.tenant_id = option[1];
     arguments.erase(option, option + 2);

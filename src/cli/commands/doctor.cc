@@ -160,7 +160,8 @@ void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
 // matches the rest (docs/concepts/restored-state.md).
 void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
   std::vector<std::string> unmatched = clients::find_unmatched_timelines(cluster.config);
-  // Check again, because a branch may have been created or deleted since control.db was read.
+  // Before reporting timelines on which control.db and storage disagree, reload control.db and compare again. A
+  // concurrent command may have created or deleted a branch since control.db was first read.
   if (!unmatched.empty()) {
     if (const Result<state::Cluster> reloaded = state::Cluster::open())
       unmatched = clients::find_unmatched_timelines(reloaded->config);
@@ -187,7 +188,8 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       const std::string conflict = clients::describe_history_conflict(cluster.config, tenant.id, timeline);
       if (conflict.empty()) continue;
-      // A restore keeps the old timeline, without endpoints, as the ancestor of the new one.
+      // Conflicting WAL is reported as a problem only if the timeline has endpoints, and otherwise as a warning. A
+      // timeline with children but no endpoints may just be the backup that a branch restore keeps.
       if (!control::endpoints_on(cluster, {tenant.id, timeline.id}).empty()) {
         findings.problem(conflict);
       } else if (std::ranges::count(tenant.timelines, timeline.id, &state::TimelineConfig::ancestor_id) > 0) {

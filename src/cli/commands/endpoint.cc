@@ -179,7 +179,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_TRY(control::check_ports_unused(cluster, endpoint));
   if (endpoint.pg_port != before.pg_port) HELIUM_TRY(check_chosen_port(cluster, endpoint.pg_port));
   if (endpoint.http_port != before.http_port) {
-    // Stop and status requests reach a running agent through this port, so it cannot change now.
+    // The HTTP port cannot change while the endpoint runs, because stop and status requests use the stored port to
+    // reach the endpoint's agent (compute_ctl).
     if (control::find_compute(cluster, before)) {
       return fail(ErrorCode::kInvalid,
                   fmt::format("cannot change the HTTP port of endpoint '{}' while it is running", endpoint.name),
@@ -208,7 +209,8 @@ Status start_endpoint(const std::string& name, bool take_over, control::CacheSta
 
 Status start_all_endpoints() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  std::map<TimelineId, std::string> chosen;  // One primary for each branch: the one that ran last, or else the first.
+  // The name of the primary endpoint to start on each branch: the one that ran last, or else the first by name.
+  std::map<TimelineId, std::string> chosen;
   std::vector<std::string> names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (!endpoint.is_primary()) {
@@ -246,8 +248,8 @@ Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy)
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  // An unclean stop only loses the contents of unlogged tables. Destroying the endpoint removes those anyway, so the
-  // error is ignored.
+  // When destroying the endpoint, ignore an unclean stop. An unclean stop only loses the contents of unlogged tables,
+  // and destroying the endpoint removes those anyway.
   if (destroy) return control::destroy_endpoint(cluster, name);
   HELIUM_TRY(control::clear_autostart(cluster, name));
   return stopped;
@@ -255,7 +257,8 @@ Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy)
 
 Status restart_endpoint(const std::string& name, node::StopMode mode, control::CacheStartOptions cache_options) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  // The endpoint keeps its autostart flag, so 'helium start' retries if this start fails.
+  // Unlike `endpoint stop`, a restart does not clear the endpoint's autostart flag. If the start below fails, the next
+  // 'helium start' therefore tries to start the endpoint again.
   const Status stopped = control::stop_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
   const Status started = start_endpoint(name, false, cache_options);

@@ -35,7 +35,8 @@ void log_key_command(const state::Cluster& cluster, std::string_view event, cons
 }
 
 struct KeyExpiry {
-  std::string duration, time;  // At most one of the two is set.
+  // When an API key expires: after `duration` (--expires-in) or at `time` (--expires-at). At most one is set.
+  std::string duration, time;
 };
 
 Result<state::UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {

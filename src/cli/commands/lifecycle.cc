@@ -67,7 +67,8 @@ Result<nlohmann::json> put_and_wait(const state::Cluster& cluster, const std::st
   return clients::call_pageserver(cluster.config, "PUT", path, nullptr, clients::kBulkTimeout);
 }
 
-// Requests the promotion from the pageserver. Returns the timeline ids of the promoted branch's children afterwards.
+// Requests that the pageserver promote the branch, which makes it independent of its ancestor. Returns the timeline ids
+// of the children that the branch has after the promotion.
 Result<std::set<std::string>> request_promotion(state::Cluster& cluster, const BranchSelector& selector) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
@@ -133,8 +134,8 @@ Status delete_timeline_command(const BranchSelector& selector) {
 
 Status promote_timeline(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(clients::finish_all_creations(
-      cluster));  // Unfinished creations refer to ancestors that the promotion will change.
+  // Finish interrupted branch creations first, because they refer to ancestors that the promotion will change.
+  HELIUM_TRY(clients::finish_all_creations(cluster));
   // The promotion is requested twice. The first request does the slow work without the cluster lock. The second one,
   // under the lock, returns quickly with the current list of child branches.
   HELIUM_TRY(request_promotion(cluster, selector));
@@ -148,7 +149,8 @@ Status promote_timeline(const BranchSelector& selector) {
   std::vector<std::string> moved;
   for (state::TimelineConfig& each : tenant->timelines) {
     if (&each != branch && (each.ancestor_id == branch->id || !child_ids.contains(to_string(each.id)))) continue;
-    each.parent_name = parent_name_of(*tenant, each);  // Preserve the branch that a reset returns to.
+    // Record the original parent before ancestor_id changes, so that `timeline reset` still resets to that parent.
+    each.parent_name = parent_name_of(*tenant, each);
     each.ancestor_id = &each == branch ? std::nullopt : std::optional(branch->id);
     if (each.ancestor_id) moved.push_back(each.branch_name);
   }
@@ -165,7 +167,8 @@ Status set_timeline_archived(const BranchSelector& selector, bool archived) {
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
   if (archived) {
     HELIUM_TRY(stopped_endpoints(cluster, tenant->id, branch));
-    // Otherwise, ingesting the remaining WAL would unarchive the branch.
+    // Wait until the pageserver has ingested all of the branch's WAL, because WAL that it ingested after the archiving
+    // would unarchive the branch again.
     HELIUM_TRY(clients::wait_until_current(cluster.config, tenant->id, *branch));
   }
   HELIUM_TRY(
@@ -185,14 +188,17 @@ Status delete_tenant_command(const std::string& tenant_id) {
   HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_TRY(control::check_not_busy(cluster, id));
   for (const state::TimelineConfig& timeline : tenant->timelines) HELIUM_TRY(control::check_unprotected(timeline));
-  // A partly deleted tenant can never finish its migration. So if the source no longer serves the tenant, send the
-  // deletion to the target, which rejects it if another pageserver still owns the tenant.
+  // If an earlier deletion was interrupted during the tenant's migration to another pageserver, that migration can
+  // never finish. So if the source pageserver no longer serves the tenant, record the migration as finished, which
+  // sends the deletion to the target pageserver. The target rejects it if another pageserver still owns the tenant.
   if (tenant->moving_to && !clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
     tenant->finish_move();
   if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
   HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id));
   HELIUM_TRY(delete_with_endpoints(cluster, clients::tenant_path(id), endpoints));
-  for (const uint64_t other : tenant->left_at) {  // A pageserver that misses this request finds out at its next start.
+  // Also delete the tenant from other pageservers that may still have its files on disk. Errors are ignored, because a
+  // pageserver that misses this request detects the deletion at its next start.
+  for (const uint64_t other : tenant->left_at) {
     if (clients::check_pageserver(cluster.config, other))
       (void)clients::call_pageserver(cluster.config, other, "DELETE", clients::tenant_path(id));
   }
@@ -207,8 +213,8 @@ Status delete_tenant_command(const std::string& tenant_id) {
 
 Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Finish interrupted branch creations first. After the detach, the pageserver would reject them and the branches
-  // would be dropped.
+  // Before detaching the tenant from its pageserver, finish any interrupted branch creations. After the detach, the
+  // pageserver would reject those creations, and the unfinished branches would be dropped.
   if (!attached) HELIUM_TRY(clients::finish_all_creations(cluster));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());

@@ -84,7 +84,8 @@ json branch_findings(const state::Cluster& cluster) {
   return findings;
 }
 
-// Returns the kinds of a project's findings, separated by commas.
+// Returns the distinct kinds of the storage problems and warnings in `findings` that belong to `tenant`, separated by
+// commas.
 std::string summarize_findings(const json& findings, const TenantId& tenant) {
   std::set<std::string> kinds;
   for (const json& finding : findings) {

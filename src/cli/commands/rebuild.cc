@@ -44,7 +44,8 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   for (const state::TimelineConfig* branch : branches) {
     HELIUM_ASSIGN(const clients::PageserverTimeline before,
                   clients::pageserver_timeline(cluster.config, {tenant->id, branch->id}));
-    // After an interrupted rebuild the pageserver has only part of the data, so get the end from the safekeepers.
+    // Get the branch's end LSN from the safekeepers, because after an interrupted rebuild the pageserver has only part
+    // of the branch's data and would report too low an LSN.
     HELIUM_ASSIGN(const Lsn end, clients::resolve_now(cluster.config, tenant->id, *branch));
     end_lsns.push_back(std::max(end, before.last_record_lsn));
   }

@@ -211,7 +211,8 @@ Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std
   const state::TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
   if (replaced != ancestor.id) HELIUM_TRY(control::check_may_have_children(ancestor));
   HELIUM_ASSIGN(control::Catalog catalog, control::load_catalog(cluster, ancestor.id));
-  // If control.db lists no roles for the ancestor, the API does not manage them, so there is nothing to refresh.
+  // The new branch gets a copy of its ancestor's PostgreSQL roles, so bring that list up to date first. This is skipped
+  // if control.db lists no roles for the ancestor, which means that the API does not manage its roles.
   if (!catalog.roles.empty()) {
     HELIUM_ASSIGN(catalog, control::observe_catalog(cluster, {tenant.id, ancestor.id}));
   }

@@ -25,8 +25,8 @@ Status start_endpoint_with_timing(const std::string& name, bool take_over, contr
     for (const std::string& each : log.read()) {
       const LogLine line = parse_log_line(each);
       const Result<Timestamp> time = parse_timestamp(line.time + "Z");
-      // Skip a line whose timestamp is unreadable or outside the start. A custom log_line_prefix or log_timezone can
-      // cause that.
+      // Skip a log line whose timestamp cannot be parsed or lies outside the period in which the endpoint was starting.
+      // A custom log_line_prefix or log_timezone can cause either.
       if (!time || *time < start_time || *time > end_time) continue;
       steps.emplace(*time, fmt::format("{:9}{}", source, line.text.substr(line.time.size())));
     }

@@ -76,8 +76,8 @@ Status sleep_unless_interrupted() {
   return {};
 }
 
-// Copies the source and prepares the copy for the pageserver. Returns one line with its roles and databases, followed
-// by the report for the user.
+// Copies the PostgreSQL cluster that is being imported into `dir`, and prepares the copy for the pageserver. The first
+// line of the returned text lists the cluster's roles and databases, and the other lines are a report for the user.
 Result<std::string> stage_import(const state::ClusterConfig& config, const ImportDir& dir,
                                  const ImportOptions& options) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program(kTransferProgram));

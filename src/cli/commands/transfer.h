@@ -11,7 +11,9 @@ namespace helium::cli {
 struct ImportOptions {
   std::string tenant_id;
   std::string branch_name = "imported";
-  std::string from, from_server;  // Exactly one of these is set.
+  // The source of the import: `from` is the path of a data directory or base backup, and `from_server` is the
+  // connection string of a running server. Exactly one of them is set.
+  std::string from, from_server;
 };
 Status import_timeline(const ImportOptions& options);
 

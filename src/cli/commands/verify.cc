@@ -27,8 +27,10 @@ using nlohmann::json;
 using Rows = std::vector<std::vector<std::string>>;
 
 constexpr auto kPoll = std::chrono::milliseconds(100);
-constexpr int kPollsPerLine = 10;                            // Polls between two progress lines.
-constexpr Timeout kComputeTimeout = std::chrono::hours(24);  // Every cached page is transferred once.
+constexpr int kPollsPerLine = 10;  // Polls between two progress lines.
+// The timeout for verifying a running compute. It is long because every page in the compute's cache is transferred once
+// for the comparison with storage.
+constexpr Timeout kComputeTimeout = std::chrono::hours(24);
 constexpr size_t kDifferencesShown = 10;
 
 std::atomic<bool> interrupted{false};

@@ -23,8 +23,10 @@ enum class Role : uint8_t {
 std::string_view role_name(Role role);
 
 struct Claims {
-  Role role = Role::kBroker;    // The default role has no permissions.
-  uint64_t number = 0;          // A daemon's id, an endpoint's start number, or a replica's serial number.
+  Role role = Role::kBroker;  // The default role has no permissions.
+  // Identifies the token's holder within its role: a daemon's id, a replica's serial number, or for an endpoint the
+  // unique number of its current start (Keyring::next_start_number()).
+  uint64_t number = 0;
   TenantTimelineId timeline{};  // The timeline that a compute, reader or replica is restricted to.
   bool is_endpoint() const { return role == Role::kCompute || role == Role::kReader; }
   friend bool operator==(const Claims&, const Claims&) = default;
@@ -36,8 +38,9 @@ enum class Action {
   kLease,               // Take or renew a lease, which protects the data at an LSN from garbage collection.
   kReadPages,
   kStreamWal,  // Stream committed WAL.
-  kFeedWal,    // Stream committed WAL, and report which WAL is no longer needed.
-  kReadTail,   // Read WAL that may not be committed yet.
+  // Stream committed WAL and, as a pageserver does, report to the safekeeper which WAL is no longer needed.
+  kFeedWal,
+  kReadTail,  // Read WAL that may not be committed yet.
   kWriteWal,
   kPublish,  // Publish progress to the broker.
   kSubscribe,

@@ -167,8 +167,8 @@ Status check_server(int socket, const ClientToken& client_token, Timeout timeout
 }
 
 Result<Fd> connect_to_daemon(const HostPort& address, const ClientToken& client_token, Timeout timeout) {
-  // This timeout limits only the TCP handshake, which the kernel completes. A busy daemon may take longer to accept the
-  // connection.
+  // The TCP handshake gets this short timeout, because the server's kernel completes it even if the daemon is busy.
+  // Waiting for the daemon to accept the connection, in check_server(), may take the caller's full `timeout`.
   constexpr Timeout kHandshakeTimeout{5000};
   HELIUM_ASSIGN(Fd socket, tcp_connect(address, std::min(timeout, kHandshakeTimeout)));
   Status checked = check_server(socket.get(), client_token, timeout);

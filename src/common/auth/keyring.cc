@@ -98,7 +98,8 @@ Status Keyring::reissue_all_credentials() const {
     const std::string process_name = it->path().filename();
     const Result<std::string> text = read_text_file(it->path());
     if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
-    // A damaged file is left over from a power failure, so its process is no longer running and it can be skipped.
+    // Skip a credentials file that cannot be decoded. Such damage is left by a power failure, so the process that used
+    // the file is no longer running.
     const Result<Credentials> present = decode_credentials(text.value_or(""));
     if (present && process_name != kControlCredentialsName)
       HELIUM_TRY(issue(process_name, *unverified_claims(present->token)));
@@ -158,7 +159,9 @@ Status Keyring::begin_rotation() {
 }
 
 Status Keyring::end_rotation() {
-  HELIUM_TRY(reissue_all_credentials());  // Another rotation may have been interrupted in the meantime.
+  // Make sure that every token is signed with the newest key before the older keys are dropped. Another
+  // begin_rotation() may have added a key since ours, and been interrupted before it reissued all tokens.
+  HELIUM_TRY(reissue_all_credentials());
   state_.trust.keys = {state_.signer.public_key()};
   HELIUM_TRY(reissue_all_credentials());
   return store();

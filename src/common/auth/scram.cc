@@ -88,7 +88,7 @@ ScramVerifier derive_verifier(std::string_view password, ByteView salt, uint32_t
 
 ScramVerifier mock_verifier(ByteView secret, std::string_view name) {
   const ScramKey salt = scram_hmac(secret, name);
-  // The stored key stays zero, and no input is known to hash to zero.
+  // The verifier's StoredKey is left as all zeros. No input is known to hash to zeros, so no password can match it.
   return {.salt = Bytes(salt.begin(), salt.begin() + kSaltBytes)};
 }
 

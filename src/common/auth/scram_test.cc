@@ -49,7 +49,8 @@ TEST(Scram, RejectsStrippedChannelBindingAndAnotherCertificate) {
     ASSERT_TRUE(server.first(kScramPlus, "p=tls-server-end-point,,n=,r=x"));
     const std::string channel = to_base64(as_bytes("p=tls-server-end-point,," + std::string(32, certificate)));
     const ErrorCode code = server.last("c=" + channel + ",r=xy,p=" + to_base64(ScramKey{})).error().code;
-    // Only the binding to the server's own certificate reaches the proof check.
+    // Certificate 'a' is the server's own, so its channel binding is accepted and only the wrong proof fails
+    // (kInvalid). The binding to certificate 'b' is rejected earlier, as a protocol violation (kCorrupt).
     EXPECT_EQ(code, certificate == 'a' ? ErrorCode::kInvalid : ErrorCode::kCorrupt);
   }
 }

@@ -14,7 +14,8 @@ ClusterIdentity& identity_of_this_process() {
 
 bool is_different_dir(const std::string& local, const std::string& peer) {
   if (local == peer || local.empty() || peer.empty()) return false;
-  // A directory that this process cannot see may be the same directory under another name.
+  // Report the directories as different only if this process can access both. An inaccessible path might be another
+  // name for the same directory.
   std::error_code error;
   for (const std::string& dir : {local, peer}) {
     if (!std::filesystem::exists(dir, error) || error) return false;

@@ -51,7 +51,8 @@ bool DirWatch::was_removed() const {
   struct stat current{};
   if (descriptor_ < 0 || ::fstat(descriptor_, &opened) != 0) return false;
   if (opened.st_nlink == 0) return true;
-  // Other errors indicate missing permissions or a disk error.
+  // Only ENOENT and ENOTDIR mean that the directory is gone. Any other stat() error, such as missing permissions or a
+  // disk error, does not count as a removal.
   if (::stat(dir_.c_str(), &current) != 0) return errno == ENOENT || errno == ENOTDIR;
   return current.st_dev != opened.st_dev || current.st_ino != opened.st_ino;
 }

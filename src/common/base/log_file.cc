@@ -49,7 +49,8 @@ bool rotate_own_log(const std::string& path, uint64_t bytes_max) {
   if (::fstat(STDERR_FILENO, &stderr_stat) != 0 || !S_ISREG(stderr_stat.st_mode) ||
       static_cast<uint64_t>(stderr_stat.st_size) < bytes_max)
     return false;
-  // The path no longer refers to our stderr, so another program is rotating the log.
+  // Do not rotate if `path` is no longer the file behind this process's stderr, because another program is then
+  // rotating the log.
   if (::stat(path.c_str(), &path_stat) != 0 || !same_log_file(stderr_stat, path_stat)) return false;
   const std::string next = path + ".new";
   ::unlink(next.c_str());  // Never reuse an existing file, which another user may have replaced with a link.
@@ -74,7 +75,8 @@ bool rotate_shared_log(const std::string& path, uint64_t bytes_max) {
     if (log >= 0) ::close(log);
     return false;
   }
-  // The range removed from the beginning must be a whole number of file system blocks, and must not be the entire file.
+  // Compute how many bytes to move from the beginning of the log to the rotated file. FALLOC_FL_COLLAPSE_RANGE can
+  // remove only a whole number of file system blocks, and cannot remove the entire file.
   const off_t block = status.st_blksize > 0 ? status.st_blksize : 4096;
   const off_t prefix_bytes = (status.st_size - 1) / block * block;
   ::unlink(rotated_log_path(path, kLogFiles - 1).c_str());  // On a full disk, this frees space for the copy.

@@ -25,7 +25,8 @@ namespace {
 using std::chrono::milliseconds;
 constexpr Backoff kReconnectBackoff{milliseconds(50), milliseconds(1000)};
 constexpr int kKeepaliveIntervalMs = 5000;
-constexpr milliseconds kConnectTimeout{500};  // This also limits how long stop() can take.
+// The timeout for connecting to the broker. It also limits how long stop() waits for a connection attempt.
+constexpr milliseconds kConnectTimeout{500};
 
 using StreamFunction = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
 
@@ -139,7 +140,9 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
     broken = true;
     changed.notify_all();
   });
-  if (!reader) {  // The caller retries, as it does for an unreachable broker.
+  // If the reader thread could not be started, give up this stream. The caller reconnects, as it does when the broker
+  // is unreachable.
+  if (!reader) {
     context.TryCancel();
     return stream->Finish();
   }

@@ -36,9 +36,10 @@ struct TimelineProgress {
   Lsn flush_lsn;
   Lsn commit_lsn;
   Lsn timeline_start_lsn;
-  Lsn backup_lsn;             // WAL up to here is in the object store. Zero means none or unknown.
-  Lsn remote_consistent_lsn;  // The last known position up to which a pageserver has stored WAL durably.
-  bool filling = false;       // True for a new member that does not count toward the quorum yet.
+  Lsn backup_lsn;  // WAL up to here is in the object store. Zero means none or unknown.
+  // The LSN up to which a pageserver has durably stored the timeline's data, as far as this safekeeper knows.
+  Lsn remote_consistent_lsn;
+  bool filling = false;  // True for a new member that does not count toward the quorum yet.
   friend bool operator==(const TimelineProgress&, const TimelineProgress&) = default;
 };
 

@@ -37,7 +37,8 @@ using RequestParser = beast::http::request_parser<beast::http::string_body>;
 constexpr size_t kReadBytes = 4096;
 constexpr std::chrono::milliseconds kAcceptRetryInterval{100};
 constexpr std::chrono::minutes kAcceptWarningInterval{1};
-// A client that takes longer than this may lose its connection when accept() fails or the server shuts down.
+// A client that keeps the server waiting for longer than this counts as slow. The server may close its connection to
+// free a descriptor when accept() fails, or when the server shuts down.
 constexpr std::chrono::seconds kSlowClientThreshold{1};
 
 // The state of one request on a connection. While the connection is in the phase kHandling, only a worker thread may
@@ -162,7 +163,8 @@ class BasicServer::Impl {
       return fail_errno("accept", errno);
     }
     if (connections_.size() >= limits_.max_connections) close_slowest(Clock::now());
-    // Every connection has a request in a handler, so none could be closed. Drop the new connection.
+    // If the server is still at its connection limit, close_slowest() found nothing to close, because every connection
+    // has a request in a handler. Drop the new connection.
     if (connections_.size() >= limits_.max_connections) return {};
     const auto connection = std::make_shared<Connection>(io_);
     HELIUM_TRY(adopt(connection->socket, std::move(descriptor)));
@@ -221,7 +223,8 @@ class BasicServer::Impl {
     connection->timer.expires_at(
         std::min(connection->phase_start + limits_.transfer_timeout, Clock::now() + limits_.idle_timeout));
     connection->timer.async_wait([this, connection](error_code canceled) {
-      // The timer may have been set again after it expired, but before this function ran.
+      // Check the expiry time again, because restart_timer() may have set a new deadline after the timer expired but
+      // before this callback ran.
       if (!canceled && connection->timer.expiry() <= Clock::now()) close(connection);
     });
   }
@@ -266,7 +269,9 @@ class BasicServer::Impl {
     }
     if (const auto rejection = check_framing(exchange, error)) return reject(connection, *rejection);
     if (!exchange.request) return read(connection);
-    if (!exchange.is_admitted && !options_.check_headers) {  // Nothing can block, so no worker is needed yet.
+    // Without an Options::check_headers callback, checking the headers cannot block, so it is done here on the I/O
+    // thread instead of on a worker.
+    if (!exchange.is_admitted && !options_.check_headers) {
       if (const auto rejection = check_headers(exchange)) return reject(connection, *rejection);
       return admit(connection);
     }
@@ -332,7 +337,8 @@ class BasicServer::Impl {
     connection->timer.expires_at(Clock::time_point::max());
     workers_.submit([this, connection = connection]() mutable {
       std::optional<Response> response = handle(*connection->exchange);
-      // The pointer is moved, so that the connection is always destroyed on the I/O thread.
+      // Move `connection` into the callback, so that the worker keeps no reference and the Connection is always
+      // destroyed on the I/O thread.
       asio::post(io_, [this, connection = std::move(connection), response = std::move(response)] {
         if (response) return respond(connection, *response);
         enter_phase(*connection, Phase::kReceiving);
@@ -396,7 +402,9 @@ class BasicServer::Impl {
       std::string().swap(connection->output);
       if (!connection->exchange->is_last && !is_stopping_) return begin_request(connection);
       connection->socket.shutdown(Socket::shutdown_send, error);
-      connection->phase = Phase::kDraining;  // Draining shares the timeout of the response.
+      // Discard further input until the client closes the connection. phase_start is not reset, so sending the response
+      // and discarding input share one transfer timeout.
+      connection->phase = Phase::kDraining;
       read(connection);
     };
     connection->socket.async_write_some(asio::buffer(connection->output) + connection->sent_bytes, on_written);

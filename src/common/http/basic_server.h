@@ -28,7 +28,8 @@ struct Limits {
   uint64_t max_body_bytes = 64 << 10;
   size_t max_connections = 1000;
   size_t max_workers = 64;
-  size_t max_idle_workers = 64;  // Further idle workers exit. It must be at least 1.
+  // A worker thread that runs out of work exits if this many are already idle. The value must be at least 1.
+  size_t max_idle_workers = 64;
   // The number of workers that start with the server, so that it still works when the system runs out of threads.
   size_t reserved_workers = 0;
   // The time allowed for receiving a whole request, and separately for sending a whole response. Handlers have no

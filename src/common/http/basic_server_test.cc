@@ -57,7 +57,7 @@ class BasicServerTest : public ::testing::Test {
   }
 
   static constexpr std::string_view kLastRequest = "GET /last HTTP/1.1\r\nConnection: close\r\n\r\n";
-  // Only the tests of timeouts let them expire.
+  // The timeouts are one hour, so that they never expire by accident. Tests of the timeouts set shorter ones.
   BasicServer::Options options_{.limits = {.transfer_timeout = 1h, .idle_timeout = 1h}};
   std::latch handler_entered_{1}, handler_released_{1};
   HostPort address_;

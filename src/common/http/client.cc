@@ -78,7 +78,8 @@ Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Tim
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
   const Result<Fd> socket = tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
-  // Even after a timeout the code is kUnavailable, because the server cannot have received the request.
+  // Report every failure to connect as kUnavailable, even a timeout. kTimeout would mean that the server may have
+  // executed the request, but nothing has been sent yet.
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
   HELIUM_TRY(auth::check_server(socket->get(), pass, timeout));
   set_send_timeout(*socket, timeout);

@@ -53,7 +53,7 @@ std::string machine_name() {
 Response json_error(int status, const std::string& message, const std::string& hint = "") {
   nlohmann::json body{{"msg", message}};
   if (!hint.empty()) body["hint"] = hint;
-  // The message may quote bytes of the request that are not UTF-8.
+  // Replace invalid UTF-8 instead of throwing, because the message may quote arbitrary bytes of the request.
   return {status, body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
 }
 
@@ -88,7 +88,7 @@ std::optional<Response> check_cluster(const Request& request, const ClusterIdent
   const Status same =
       check_same_cluster(server_cluster, client_cluster, fmt::format("this {}", program_invocation_short_name));
   if (same) return std::nullopt;
-  return json_error(421, same.error());  // Misdirected Request
+  return json_error(421, same.error());  // HTTP status 421 is "Misdirected Request".
 }
 
 Result<auth::Caller> authenticate_request(const Request& request) {

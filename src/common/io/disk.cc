@@ -177,7 +177,8 @@ Result<std::shared_ptr<void>> Disk::lock_file(const fs::path& path) {
 
 uint64_t Disk::free_bytes(const fs::path& dir) {
   std::error_code error;
-  return fs::space(dir, error).available;  // After an error this is the largest possible value.
+  // If fs::space() fails, it reports UINT64_MAX, which callers treat as unknown.
+  return fs::space(dir, error).available;
 }
 
 bool Disk::exists(const fs::path& path) {
@@ -226,7 +227,7 @@ Status Disk::replace_file(const fs::path& path, ByteView content) {
     return file->sync();
   };
   if (Status written = write(); !written) {
-    (void)remove_file(temporary);  // Free the space that it occupies.
+    (void)remove_file(temporary);  // Free the disk space of the incomplete temporary file.
     return fail(std::move(written).error().context(fmt::format("replace '{}'", path.string())));
   }
   HELIUM_TRY(rename(temporary, path));

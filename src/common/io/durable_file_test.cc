@@ -52,7 +52,8 @@ TEST_F(DurableFile, ACachedReadReturnsAllBytesOrFails) {
   EXPECT_FALSE(real_disk()->read_if_cached(dir_ / "data", 0, bytes));
   ASSERT_TRUE(write_durable(dir_ / "data", as_bytes("hello")));
   EXPECT_FALSE(real_disk()->read_if_cached(dir_ / "data", 3, bytes));
-  // Not every file system supports reading from the page cache only.
+  // The read may fail even though the data is cached, because not every file system supports cache-only reads. If it
+  // succeeds, the bytes must be correct.
   EXPECT_TRUE(!real_disk()->read_if_cached(dir_ / "data", 1, bytes) || as_text(bytes) == "ell");
 }
 

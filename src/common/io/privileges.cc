@@ -64,8 +64,8 @@ Status chown_tree(const std::string& dir, const RunAs& user, std::string_view ex
     const std::string name = it->path().filename();
     const Fd entry(::open(it->path().c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
     struct stat status{};
-    // An entry that the user already owns, such as pgdata or the cache, was created by that user, along with everything
-    // in it.
+    // Skip an entry that `user` already owns, such as pgdata or the cache directory. That user created the entry and
+    // everything in it, so there is no need to descend into it.
     if (name == excluded_name || ::fstat(entry.get(), &status) != 0 || status.st_uid == user.uid) continue;
     if (!S_ISDIR(status.st_mode) && !has_single_link(it->path(), status)) continue;
     if (S_ISDIR(status.st_mode))

@@ -36,7 +36,8 @@ std::vector<pid_t> living_descendants(pid_t root) {
 
 bool kill_descendants(pid_t root, std::chrono::milliseconds timeout) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
-  // A scan misses a process whose parent ends during it, so only two empty scans in a row count.
+  // A scan of /proc can miss a process whose parent exits during the scan. The loop therefore ends only after two
+  // consecutive scans have found no descendants.
   for (int empty_scans = 0; empty_scans < 2;) {
     const std::vector<pid_t> alive = living_descendants(root);
     empty_scans = alive.empty() ? empty_scans + 1 : 0;

@@ -32,7 +32,8 @@ Result<Fd> listen_in(const Fd& dir, std::string_view name) {
   return socket;
 }
 
-// connect() follows symbolic links, so the name is opened first. Connecting to a link itself is refused.
+// Connects to the socket `name` in `dir` without following a symbolic link. connect() would follow one, so the function
+// opens the name with O_NOFOLLOW and connects through that descriptor, which fails if the name is a link.
 Result<Fd> connect_in(const Fd& dir, std::string_view name) {
   const Fd entry(::openat(dir.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (entry) return socket_at(fmt::format("/proc/self/fd/{}", entry.get()), name, ::connect);

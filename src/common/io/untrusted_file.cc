@@ -20,7 +20,8 @@ int check_untrusted(int directory, const char* path, int file) {
   if (::fstat(file, &opened) != 0) return errno;
   if (!S_ISREG(opened.st_mode)) return ENXIO;
   if (::geteuid() != 0) return 0;
-  // The link count is read through the name: a hard link may have been removed again since the file was opened.
+  // Also check that `path` still names the opened file and has a link count of 1. Otherwise an attacker could create a
+  // hard link to one of root's files and remove it right after the open, so that fstat() reports a single link.
   if (::fstatat(directory, path, &path_stat, AT_SYMLINK_NOFOLLOW) != 0) return errno;
   if (path_stat.st_dev != opened.st_dev || path_stat.st_ino != opened.st_ino) return EAGAIN;
   return path_stat.st_nlink > 1 || opened.st_nlink > 1 ? EMLINK : 0;
@@ -29,7 +30,9 @@ int check_untrusted(int directory, const char* path, int file) {
 }  // namespace
 
 int open_untrusted(int directory, const char* path, int flags, int mode) {
-  constexpr int kAttempts = 10;  // Retry, because Helium itself replaces files by renaming.
+  // The open is retried if `path` is replaced between the open and the checks. That can happen without an attack,
+  // because Helium itself replaces files by renaming.
+  constexpr int kAttempts = 10;
   int error = EAGAIN;
   for (int attempt = 0; attempt < kAttempts && error == EAGAIN; ++attempt) {
     const int file = ::openat(directory, path, (flags & ~O_TRUNC) | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY, mode);

@@ -21,8 +21,12 @@ namespace {
 
 constexpr size_t kUploadNameSize = 32;
 constexpr uint64_t kCopyBytes = 1 << 20;
-constexpr int kPublishAttempts = 100;     // The put fails after this many attempts.
-constexpr size_t kDurableDirsMax = 4096;  // At this size the cache is cleared, and directories are synced again.
+// How often a put tries to give its temporary file the final name, if concurrent removals keep deleting the target
+// directory.
+constexpr int kPublishAttempts = 100;
+// The size limit of durable_, the cache of directories that are known to be synced. At this size the cache is cleared,
+// and directories are synced again.
+constexpr size_t kDurableDirsMax = 4096;
 
 // Returns "a/b" for "a/b/c", and "" for "a".
 std::string_view dir_of(std::string_view key) {
@@ -226,7 +230,8 @@ Status DirectoryStore::copy(std::string_view from, std::string_view to) {
   HELIUM_TRY(size(from));
   if (make_dirs(target.parent_path()) && ::link(source.c_str(), target.c_str()) == 0)
     return make_object_durable(target);
-  // The link fails if, for example, the name exists or the file has too many links.
+  // Fall back to copying the content if no hard link could be created, for example because the target exists or the
+  // source has too many links.
   return ObjectStore::copy(from, to);
 }
 
@@ -234,8 +239,8 @@ Status DirectoryStore::put_file(std::string_view key, PutMode mode, const std::f
   HELIUM_ASSIGN(const fs::path path, path_of(key));
   const auto failed = [&](Error error) { return fail(std::move(error).context(fmt::format("put object '{}'", key))); };
   const auto exists = [&]() -> std::unexpected<Error> {
-    // The caller relies on an existing object being durable, but its writer may have crashed or failed before syncing
-    // the name.
+    // Sync the existing object's directory entry before returning kExists. The caller relies on the object being
+    // durable, but the process that wrote it may have crashed or failed before syncing that entry.
     if (Status synced = make_object_durable(path); !synced) return failed(std::move(synced).error());
     return fail(ErrorCode::kExists, fmt::format("object '{}' already exists", key));
   };
@@ -303,7 +308,9 @@ Result<uint64_t> DirectoryStore::size(std::string_view key) {
     return translate_not_found(fail_errno(fmt::format("object '{}'", key), errno).error());
   if (!S_ISREG(status.st_mode))
     return fail(ErrorCode::kNotFound, fmt::format("object '{}' is not a regular file", key));
-  HELIUM_TRY(make_object_durable(path));  // The writer's sync may have failed or not happened yet.
+  // Sync the object's directory entry before reporting that the object exists, because the sync by the process that
+  // wrote it may have failed or not happened yet.
+  HELIUM_TRY(make_object_durable(path));
   return static_cast<uint64_t>(status.st_size);
 }
 

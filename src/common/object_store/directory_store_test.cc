@@ -198,7 +198,8 @@ TEST_F(Directory, AFailedSyncFailsThatPutAndNothingElse) {
       if (done) break;
       EXPECT_EQ(put.error().code, ErrorCode::kIo) << put.error().message;
       EXPECT_EQ(uploads(), 0u);
-      // Even if the file already exists, it must not be reported until it is durable.
+      // The failed put may have left the object's file in place. While syncs keep failing, the file is not durable, so
+      // neither size() nor a put with kIfAbsent may report that the object exists.
       store_syncs_left = 0;
       EXPECT_FALSE(store->size(key));
       const Status again = store->put(key, as_bytes("x"), PutMode::kIfAbsent);

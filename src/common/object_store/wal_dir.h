@@ -23,8 +23,11 @@ namespace helium {
 // The point up to which a timeline's old WAL has expired (was deleted on purpose). A safekeeper that lacks the expired
 // WAL can begin its log here.
 struct WalHorizon {
-  Lsn lsn;            // The end of a record in the first retained segment. The record after it is also committed.
-  uint64_t term = 0;  // A term whose log contains that record and that is part of the committed term history.
+  // The end LSN of a committed WAL record in the first segment that is retained. The next record is also committed.
+  Lsn lsn;
+  // A consensus term from the committed term history whose WAL contains the record at `lsn`. A safekeeper uses it to
+  // check that its own term history includes that record before it skips to `lsn`.
+  uint64_t term = 0;
 
   Lsn retained_from_lsn() const;  // Returns the start of the segment that contains `lsn`.
   friend bool operator==(const WalHorizon&, const WalHorizon&) = default;

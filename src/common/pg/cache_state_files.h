@@ -5,7 +5,8 @@
 
 namespace helium::pg {
 
-// Contains a u64 that is also stored in the cache's manifest. The cache is reused only if both values match.
+// This file contains a 64-bit token that is also stored in the manifest file of the compute's local page cache. The
+// next start reuses the cache only if the two tokens are equal.
 inline constexpr const char* kCacheTokenFile = "helium/cache_token";
 // Lists the blocks to prefetch at the next start. Branches inherit this file.
 inline constexpr const char* kHotBlocksFile = "helium/hot_blocks";

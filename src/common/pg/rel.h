@@ -27,10 +27,12 @@ struct RelTag {
   Fork forknum = Fork::kMain;
   friend auto operator<=>(const RelTag&, const RelTag&) = default;
 };
-std::string to_string(const RelTag& rel);  // "1663/5/16384" for the main fork, or "1663/5/16384_vm" and so on.
+// Returns "1663/5/16384" for a main fork. Other forks get a suffix, as in "1663/5/16384_vm".
+std::string to_string(const RelTag& rel);
 inline std::string format_as(const RelTag& rel) { return to_string(rel); }
 
-// These numbers are stored in keys and sent in the page service protocol.
+// The kinds of SLRU. The numeric values must not change, because they are stored in the pageserver's keys and sent in
+// the page service protocol.
 enum class SlruKind : uint8_t { kClog = 0, kMultixactMembers = 1, kMultixactOffsets = 2, kCommitTs = 3 };
 inline constexpr int kSlruKindCount = 4;
 const char* slru_dir(SlruKind kind);  // "pg_xact", "pg_multixact/members", "pg_multixact/offsets", "pg_commit_ts"
@@ -52,7 +54,8 @@ struct RelFile {
   uint32_t segno = 0;
   friend auto operator<=>(const RelFile&, const RelFile&) = default;
 };
-// Both functions take a path relative to the data directory, and return nullopt for any other kind of file.
+// parse_rel_path() parses the path of a relation file, and parse_slru_path() that of an SLRU segment. The path is
+// relative to the data directory. Each returns nullopt for any other kind of file.
 std::optional<RelFile> parse_rel_path(std::string_view path);
 std::optional<SlruSegment> parse_slru_path(std::string_view path);
 

@@ -142,7 +142,8 @@ class StockPostgres : public ::testing::Test {
     return lines;
   }
 
-  // Makes the stopped cluster start from a synthetic checkpoint at x.
+  // Replaces the stopped cluster's WAL with a shutdown checkpoint record that Helium builds at LSN `x`, so that the
+  // server next starts from there.
   void plant_checkpoint(Lsn x, Lsn prev_record_start) {
     ControlFile file = control();
     const auto built = build_shutdown_checkpoint(x, prev_record_start, file.checkpoint(), file.system_identifier(), 15);
@@ -192,9 +193,9 @@ TEST_F(StockPostgres, WeReadItsWalAsPgWaldumpDoes) {
 // A server must start from a synthetic checkpoint at any position X, and its WAL must link back to that checkpoint.
 TEST_F(StockPostgres, StartsFromASyntheticCheckpointAtBoundaryPositions) {
   constexpr uint64_t kPage = kWalPageSize, kSegment = kWalSegmentSize;
-  // Offsets of x from the start of a segment. The cases are the start of a page, 8 bytes before the end of a page, a
-  // record header that spans two pages, record data that spans two pages, the start of a segment, and a record that
-  // spans two segments.
+  // The positions at which the test writes the checkpoint record, as byte offsets from the start of a segment. The
+  // cases are the start of a page, 8 bytes before the end of a page, a record header that spans two pages, record data
+  // that spans two pages, the start of a segment, and a record that spans two segments.
   const uint64_t places[] = {5 * kPage, 9 * kPage - 8, 11 * kPage - 16, 13 * kPage - 56, kSegment, 2 * kSegment - 16};
   int round = 0;
   for (const uint64_t place : places) {

@@ -132,8 +132,8 @@ bool must_hide_variable(std::string_view program, std::string_view variable) {
 }
 
 std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
-  std::vector<std::string> variables{
-      fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};  // The daemon rotates this file.
+  // Pass the log file's path to the daemon, which rotates the file itself.
+  std::vector<std::string> variables{fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};
   if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
@@ -214,8 +214,8 @@ std::optional<pid_t> lock_owner_pid(const fs::path& pid_file) {
   return lock.l_pid > 1 ? std::optional(lock.l_pid) : std::nullopt;
 }
 
-// The owner of a directory can write any pid into a pid file there. Returns whether that owner could signal the process
-// without our help.
+// Returns whether the owner of the pid file's directory is this process's user or root, or runs process `pid`. That
+// owner can write any pid into the file, and must not be able to make this process signal another user's process.
 bool directory_owner_may_signal(const fs::path& pid_file, pid_t pid) {
   struct stat directory{};
   if (::stat((pid_file.parent_path() / ".").c_str(), &directory) != 0) return false;
@@ -271,9 +271,9 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
       .stdout_fd = log.get(),
       .stderr_fd = log.get(),
       .inherited_fds = ready_write_end ? std::vector{ready_write_end.get()} : std::vector<int>(),
-      // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. They close only
-      // at exec, so the child keeps the cluster lock until it has its pid file. If the parent dies, the next command
-      // therefore cannot miss this daemon.
+      // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. The descriptors
+      // close only at exec, so the child shares the parent's lock on the cluster until it has written its pid file.
+      // Even if the parent dies, the next command that takes that lock therefore finds this daemon.
       .close_other_fds = true,
       .new_session = true,
       .unblock_signals = true,
@@ -330,7 +330,8 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
 Status adopt_daemon(pid_t pid, const DaemonFiles& files) {
   const std::optional<ProcessStat> stat = read_stat(pid);
   if (!stat) return {};  // The process has already exited.
-  // Write the identity first, because an unlocked pid file is not trusted without one.
+  // Write the identity file (the process's start time and the boot id) first. The daemon holds no lock on the new pid
+  // file, and such a pid file is trusted only together with an identity file.
   HELIUM_TRY(write_small_file(identity_file(files.pid_file), describe_identity(pid, stat->start_ticks)));
   return write_small_file(files.pid_file, fmt::format("{}\n", pid));
 }

@@ -42,7 +42,8 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
 // Reaps the spawned daemons that have exited. A long-running process calls this to avoid zombies.
 void reap_daemons();
 
-// run_program() runs a short program to completion with `input` on its stdin. It returns kIo if it cannot run it.
+// The result of run_program(), which runs a short-lived program to completion with `input` on its stdin. run_program()
+// fails with kIo if the program cannot be started.
 struct ProgramResult {
   int status = 0;      // The exit status, or 128 plus the signal number if it was killed.
   std::string error;   // What the program wrote to stderr.

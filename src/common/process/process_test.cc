@@ -52,15 +52,17 @@ TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
   const DaemonFiles other{dir_, dir_ / "other.pid", dir_ / "other.log"};
   const Result<pid_t> bystander = spawn_daemon({"/bin/sleep", "60"}, other);
   ASSERT_TRUE(bystander);
-  // The daemon's pid file now names the bystander, but the holder of the lock takes precedence.
+  // Write the pid of an unrelated process (`bystander`) into the daemon's pid file. running_pid() must still return the
+  // daemon, because the daemon holds the lock on the file.
   write(files_.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(files_.pid_file), *daemon);
-  // No process holds the lock, and the pid has been reused.
+  // Simulate a stale pid file: no process holds its lock, and an unrelated process has reused the pid in it.
   const DaemonFiles stale{dir_, dir_ / "stale.pid", dir_ / "stale.log"};
   write(stale.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(stale.pid_file), std::nullopt);
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
-  // A stale pid file of an earlier release has the same pid but a different start time.
+  // Simulate a stale pid file of an earlier Helium release, which identified a daemon by an identity file and not by a
+  // lock. The pid belongs to a running process, but the start time in the identity file does not match.
   write(fs::path(stale.pid_file) += ".identity", std::to_string(*bystander) + " started 1 boot x\n");
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
   EXPECT_FALSE(has_exited(*bystander));
@@ -165,7 +167,7 @@ TEST_F(ProcessTest, AZombieCountsAsExited) {
 // Goal: right after 'kill -9', a daemon is not reported as running. Method: use a process that takes a while to release
 // its memory.
 TEST_F(ProcessTest, AProcessThatWasJustKilledCountsAsExited) {
-  // tail buffers all input while it searches for a newline.
+  // tail's memory grows without limit, because it buffers /dev/zero while it searches for a newline.
   const Result<pid_t> pid = spawn_daemon({"/usr/bin/tail", "/dev/zero"}, files_);
   ASSERT_TRUE(pid);
   constexpr uint64_t kPages = 5'000;

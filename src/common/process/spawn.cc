@@ -29,8 +29,9 @@ struct ChildPlan {
 };
 
 struct ChildFailure {
-  const char* step;  // A string literal, which has the same address in the parent.
-  int error;         // An errno value.
+  // The step that failed. It must be a string literal, so that the pointer is also valid in the parent process.
+  const char* step;
+  int error;  // An errno value.
 };
 
 std::vector<char*> c_strings(const std::vector<std::string>& strings) {
@@ -64,7 +65,8 @@ std::vector<char*> c_strings(const std::vector<std::string>& strings) {
 
 void set_parent_death_signal(pid_t parent) {
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (::getppid() != parent) ::_exit(kExecFailedStatus);  // The parent died before the signal was set.
+  // Exit if the parent died before prctl() took effect, because the kernel then sends no SIGKILL.
+  if (::getppid() != parent) ::_exit(kExecFailedStatus);
 }
 
 bool redirect(int source, int stream) {
@@ -100,7 +102,8 @@ bool switch_user(const UserIds& user) {
     fail_in_child(plan, "change the working directory: ");
   if (options.user) {
     if (!switch_user(*options.user)) fail_in_child(plan, "change the user: ");
-    if (options.die_with_parent) set_parent_death_signal(plan.parent);  // Changing the user clears the signal.
+    // Changing the user clears the parent-death signal (PR_SET_PDEATHSIG), so set it again.
+    if (options.die_with_parent) set_parent_death_signal(plan.parent);
   }
   ::execve(plan.argv[0], plan.argv, plan.environment);
   fail_in_child(plan, "");
@@ -108,7 +111,8 @@ bool switch_user(const UserIds& user) {
 
 // ---- The parent
 
-// vfork() returns twice, so it is in a function that has no other state to lose.
+// Forks the child process. This is a separate function that is never inlined, because vfork() returns twice on the same
+// stack and could corrupt the caller's local variables.
 [[gnu::noinline]] pid_t start_child(const ChildPlan& plan) {
   const pid_t pid = plan.options.use_vfork ? ::vfork() : ::fork();
   if (pid == 0) run_child(plan);

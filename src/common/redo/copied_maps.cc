@@ -22,7 +22,8 @@ Bytes all_ones_page(bool is_visibility_map) {
   return page;
 }
 
-// Returns whether the image's hole covers all of a map's content, as it does when a map is logged as a standard page.
+// Returns whether a full-page image omits the whole content of a visibility map or BRIN revmap page. That happens when
+// such a page is logged as a standard page, because its content lies in the hole between pd_lower and pd_upper.
 bool lacks_content(const pg::BlockImage& image, uint32_t special_size) {
   return image.hole_offset == pg::kPageHeaderSize &&
          image.hole_length == pg::kBlockSize - pg::kPageHeaderSize - special_size;
@@ -51,7 +52,8 @@ void CopiedMaps::track_record(const pg::DecodedRecord& record, int pg_version, L
   RedoContext context;
   context.record_end_lsn = record_end_lsn;
   context.pg_version = pg_version;
-  // Redo errors are ignored below. A rejected record leaves the page unchanged.
+  // Apply the record to the shadow pages (see copied_maps.h). Redo errors are ignored, because a rejected record leaves
+  // the page unchanged.
   for (const pg::BlockRef& ref : record.blocks) {
     if (ref.rel.dbnode < pg::kFirstNormalObjectId) continue;
     const MapPage page{ref.rel, ref.blkno};
@@ -84,7 +86,8 @@ void CopiedMaps::track_image(const MapPage& page, const pg::BlockImage& image) {
   }
 }
 
-// A database created by file copy gets copies of its source's shadow pages, because the same bits are unknown in both
+// Updates the shadow pages (see copied_maps.h) when a database is created or dropped. A database created by file copy
+// gets copies of its source's shadow pages, because the bits that cannot be derived from WAL are the same in both
 // databases. The shadow pages of a dropped database are removed.
 void CopiedMaps::track_database_record(const pg::DecodedRecord& record, int pg_version) {
   const auto dbase = parse_dbase(record, pg_version);

@@ -52,8 +52,9 @@ class CopiedMaps {
   void track_image(const MapPage& page, const pg::BlockImage& image);
 
   std::map<MapPage, Bytes>
-      // For each map page, a version that started as all ones and has received the same redo. An empty value means that
-      // the page's whole content can be derived from WAL.
+      // The shadow page of each visibility map or BRIN revmap page. It starts as all ones and receives the same redo as
+      // the real page, so the bits in which the two differ are those that cannot be derived from WAL. An empty value
+      // means that the page's whole content can be derived from WAL.
       shadow_pages_;
 };
 

@@ -115,7 +115,8 @@ TEST_F(CopiedMapsTest, AnImageWithContentMakesThePageKnown) {
   fpi.block(0, 0, {}, false, pg::Fork::kVm).image(0, whole, true);
   note(fpi);
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
-  copy(kDatabase, 0, 100);  // The hole does not cover the whole content.
+  // The hole of this image covers only a part of the page's content, so no bit becomes unknown.
+  copy(kDatabase, 0, 100);
   EXPECT_EQ(unknown_of(kPage), PageBytes{});
 }
 

@@ -206,7 +206,8 @@ Status delete_index_item_no_compact(MutableByteView page, uint16_t number) {
   HELIUM_ASSIGN(const ItemId id, get_index_item_id(page, number));
   const uint32_t size = max_align(id.length);
   const uint32_t upper = pg::page_upper(page);
-  // The last item's line pointer is removed. Any other is marked unused.
+  // If the deleted item is the page's last, its line pointer is removed. Otherwise the line pointer is marked unused,
+  // so that the later items keep their numbers.
   if (number < pg::page_item_count(page))
     pg::set_page_item_id(page, number, ItemId{});
   else
@@ -220,7 +221,9 @@ Status delete_index_item_no_compact(MutableByteView page, uint16_t number) {
 Status delete_index_items(MutableByteView page, ByteView numbers) {
   const size_t ndelete = numbers.size() / 2;
   const auto number_at = [&](size_t i) { return load<uint16_t>(numbers.data() + 2 * i); };
-  if (ndelete <= 2) {  // PostgreSQL's shortcut, which orders the tuples differently than compaction would.
+  // Like PageIndexMultiDelete, delete up to two items one by one. Compacting the page instead would place the tuples
+  // differently, and the page would not match PostgreSQL's byte for byte.
+  if (ndelete <= 2) {
     for (size_t i = ndelete; i-- > 0;) HELIUM_TRY(delete_index_item(page, number_at(i)));
     return {};
   }

@@ -39,7 +39,7 @@ Result<MutableByteView> get_item(MutableByteView page, uint16_t number);
 enum class AddMode : uint8_t {
   kHeap,       // PAI_OVERWRITE | PAI_IS_HEAP: the item id must be unused, or one past the last
   kOverwrite,  // PAI_OVERWRITE: like kHeap, but without the heap's limit on the number of items
-  kIndex,      // items from `number` on are shifted up by one
+  kIndex,      // Inserts the item id, and shifts the existing ones from that position on up by one.
 };
 // Adds an item at an explicit offset number, like PageAddItemExtended.
 Status add_item(MutableByteView page, ByteView item, uint16_t number, AddMode mode);

@@ -28,9 +28,11 @@ namespace helium::redo {
 
 struct RedoContext {
   Lsn record_end_lsn;
-  int pg_version = 15;                           // major version that wrote the record
-  bool data_checksums_or_wal_log_hints = false;  // The setting at that LSN. Only HEAP2/VISIBLE uses it.
-  uint32_t blkno = 0;                            // With `rel`, the location of the page being reconstructed.
+  int pg_version = 15;  // The major version of PostgreSQL that wrote the record.
+  // True if data checksums or wal_log_hints were enabled when the record was written. Only the redo of HEAP2/VISIBLE
+  // uses it.
+  bool data_checksums_or_wal_log_hints = false;
+  uint32_t blkno = 0;  // The block number, within `rel`, of the page being reconstructed.
   pg::RelTag rel;
 };
 
@@ -94,14 +96,16 @@ inline constexpr uint8_t kVmAllBits = 0x03;
 inline constexpr uint32_t kHeapBlocksPerVmPage = (8192 - 24) * 4;  // HEAPBLOCKS_PER_PAGE = 32672
 
 constexpr uint32_t vm_blkno_of(uint32_t heap_blkno) { return heap_blkno / kHeapBlocksPerVmPage; }
-// Returns the two bits of the heap block from its map page.
+// Returns the all-visible and all-frozen bits of a heap block. `vm_page` is the visibility map page that covers it.
 uint8_t get_vm_bits(ByteView vm_page, uint32_t heap_blkno);
 // Clears `flags` in the heap block's bits and returns whether any of them was set. The page LSN does not change.
 bool clear_vm_bits(MutableByteView vm_page, uint32_t heap_blkno, uint8_t flags);
-// The effect on the visibility map of truncating the heap to `heap_nblocks`. `nblocks` map pages remain.
+// Describes how truncating a heap relation changes its visibility map. `nblocks` is the number of map pages that
+// remain.
 struct VmTruncation {
   uint32_t nblocks = 0;
-  bool clears_tail = false;  // The tail of page nblocks - 1 must be cleared.
+  // True if the last remaining map page has bits for truncated heap blocks, which must be cleared.
+  bool clears_tail = false;
 };
 VmTruncation vm_truncation(uint32_t heap_nblocks);
 

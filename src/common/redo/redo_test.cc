@@ -75,7 +75,8 @@ TEST(Redo, AnAppliedImageIsThePageAndACheckImageOfANativeRecordIsNot) {
   lock.image(0, image, /*apply=*/false);
   EXPECT_FALSE(redo_initializes_page(lock.record, lock.record.blocks[0]));
   page = empty_page();
-  EXPECT_FALSE(lock.redo(0, page));  // redo runs, and there is no tuple 1
+  // The image is not restored, so redo runs. It fails because the empty page has no tuple 1.
+  EXPECT_FALSE(lock.redo(0, page));
 }
 
 TEST(Redo, AnImageOfANewPageStaysAllZero) {
@@ -128,7 +129,7 @@ TEST(Redo, AnIndexPageThatDoesNotExistComesFromItsCheckImageAndOneThatDoesIsRepl
 TEST(Redo, AGistChildsImageStillGetsItsNsnAndLosesFollowRight) {
   PageBytes image = empty_page(16);
   std::byte* opaque = image.data() + 8192 - 16;
-  store<uint16_t>(opaque + 12, 0x0009);  // leaf, follow-right
+  store<uint16_t>(opaque + 12, 0x0009);  // Set the page flags F_LEAF and F_FOLLOW_RIGHT.
   for (const bool apply : {true, false}) {
     TestRecord update(pg::Rmgr::kGist, 0x00, pack<uint16_t, uint16_t>(0, 0));
     update.block(0, 1).block(1, 2).image(0, image, apply).image(1, image, apply);
@@ -138,7 +139,8 @@ TEST(Redo, AGistChildsImageStillGetsItsNsnAndLosesFollowRight) {
     EXPECT_EQ(load<uint32_t>(page.data() + 8192 - 12), 0x33u);
     EXPECT_EQ(load<uint16_t>(page.data() + 8192 - 4), 0x0001);
     page = image;
-    ASSERT_TRUE(update.redo(0, page));  // Block 0 is not the child, so its flags do not change.
+    // Redo clears the follow-right flag only on the child page (block 1), so the flags of block 0 do not change.
+    ASSERT_TRUE(update.redo(0, page));
     EXPECT_EQ(load<uint16_t>(page.data() + 8192 - 4), 0x0009);
   }
 }

@@ -55,8 +55,8 @@ Status redo_vm_block(const BlockRedo& redo);
 // Prefixes the error with text like "redo: HEAP/INSERT at 1663/5/16385 blk 3, LSN 0/1A2B3C4: ". Defined in redo.cc.
 Error with_redo_context(Error error, const pg::DecodedRecord& record, const RedoContext& context);
 
-// These apply the changes that a record still makes after the page's image was restored (rule 19 in
-// docs/internals/invariants.md).
+// For some hash and GiST records, PostgreSQL changes a page after it has logged the page's full image. These functions
+// apply those remaining changes after the image was restored (rule 19 in docs/internals/invariants.md).
 Status finish_hash_image(const BlockRedo& redo);  // hash_redo.cc
 Status finish_gist_image(const BlockRedo& redo);  // gist_redo.cc
 

@@ -7,7 +7,8 @@ namespace helium::redo {
 
 Status redo_seq(const BlockRedo& redo) {
   constexpr uint32_t kSeqMagic = 0x1717;
-  constexpr size_t kSeqRecordSize = 12;  // xl_seq_rec: the relation
+  // The size of xl_seq_rec, which identifies the relation and precedes the tuple.
+  constexpr size_t kSeqRecordSize = 12;
   if (redo.record.op() != 0x00 || redo.ref.id != 0)
     return redo_error("unexpected block reference for this record type");
   if (!redo.ref.will_init) return redo_error("block reference of a sequence page lacks the WILL_INIT flag");

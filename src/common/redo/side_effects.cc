@@ -250,7 +250,8 @@ Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record) {
   RunningXacts running;
   const auto xcnt = static_cast<int32_t>(reader.u32());
   const auto subxcnt = static_cast<int32_t>(reader.u32());
-  // A bool plus padding. Since 18 it is an enum, where 0 means that no subtransaction is missing.
+  // subxid_overflow is a bool and 3 bytes of padding. Since PostgreSQL 18 the field is an enum, where 0 likewise means
+  // that the record lists all subtransactions.
   running.subxid_overflow = (reader.u32() & 0xFF) != 0;
   running.next_xid = reader.u32();
   running.oldest_running_xid = reader.u32();
@@ -332,7 +333,8 @@ void for_each_assigned_xid(const pg::DecodedRecord& record, int pg_version,
 uint64_t widen_xid(uint32_t xid, uint64_t next_full_xid) {
   const auto distance = static_cast<int32_t>(xid - static_cast<uint32_t>(next_full_xid));
   const uint64_t full = next_full_xid + static_cast<uint64_t>(static_cast<int64_t>(distance));
-  // There is no epoch before the first, so an xid that would be negative is taken to lie in the future.
+  // If the nearest 64-bit xid would be negative, no earlier epoch exists for `xid` to belong to. It is then taken to be
+  // a future xid of epoch 0.
   if (distance < 0 && full > next_full_xid) return full + (uint64_t{1} << 32);
   return full;
 }

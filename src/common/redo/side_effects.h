@@ -21,7 +21,7 @@
 
 namespace helium::redo {
 
-// Operations: xl_info & 0xF0.
+// The operation codes (xl_info & 0xF0) of the record types. Each name starts with the resource manager.
 inline constexpr uint8_t kXlogCheckpointShutdown = 0x00;
 inline constexpr uint8_t kXlogCheckpointOnline = 0x10;
 inline constexpr uint8_t kXlogNoop = 0x20;
@@ -61,7 +61,7 @@ inline constexpr uint8_t kLogicalMessage = 0x00;
 Result<uint32_t> parse_next_oid(const pg::DecodedRecord& record);
 // Returns the new checkpoint.fullPageWrites from an XLOG/FPW_CHANGE record.
 Result<bool> parse_fpw_change(const pg::DecodedRecord& record);
-// XLOG/PARAMETER_CHANGE.
+// The content of an XLOG/PARAMETER_CHANGE record, which logs new values of the settings that matter to a standby.
 struct ParameterChange {
   int32_t max_connections = 0;
   int32_t max_worker_processes = 0;
@@ -78,7 +78,7 @@ Result<ParameterChange> parse_parameter_change(const pg::DecodedRecord& record);
 Result<pg::RelTag> parse_smgr_create(const pg::DecodedRecord& record);
 // SMGR/TRUNCATE. `nblocks` is the new size of the main fork. vm_truncation() gives the size of the visibility map.
 struct SmgrTruncate {
-  pg::RelTag rel;  // forknum kMain
+  pg::RelTag rel;  // The truncated relation. Its forknum is always kMain, whichever forks are truncated.
   uint32_t nblocks = 0;
   bool main = false;  // SMGR_TRUNCATE_HEAP
   bool vm = false;
@@ -86,31 +86,32 @@ struct SmgrTruncate {
 };
 Result<SmgrTruncate> parse_smgr_truncate(const pg::DecodedRecord& record);
 
-// DBASE. The operation codes depend on the version: 14 has CREATE and DROP, 15 has FILE_COPY, WAL_LOG and DROP.
+// The operation of a record that creates or drops a database (RM_DBASE_ID). The codes in the WAL depend on the version:
+// PostgreSQL 14 has CREATE and DROP, and later versions have CREATE_FILE_COPY, CREATE_WAL_LOG and DROP.
 enum class DbaseOp : uint8_t { kCreateFileCopy, kCreateWalLog, kDrop };
 struct DbaseRecord {
   DbaseOp op = DbaseOp::kDrop;
   uint32_t dbnode = 0;
-  uint32_t spcnode = 0;     // only for a create
-  uint32_t src_dbnode = 0;  // only for a file copy
+  uint32_t spcnode = 0;     // The new database's tablespace. Set only if the record creates a database.
+  uint32_t src_dbnode = 0;  // The source database. Set only for kCreateFileCopy.
   uint32_t src_spcnode = 0;
   std::vector<uint32_t> drop_spcnodes;
 };
 Result<DbaseRecord> parse_dbase(const pg::DecodedRecord& record, int pg_version);
 
-// TBLSPC.
+// The content of a record that creates or drops a tablespace (RM_TBLSPC_ID).
 struct TblspcRecord {
   bool create = false;
   uint32_t spcnode = 0;
-  std::string_view path;  // only for a create
+  std::string_view path;  // The tablespace's location. Set only if `create` is true.
 };
 Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record);
 
 // RELMAP/UPDATE: the new content of pg_filenode.map.
 struct RelmapUpdate {
-  uint32_t dbnode = 0;  // 0: the shared map
+  uint32_t dbnode = 0;  // The database's OID, or 0 for the map of the shared catalogs.
   uint32_t spcnode = 0;
-  ByteView map;  // 512 bytes (15), 524 (16 and later)
+  ByteView map;  // The file's content: 512 bytes up to PostgreSQL 15, and 524 bytes since 16.
 };
 Result<RelmapUpdate> parse_relmap_update(const pg::DecodedRecord& record);
 
@@ -121,19 +122,20 @@ Result<uint64_t> parse_slru_zero_page(const pg::DecodedRecord& record, int pg_ve
 struct SlruTruncate {
   uint64_t cutoff_page = 0;
   uint32_t oldest_xid = 0;
-  uint32_t oldest_xid_db = 0;  // CLOG only
+  uint32_t oldest_xid_db = 0;  // The database that contains oldest_xid. Set only for CLOG/TRUNCATE.
 };
 Result<SlruTruncate> parse_slru_truncate(const pg::DecodedRecord& record, int pg_version);
 // Returns whether the segment lies entirely before `cutoff_page` and can be removed, as SimpleLruTruncate decides it.
 // The comparison uses the wraparound order of the segment's SLRU.
 bool slru_segment_is_before(pg::SlruSegment segment, uint64_t cutoff_page, int pg_version);
 
-// The content of a MULTIXACT/CREATE_ID record. After it, nextMulti must be greater than `mid`, and nextMultiOffset at
-// least offset + members.size().
+// One member of a multixact: a transaction and its lock mode (PostgreSQL's MultiXactStatus).
 struct MultixactMember {
   uint32_t xid = 0;
   uint32_t status = 0;
 };
+// The content of a MULTIXACT/CREATE_ID record. After the record, nextMulti must be greater than `mid`, and
+// nextMultiOffset must be at least offset + members.size().
 struct MultixactCreate {
   uint32_t mid = 0;
   uint32_t offset = 0;
@@ -143,38 +145,39 @@ struct MultixactCreate {
 };
 Result<MultixactCreate> parse_multixact_create(const pg::DecodedRecord& record);
 
-// MULTIXACT/TRUNCATE_ID.
+// The content of a MULTIXACT/TRUNCATE_ID record, which removes old multixacts and their members.
 struct MultixactTruncate {
   uint32_t oldest_multi_db = 0;
   uint32_t start_off = 0;  // Multixact ids in [start_off, end_off) are removed. end_off is the new oldest multixact.
   uint32_t end_off = 0;
-  uint32_t start_memb = 0;  // member offsets
+  uint32_t start_memb = 0;  // The members at the offsets [start_memb, end_memb) are removed.
   uint32_t end_memb = 0;
 };
 Result<MultixactTruncate> parse_multixact_truncate(const pg::DecodedRecord& record);
 // Returns whether the record removes this segment of the members or offsets SLRU.
 bool multixact_segment_is_truncated(const MultixactTruncate& truncate, pg::SlruSegment segment);
 
-// STANDBY/RUNNING_XACTS.
+// The content of a STANDBY/RUNNING_XACTS record, which lists the transactions that were running when it was written.
 struct RunningXacts {
   uint32_t next_xid = 0;
   uint32_t oldest_running_xid = 0;
   uint32_t latest_completed_xid = 0;
   bool subxid_overflow = false;
-  std::vector<uint32_t> xids;  // top-level, then subtransactions
+  std::vector<uint32_t> xids;  // The running top-level transactions, followed by the subtransactions.
 };
 Result<RunningXacts> parse_running_xacts(const pg::DecodedRecord& record);
 
-// REPLORIGIN.
+// The content of a record that sets the progress of a replication origin or drops the origin (RM_REPLORIGIN_ID).
 struct ReplOriginRecord {
   bool set = false;  // True for SET, false for DROP.
   uint16_t origin_id = 0;
-  Lsn remote_lsn;         // Only for SET.
-  bool backward = false;  // Only for SET: the origin may also move to an earlier position.
+  Lsn remote_lsn;  // The origin's new replication progress. Valid only if `set` is true.
+  // True if the record may also move the origin's progress backward. Valid only if `set` is true.
+  bool backward = false;
 };
 Result<ReplOriginRecord> parse_repl_origin(const pg::DecodedRecord& record);
 
-// LOGICALMSG/MESSAGE.
+// The content of a LOGICALMSG/MESSAGE record, such as pg_logical_emit_message() writes.
 struct LogicalMessage {
   uint32_t dbnode = 0;
   bool transactional = false;

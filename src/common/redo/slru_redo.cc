@@ -104,7 +104,7 @@ void set_multixact_offsets(const MultixactCreate& create, uint32_t page_number, 
 
 void set_multixact_members(const MultixactCreate& create, uint32_t page_number, MutableByteView page) {
   for (size_t i = 0; i < create.members.size(); ++i) {
-    const uint32_t offset = create.offset + static_cast<uint32_t>(i);  // wraps around
+    const uint32_t offset = create.offset + static_cast<uint32_t>(i);  // Member offsets wrap around at 2^32.
     if (offset / kMembersPerPage != page_number) continue;
     const uint32_t index = offset % kMembersPerPage;
     std::byte* group = page.data() + index / kMembersPerGroup * kMemberGroupSize;

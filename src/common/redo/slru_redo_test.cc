@@ -36,7 +36,7 @@ uint32_t clog_status(const PageBytes& page, uint32_t xid) {
 Bytes commit_with_subxacts(std::vector<uint32_t> subxids) {
   ByteWriter main;
   main.u64(123456);   // time
-  main.u32(1u << 1);  // xinfo: subtransactions
+  main.u32(1u << 1);  // xinfo: the record has a list of subtransactions
   main.u32(static_cast<uint32_t>(subxids.size()));
   for (const uint32_t xid : subxids) main.u32(xid);
   return main.take();
@@ -45,11 +45,11 @@ Bytes commit_with_subxacts(std::vector<uint32_t> subxids) {
 TEST(Slru, ACommitWritesClogAndCommitTimestampsOfAllItsTransactions) {
   // xid 32767 is the last of clog page 0; its subtransactions lie on page 1 and on page 0.
   TestRecord commit(pg::Rmgr::kXact, 0x80, commit_with_subxacts({32768, 32770, 5}), 32767);
-  EXPECT_EQ(effects(commit),
-            (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false},
-                                      {SlruKind::kClog, 0, 1, false},
-                                      {SlruKind::kCommitTs, 0, 0, false},
-                                      {SlruKind::kCommitTs, 1, 8, false}}));  // page 40 of 819 entries each
+  // A commit timestamp page holds 819 xids, so xids 32767 to 32770 are on page 40, which is page 8 of segment 1.
+  EXPECT_EQ(effects(commit), (std::vector<SlruPageRef>{{SlruKind::kClog, 0, 0, false},
+                                                       {SlruKind::kClog, 0, 1, false},
+                                                       {SlruKind::kCommitTs, 0, 0, false},
+                                                       {SlruKind::kCommitTs, 1, 8, false}}));
   PageBytes page{};
   ASSERT_TRUE(apply(commit, {SlruKind::kClog, 0, 0, false}, page));
   EXPECT_EQ(clog_status(page, 32767), 1u);
@@ -69,7 +69,7 @@ TEST(Slru, ACommitWritesClogAndCommitTimestampsOfAllItsTransactions) {
 TEST(Slru, AnAbortWritesClogOnlyAndAPreparedOneTakesTheXidFromItsBody) {
   ByteWriter main;
   main.u64(1);
-  main.u32(1u << 4);  // xinfo: two-phase
+  main.u32(1u << 4);  // xinfo: the record has the xid of a prepared transaction
   main.u32(900);
   const Bytes body = main.take();
   TestRecord abort(pg::Rmgr::kXact, 0xC0, body, 0);

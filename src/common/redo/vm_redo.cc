@@ -22,7 +22,7 @@ VmPosition vm_position(uint32_t heap_blkno) {
   return VmPosition{pg::kPageHeaderSize + index / 4, index % 4 * 2};
 }
 
-// A heap block whose bits a record clears.
+// A heap block whose visibility map bits a record clears.
 struct VmClear {
   pg::RelTag heap;
   uint32_t heap_blkno;
@@ -92,14 +92,15 @@ bool clear_on_map_page(const pg::DecodedRecord& record, uint32_t map_blkno, Muta
   return changed;
 }
 
-// HEAP2/VISIBLE, block 0 (the map); block 1 is the heap page.
+// Replays a HEAP2/VISIBLE record on the visibility map page (block 0), by setting the bits of the heap page (block 1).
 Status set_visible(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(kVisibleSize));
   const pg::BlockRef* heap = redo.record.block(1);
   if (heap == nullptr || vm_blkno_of(heap->blkno) != redo.context.blkno)
     return redo_error("visibility map page does not cover the record's heap block");
   if (pg::page_is_new(redo.page)) pg::page_init(redo.page, 0);
-  const uint8_t flags = redo.main_field<uint8_t>(kVisibleFlagsAt) & kVmAllBits;  // 16 and later add bits of their own
+  // PostgreSQL 16 and later log additional flags in this field, which must not be written to the visibility map.
+  const uint8_t flags = redo.main_field<uint8_t>(kVisibleFlagsAt) & kVmAllBits;
   if (flags == get_vm_bits(redo.page, heap->blkno)) return {};
   const VmPosition at = vm_position(heap->blkno);
   redo.page[at.byte] |= static_cast<std::byte>(flags << at.shift);

@@ -9,8 +9,8 @@ namespace helium::redo {
 
 namespace {
 
-constexpr uint8_t kHasInfo = 0x80;  // xl_info: an xinfo field follows the time
-// xinfo
+constexpr uint8_t kHasInfo = 0x80;  // A flag in xl_info: an xinfo field follows the record's timestamp.
+// Bits of the xinfo field, which indicate the optional parts that a commit or abort record contains.
 constexpr uint32_t kHasDbInfo = 1u << 0;
 constexpr uint32_t kHasSubxacts = 1u << 1;
 constexpr uint32_t kHasRelfilenodes = 1u << 2;
@@ -123,7 +123,8 @@ Result<XactEnd> parse_xact_end(const pg::DecodedRecord& record, int pg_version) 
 
 Result<XactPrepare> parse_xact_prepare(const pg::DecodedRecord& record, int pg_version) {
   if (!is_xact(record) || xact_op(record.info) != kXactPrepare) return redo_error("not a PREPARE record");
-  // xl_xact_prepare: magic, total_len, xid, database u32; prepared_at i64; owner, nsubxacts, … ; gidlen u16.
+  // The main data starts with the header xl_xact_prepare: magic, total_len, xid and database (u32 each), prepared_at
+  // (i64), owner, nsubxacts and more, then gidlen (u16). PostgreSQL 15 added 8 bytes before gidlen.
   const size_t gidlen_at = pg_version >= 15 ? 54 : 46;
   const size_t header_size = pg_version >= 15 ? 72 : 64;
   const ByteView data = record.main_data;

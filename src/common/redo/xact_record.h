@@ -18,7 +18,7 @@
 
 namespace helium::redo {
 
-// Operations: xl_info & 0x70.
+// The operation codes of transaction records (xl_info & 0x70).
 inline constexpr uint8_t kXactCommit = 0x00;
 inline constexpr uint8_t kXactPrepare = 0x10;
 inline constexpr uint8_t kXactAbort = 0x20;
@@ -34,13 +34,14 @@ struct DroppedStats {
   uint64_t objid = 0;
 };
 
-// COMMIT, COMMIT_PREPARED, ABORT, ABORT_PREPARED.
+// The content of a record that ends a transaction: COMMIT, COMMIT_PREPARED, ABORT or ABORT_PREPARED.
 struct XactEnd {
   bool commit = false;
-  bool prepared = false;  // A two-phase transaction ends, so its state file is removed.
+  bool prepared = false;  // True if the transaction was prepared, so that its file in pg_twophase must be removed.
   uint32_t xid = 0;       // The id of the transaction that ends, or 0 if it had none.
   std::vector<uint32_t> subxids;
-  std::vector<pg::RelTag> dropped_rels;  // forknum is kMain, but all forks are dropped.
+  // The relations to drop. Each tag names the main fork, but all forks are dropped.
+  std::vector<pg::RelTag> dropped_rels;
   std::vector<DroppedStats> dropped_stats;
   int64_t time = 0;  // TimestampTz: microseconds since 2000-01-01
   uint32_t xinfo = 0;
@@ -58,7 +59,8 @@ bool is_xact_end(const pg::DecodedRecord& record);
 // this time with the record's LSN, so that it can find the LSN for a timestamp.
 std::optional<int64_t> xact_end_time(const pg::DecodedRecord& record);
 
-// PREPARE. The two-phase file is `state` followed by its CRC-32C (little-endian).
+// The content of a PREPARE record. The transaction's file in pg_twophase is `state` followed by its CRC-32C
+// (little-endian).
 struct XactPrepare {
   uint32_t xid = 0;
   uint32_t dbnode = 0;
@@ -75,7 +77,7 @@ Bytes twophase_file(ByteView state);
 // Returns a name like "000002A5" up to version 16, and like "00000000000002A5" from 17 on.
 std::string twophase_file_name(uint64_t full_xid, int pg_version);
 
-// ASSIGNMENT.
+// The content of an ASSIGNMENT record, which associates subtransactions with their top-level transaction.
 struct XactAssignment {
   uint32_t top_xid = 0;
   std::vector<uint32_t> subxids;

@@ -56,7 +56,8 @@ void MembershipChange::add_contacts(const wire::Membership& membership) {
 void MembershipChange::on_reply(uint64_t from, const wire::MembershipReply& reply) {
   if (reply.safekeeper_id != from || !wire::is_valid_membership(reply.membership)) return;
   add_contacts(reply.membership);
-  // Replies may be reordered. An acceptor's generation and promise never decrease, so keep the highest.
+  // Replies may arrive out of order. A safekeeper's membership generation and the generation that it has promised never
+  // decrease, so the reply with the highest values is the newest. Keep that one.
   const auto recency = [](const wire::MembershipReply& r) {
     return std::tuple(r.membership.generation, r.promised_generation, !r.filling, r.term, r.log_term, r.flush_lsn);
   };
@@ -89,8 +90,8 @@ const wire::Membership* MembershipChange::newest() const {
   return highest;
 }
 
-// Returns true if a quorum has accepted exactly this membership. A later changer that queries any quorum of this
-// membership, or of its predecessor, is then certain to learn of it.
+// Returns true if a quorum has accepted exactly this membership. Any process that later changes the membership, and
+// queries a quorum of this membership or of its predecessor, is then certain to learn of it.
 bool MembershipChange::is_in_force(const wire::Membership& membership) const {
   return is_quorum(membership, replied([&](const auto& reply) { return reply.membership == membership; }));
 }
@@ -143,7 +144,7 @@ wire::Membership MembershipChange::next(const wire::Membership& current) const {
   return after;
 }
 
-// -- a round ---------------------------------------------------------------------------------------------------------
+// -- advancing the change after each round of requests ---------------------------------------------------------------
 
 void MembershipChange::advance() {
   if (is_finished()) return;
@@ -157,8 +158,8 @@ void MembershipChange::advance() {
   advance_from(wire::Membership(*current));
 }
 
-// Returns true, and clears the proposed membership, if a quorum has accepted it or another changer was promised a
-// higher generation.
+// Returns true, and clears proposal_, if the proposed membership needs no more requests. That is the case if a quorum
+// has accepted it, or if a safekeeper has promised or accepted a higher generation for a concurrent membership change.
 bool MembershipChange::check_proposal() {
   const bool outbid = !replied([&](const auto& reply) {
                          return reply.promised_generation > ballot_ || reply.membership.generation > ballot_;
@@ -173,8 +174,9 @@ bool MembershipChange::check_proposal() {
   return true;
 }
 
-// Returns true while the new member's timeline still has to be created. That must happen before any other safekeeper
-// learns of the joint membership, and only then. Replies from new members of other changes are ignored.
+// Returns true while the timeline still has to be created on the safekeeper that is being added. It must be created
+// before any other safekeeper learns of the joint membership (the old and new members together), and never afterwards.
+// Only a reply with exactly the proposed membership shows that it was created.
 bool MembershipChange::must_create() const {
   if (!creates_) return false;
   const auto accepted = replied([&](const auto& reply) { return reply.membership == *proposal_; });
@@ -244,12 +246,13 @@ void MembershipChange::check_added_members_exist(const wire::Membership& current
   }
 }
 
-// -- filling ---------------------------------------------------------------------------------------------------------
+// -- filling: new members copy WAL until they may count toward quorums -----------------------------------------------
 
 // Computes the term and WAL that new members must have before they count toward quorums. That is the highest term and
-// log reported by a majority of the old members after they accepted the joint membership. Any such majority is valid at
-// any later time, so the least demanding one is chosen, once. The lowest term has priority, because the new members
-// must promise that term, which stops a compute of an earlier term.
+// the most advanced WAL reported by a majority of the old members after they accepted the joint membership. The values
+// of any such majority are safe and stay safe, so the majority with the lowest values is chosen, once per generation. A
+// low term matters more than short WAL, because the new members must promise that term and then refuse WAL from a
+// running compute that has an earlier one.
 std::optional<MembershipChange::Threshold> MembershipChange::threshold(const wire::Membership& joint) const {
   std::vector<const wire::MembershipReply*> old;
   for (const wire::Member& member : joint.members) {
@@ -274,8 +277,8 @@ bool MembershipChange::meets_threshold(const wire::MembershipReply& reply, const
          rank(reply) >= std::tuple(threshold.log_term, threshold.flush_lsn);
 }
 
-// Returns true if all added members, and a majority of new_members, meet the threshold. The removed members are then no
-// longer needed.
+// Returns true if all added members, and a majority of new_members, have the term and WAL that threshold() requires.
+// The members that are being removed are then no longer needed.
 bool MembershipChange::is_filled(const wire::Membership& joint) const {
   if (planted(Bug::kNewMemberVotesEmpty)) return true;
   if (!threshold_ || fill_generation_ != joint.generation) return false;
@@ -285,8 +288,8 @@ bool MembershipChange::is_filled(const wire::Membership& joint) const {
          std::ranges::all_of(added_members(joint), [&](uint64_t id) { return ready.contains(id); });
 }
 
-// Returns true if a target member has an older generation and cannot accept this one, because it promised another
-// changer a higher one.
+// Returns true if a safekeeper that must be a member after the change cannot accept `current`. That happens if it still
+// has an older membership and has promised a generation above that of `current` to another membership change.
 bool MembershipChange::is_blocked_by_promise(const wire::Membership& current) const {
   return std::ranges::any_of(
       current.is_joint() ? current.new_members : current.members, [&](const wire::Member& member) {
@@ -311,7 +314,7 @@ MembershipChange::Progress MembershipChange::progress() const {
   return progress;
 }
 
-// -- a ballot --------------------------------------------------------------------------------------------------------
+// -- the prepare phase: getting a quorum to promise the next generation number ---------------------------------------
 
 void MembershipChange::prepare(const wire::Membership& current) {
   uint32_t highest = current.generation;
@@ -333,9 +336,10 @@ void MembershipChange::prepare(const wire::Membership& current) {
   (void)check_proposal();
 }
 
-// Returns true if enough members have promised this changer the generation ballot_. A joint membership needs a majority
-// of both lists. A stable one that no quorum has accepted yet also needs a majority of `previous`, so that a changer
-// that reaches only those members cannot decide differently.
+// Returns true if enough safekeepers have promised the generation number ballot_ to this process. If `current` is
+// joint, that takes a majority of both the old and the new members. If it is not joint and no quorum has accepted it
+// yet, it also takes a majority of the previous members. Otherwise a concurrent membership change that reaches only the
+// previous members could decide on a different membership.
 bool MembershipChange::is_prepared(const wire::Membership& current) const {
   if (planted(Bug::kChangerSkipsPrepare)) return true;
   const auto promised =
@@ -417,8 +421,9 @@ std::vector<MembershipChange::Request> MembershipChange::requests() const {
     case State::kFilling: add_fill_requests(out); break;
     case State::kCleaning: {
       const wire::Membership& current = *newest();
-      // Delete a removed member only when all current members have the new membership. Until then, those that have it
-      // could be lost, and only a majority of the previous members could prove that nothing else was decided.
+      // Delete the timeline from a removed safekeeper only when all current members have accepted the new membership.
+      // Until then, the members that have accepted it could fail. A later membership change would then need a majority
+      // of the previous members, including the removed one, to establish that no other membership was decided.
       const auto up_to_date = replied([&](const auto& reply) { return reply.membership == current; });
       const bool all_up_to_date = std::ranges::all_of(
           current.members, [&](const wire::Member& member) { return up_to_date.contains(member.id); });

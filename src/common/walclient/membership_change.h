@@ -38,11 +38,11 @@ class MembershipChange {
     uint64_t remove = 0;              // Id of the member to remove.
     wire::Member add;                 // The member to add.
     bool abort = false;               // Revert an unfinished change to the old members.
-    std::vector<wire::Member> known;  // Initial addresses. More are learned from responses.
+    std::vector<wire::Member> known;  // The safekeepers to contact first. Others are learned from responses.
   };
   explicit MembershipChange(Config config);
 
-  // -- one round ------------------------------------------------------------------------------------------------------
+  // -- the requests and responses of one round ------------------------------------------------------------------------
   struct GetState {};  // Requests the acceptor's current state.
   // Creates the timeline on the new member with this joint membership. The member starts out filling, which means that
   // it copies WAL and does not count toward quorums yet. If the timeline exists, the message acts as an AcceptRequest.
@@ -80,7 +80,8 @@ class MembershipChange {
   State state() const { return state_; }
   bool is_finished() const { return state_ == State::kDone || state_ == State::kFailed; }
   const std::string& error() const { return error_; }  // In kFailed, the problem and how to fix it.
-  // Returns true if another changer interfered in the last round. The caller should then sleep longer.
+  // Returns true if the last round found that a concurrent membership change has taken the generation number that this
+  // one wanted, or a higher one. The caller should then sleep longer before the next round.
   bool was_outbid() const { return outbid_; }
 
   // Returns the membership with the highest generation seen, or null before the first response.
@@ -135,16 +136,18 @@ class MembershipChange {
   bool outbid_ = false;
   std::map<uint64_t, wire::Member> contacts_;
   std::map<uint64_t, wire::MembershipReply> replies_;  // The latest reply of each safekeeper.
-  std::set<uint64_t> missing_;                // Safekeepers whose last response was that they lack the timeline.
-  uint32_t ballot_ = 0;                       // The generation being prepared, or 0.
-  std::optional<wire::Membership> proposal_;  // The prepared membership of generation ballot_.
-  bool creates_ = false;                      // proposal_ adds a member, whose timeline must be created first.
+  std::set<uint64_t> missing_;  // Safekeepers whose last response was that they lack the timeline.
+  // The generation number that this process asks the safekeepers to promise for the next membership, or 0 if none.
+  uint32_t ballot_ = 0;
+  // The membership that the safekeepers are asked to accept, after a quorum has promised its generation (ballot_).
+  std::optional<wire::Membership> proposal_;
+  bool creates_ = false;  // proposal_ adds a member, whose timeline must be created first.
   std::set<uint64_t> deleted_;
   int cleaning_rounds_ = 0;
   // The term and WAL that new members must have in the joint membership of generation fill_generation_.
   std::optional<Threshold> threshold_;
   uint32_t fill_generation_ = 0;
-  int stalled_rounds_ = 0;  // Consecutive filling rounds without progress.
+  int stalled_rounds_ = 0;  // The number of consecutive rounds in which the new member has copied no WAL.
   Lsn previous_fill_lsn_;
 };
 

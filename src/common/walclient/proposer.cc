@@ -10,7 +10,8 @@
 namespace helium::walclient {
 namespace {
 
-// Returns true if a message sent in generation `sent_in` counts in `generation`.
+// Returns true if a vote or acknowledgement that was sent in membership generation `sent_in` counts toward a quorum of
+// `generation`. The two must be equal, unless a test has enabled a deliberate bug.
 bool counts_in(uint32_t sent_in, uint32_t generation) {
   return sent_in == generation || (planted(Bug::kOldGenerationAccepted) && sent_in > generation);
 }
@@ -32,7 +33,8 @@ bool Proposer::on_greeting(uint64_t safekeeper_id, const AcceptorState& state) {
 
 bool Proposer::on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership) {
   if (!wire::is_valid_membership(membership)) return false;
-  // Nothing can be committed in a generation below the one that last committed.
+  // Ignore a membership that is older than the one in which WAL was last committed, because no more WAL can be
+  // committed in it.
   const bool is_obsolete = commit_lsn_.is_valid() && membership.generation < memberships_.begin()->first;
   const bool is_new = !is_obsolete && memberships_.try_emplace(membership.generation, membership).second;
   Acceptor& acceptor = acceptors_[safekeeper_id];
@@ -104,7 +106,8 @@ std::optional<wire::VoteRequest> Proposer::log_term_probe(uint64_t safekeeper_id
   if (!was_ever_elected() || found == acceptors_.end()) return std::nullopt;
   const Acceptor& acceptor = found->second;
   if (!acceptor.is_greeted || acceptor.filling || acceptor.probe_replied || acceptor.term <= won_) return std::nullopt;
-  // No probe is needed, because this acceptor gets the vote request of the current election.
+  // This safekeeper has promised the term of our own running election. It needs no separate request to reveal the term
+  // of its WAL, because it gets that election's vote request.
   if (election_ == Election::kWaiting && acceptor.term == term_) return std::nullopt;
   const auto membership = memberships_.find(acceptor.generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return std::nullopt;
@@ -116,8 +119,9 @@ EarlierTerms Proposer::terms() const {
   for (const auto& [id, acceptor] : acceptors_) {
     if (!follows_later_start(id)) highest = std::max(highest, acceptor.term);
   }
-  // A candidate that competed during our election has had time to win, so the next proposer need not wait for it. A
-  // candidate that appeared while we were committing may still win, so its term does not count as settled.
+  // `settled` is the highest term whose promises this compute's next proposer may ignore. If this proposer never
+  // committed, every competing compute that it saw has had time to win its election, so all known terms are settled. If
+  // it did commit, a compute that requested a later term since then may still win, so only terms up to term_ are.
   const uint64_t settled = commit_lsn_.is_valid() ? term_ : highest;
   return {
       .highest = highest, .settled = settled, .won = won_, .was_elected = was_ever_elected(), .owned = earlier_.owned};
@@ -195,7 +199,8 @@ wire::VoteRequest Proposer::vote_request() const {
 Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteReply& reply) {
   observe_term(safekeeper_id, reply.term);
   const auto acceptor = acceptors_.find(safekeeper_id);
-  if (!reply.granted && acceptor != acceptors_.end()) {  // A member that voted for us follows no other term.
+  // Only a refusal can reveal WAL of a later term, because a member that granted its vote has promised our term.
+  if (!reply.granted && acceptor != acceptors_.end()) {
     acceptor->second.probe_replied = true;
     observe_log_term(safekeeper_id, log_term_at(reply.history, reply.flush_lsn));
     if (planted(Bug::kRefusalStopsCompute) && earlier_.was_elected && term_ != 0) fenced_by_ = reply.term;
@@ -211,8 +216,8 @@ Proposer::Election Proposer::on_vote(uint64_t safekeeper_id, const wire::VoteRep
 }
 
 // Re-evaluates the election. Until the term's start LSN is committed, the election is lost if the members that can
-// still accept this term are no quorum.
-// Afterwards, promises of later terms are ignored, because their candidate may never have been elected.
+// still accept this term do not form a quorum. Afterwards, a member's promise of a later term is ignored, because the
+// compute that requested that term may never have been elected.
 void Proposer::update_state() {
   check_later_starts();
   if (!commit_lsn_.is_valid()) return update_election();
@@ -255,8 +260,8 @@ void Proposer::update_election() {
              (!is_quorum(membership, possible) || !is_quorum(membership, following))) {
     election_ = Election::kLost;
   }
-  // The term's start LSN can be committed only in the generation of the votes, because members of a later one may never
-  // have voted.
+  // A won election is lost again if no quorum of the membership that voted can still accept this term. Only that
+  // membership can commit the term's start LSN, because the members of a later one may never have voted.
   if (election_ == Election::kWon && !is_quorum(membership, following)) election_ = Election::kLost;
   if (election_ == Election::kLost) {
     for (auto& [id, acceptor] : acceptors_) acceptor.is_greeted = false;
@@ -267,7 +272,8 @@ void Proposer::win() {
   const wire::VoteReply* best = nullptr;
   for (const auto& [id, vote] : votes_) {
     if (!vote.granted) continue;
-    // Rule 1: compare the log term first, and then flush_lsn.
+    // The voter with the most advanced WAL determines where the new term starts. Compare the term of each voter's last
+    // WAL first, and then its flush_lsn (rule 1 in docs/internals/invariants.md).
     const auto rank = [](const wire::VoteReply& v) {
       return std::tuple(log_term_at(v.history, v.flush_lsn), v.flush_lsn);
     };
@@ -294,10 +300,12 @@ bool Proposer::on_ack(uint64_t safekeeper_id, const wire::AppendReply& ack) {
   observe_term(safekeeper_id, ack.term);
   observe_log_term(safekeeper_id, ack.log_term);
   update_state();
-  // Rule 5: a reply from before this term's vote, or after a later vote, is void. Rule 2: a member counts once its log
-  // term is this term. Rule 8: a filling member does not count.
+  // An acknowledgement counts toward a commit only if the member's promised term is exactly this term, the term of its
+  // last WAL is this term too, and it is not a new member that is still copying WAL (rules 5, 2 and 8 in
+  // docs/internals/invariants.md).
   if (election_ != Election::kWon || ack.term != term_ || ack.log_term != term_ || ack.filling) return false;
-  // Rule 9: an acknowledgement counts only in the generation in which it was sent.
+  // An acknowledgement counts only toward a quorum of the membership generation in which it was sent (rule 9 in
+  // docs/internals/invariants.md).
   const uint32_t generation = counts_in(ack.generation, vote_generation_) ? vote_generation_ : ack.generation;
   const auto membership = memberships_.find(generation);
   if (membership == memberships_.end() || !wire::is_member(membership->second, safekeeper_id)) return false;
@@ -323,7 +331,8 @@ std::vector<uint64_t> Proposer::members_with(Lsn upto) const {
   for (const auto& [id, acked] : acked_) {
     if (acked.lsn >= upto) members.push_back(id);
   }
-  // The donor's WAL equals this term's WAL up to start_lsn_, even before the donor has adopted the term's history.
+  // The donor is the voter whose WAL determined start_lsn_. It has this term's WAL up to that LSN even before it has
+  // acknowledged anything.
   if (upto <= start_lsn_ && std::ranges::find(members, donor_) == members.end()) members.push_back(donor_);
   return members;
 }

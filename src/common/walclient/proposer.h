@@ -36,14 +36,14 @@ namespace helium::walclient {
 // requested.
 struct EarlierTerms {
   uint64_t highest = 0;  // The highest term requested or seen. The next term is higher.
-  // Terms up to this one were requested by this compute or were never won, so the compute does not wait for their
-  // candidates.
+  // Every term up to this one was requested by this compute or was never won. If a safekeeper has promised such a term,
+  // the proposer does not wait for another compute to win it, and requests a higher term.
   uint64_t settled = 0;
   uint64_t won = 0;  // The last term that this compute won. WAL of a later term comes from another compute.
   // If true, this compute was elected before, so it must stop if another compute has written WAL since.
   bool was_elected = false;
-  // The terms that this compute's token allows. It requests no others, so it can never win against a compute that was
-  // started later, whose token allows only higher terms.
+  // The range of terms that this compute's authentication token allows. The compute requests no other terms, so it can
+  // never win against a compute that was started later, whose token allows only higher terms.
   wire::TermRange owned{};
   friend bool operator==(const EarlierTerms&, const EarlierTerms&) = default;
 };
@@ -58,10 +58,12 @@ class Proposer {
     bool filling = false;
     wire::Membership membership;
   };
-  // Records an acceptor's state. Returns true if its membership is new. The host then connects to all_members(newest())
-  // and sends that membership to lagging acceptors.
+  // Records the state from a safekeeper's reply to the greeting, the first message on a connection. Returns true if the
+  // membership in it was not known before. The caller must then connect to all_members(newest()), and send that
+  // membership to the safekeepers that have an older one.
   bool on_greeting(uint64_t safekeeper_id, const AcceptorState& state);
-  // Like on_greeting(), but for a refusal. The acceptor's state is recorded, but it does not count as available.
+  // Like on_greeting(), but for a term and membership that a safekeeper reported in another message, such as a refusal.
+  // This call does not make the safekeeper count as available for an election.
   bool on_membership(uint64_t safekeeper_id, uint64_t term, const wire::Membership& membership);
   // Records that the connection is lost, so that the acceptor no longer counts as available.
   void on_disconnected(uint64_t safekeeper_id);
@@ -92,17 +94,19 @@ class Proposer {
   // to greetings since the last attempt, so a proposer that cannot win never raises any acceptor's term. New members
   // that are still copying WAL and members with a competing_term() do not count.
   std::optional<uint64_t> next_term() const;
-  // Returns the term that this member has promised to a competing compute, if this proposer must respect that promise.
-  // There are two cases:
+  // Returns the term that this member has promised to a competing compute, if this proposer must not override that
+  // promise with a higher term. There are two cases:
   // - The term belongs to a compute that was started later (see common/wire/term_range.h).
-  // - This compute was elected before, and the term is above EarlierTerms::settled. Its candidate may win it for as
-  //   long as this proposer exists. If this proposer is not elected, the compute's next proposer ignores the promise.
+  // - This compute was elected before, and the term is above EarlierTerms::settled. The competing compute is given the
+  //   lifetime of this proposer to win that term. If this proposer is never elected, this compute's next proposer
+  //   ignores the promise.
   std::optional<uint64_t> competing_term(uint64_t safekeeper_id) const;
 
   // Starts an election for `term`, which comes from next_term(), and discards earlier votes. Send the request only to
   // acceptors of its generation.
   wire::VoteRequest request_votes(uint64_t term);
-  wire::VoteRequest vote_request() const;  // Returns that request again, for an acceptor that (re)connects.
+  // Returns the request of the last request_votes() call again, for a safekeeper that connects or reconnects.
+  wire::VoteRequest vote_request() const;
 
   enum class Election { kWaiting, kWon, kLost };
   // Records a vote. Returns kWon exactly once, when the quorum is complete. kLost means that this term can no longer be
@@ -123,16 +127,17 @@ class Proposer {
   // Returns the members known to hold this term's log durably up to `upto`.
   std::vector<uint64_t> members_with(Lsn upto) const;
 
-  // Returns the term of another compute that has taken over the timeline. That is the case if this compute was elected
-  // and a member has WAL of a later term. Promises of a later term are not enough, with one exception: they were made
-  // to a compute that was started later, and the remaining members are no quorum. This compute's token allows no term
-  // that could override those.
+  // Returns the term of another compute that has taken over the timeline, or nullopt if none has. A takeover is certain
+  // if this compute was elected and a member has WAL of a later term. Mere promises of a later term count only if they
+  // were made to a compute that was started later and the remaining members do not form a quorum. This compute can then
+  // never win again, because its authentication token allows only lower terms.
   std::optional<uint64_t> fenced_by() const { return fenced_by_; }
   // Returns true if the acceptor has promised a later term, and so accepts no more WAL of this one.
   bool promised_later_term(uint64_t safekeeper_id) const;
-  // Returns true if commits are blocked only by promises of a later term. That is, the connected acceptors in `reached`
-  // that still accept this term are no quorum, but would be one together with those that promised_later_term(). Unless
-  // another compute wins a later term, this compute must restart and win one.
+  // Returns true if commits are blocked only because safekeepers have promised a later term. `reached` holds the ids of
+  // the connected safekeepers. Those that still accept this term do not form a quorum, but would together with those
+  // for which promised_later_term() is true. Unless another compute wins a later term, this compute must restart and
+  // win one.
   bool is_abandoned(const std::set<uint64_t>& reached) const;
 
   // Returns the terms to pass to the same compute's next proposer.
@@ -143,7 +148,8 @@ class Proposer {
     uint64_t term = 0;
     uint32_t generation = 0;
     bool filling = false;
-    bool is_greeted = false;     // Greeted since the last attempt, and still connected.
+    // True if the safekeeper has replied to a greeting since the last election attempt and is still connected.
+    bool is_greeted = false;
     bool probe_replied = false;  // Has replied to log_term_probe() since its greeting.
   };
   // The flush LSN that a member has acknowledged in this term and in `generation`. It is at least start_lsn_.

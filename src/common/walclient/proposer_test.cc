@@ -40,7 +40,8 @@ Proposer candidate(uint64_t term) {
   return proposer;
 }
 
-// Returns a proposer elected by 1 and 2 in generation 1, with its start committed at 1000.
+// Returns a proposer that safekeepers 1 and 2 have elected in membership generation 1. Its term starts at LSN 1000,
+// which is already committed.
 Proposer elected_proposer(uint64_t term) {
   Proposer proposer = candidate(term);
   proposer.on_vote(1, vote(term, {}, Lsn(1000)));
@@ -89,7 +90,8 @@ TEST(ProposerElection, EarlierVotesForTheSameComputeAreNoConflict) {
   EXPECT_EQ(proposer.fenced_by(), std::nullopt);
 }
 
-// Member 3 voted for a compute that died or cannot get a second vote.
+// Safekeeper 3 has promised a later term to another compute, which died or cannot get a majority. That must not stop
+// this compute.
 TEST(ProposerFence, APromiseOfAMinorityDoesNotFence) {
   Proposer proposer(kMe);
   greet(proposer, 1, 5);
@@ -211,7 +213,8 @@ TEST(ProposerRestart, ACompetingCandidateIsNotOutbidAtOnce) {
   EXPECT_EQ(first.next_term(), 10u);
 }
 
-// A member whose term was raised by a membership change grants that term to no proposer.
+// A membership change can raise a safekeeper's term without any election. The safekeeper then refuses to vote for that
+// term, so a refused vote does not show that another compute has taken over.
 TEST(ProposerRestart, ARefusedVoteDoesNotFence) {
   Proposer proposer(kMe, kMine);
   greet(proposer, 1, 7);
@@ -228,7 +231,8 @@ TEST(ProposerRestart, ARefusedVoteDoesNotFence) {
 
 TEST(ProposerRule1, TheLogTermDecidesBeforeTheLength) {
   Proposer proposer = candidate(6);
-  // The lagging acceptor's history, cut at its flush_lsn, does not have term 5.
+  // Safekeeper 1 has more WAL, but its last WAL is of term 3. Safekeeper 2 has WAL of term 4, so it determines the
+  // start of the new term.
   EXPECT_EQ(proposer.on_vote(1, vote(6, {{3, Lsn(100)}}, Lsn(600))), Proposer::Election::kWaiting);
   EXPECT_EQ(proposer.on_vote(2, vote(6, {{3, Lsn(100)}, {4, Lsn(500)}}, Lsn(550))), Proposer::Election::kWon);
   EXPECT_EQ(proposer.start_lsn(), Lsn(550));
@@ -335,7 +339,8 @@ TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(1900), 2)));
   EXPECT_EQ(proposer.commit_lsn(), Lsn(1900));
   EXPECT_EQ(proposer.oldest_generation(), 2u);
-  // Move to the next generation, in which no earlier acknowledgement counts and 3 is not a member.
+  // Move to the next membership generation, in which no earlier acknowledgement counts and safekeeper 3 is not a
+  // member.
   EXPECT_TRUE(proposer.on_membership(4, 6, kAfter));
   EXPECT_FALSE(proposer.on_ack(3, ack(6, 6, Lsn(3000), 3))) << "an acknowledgement from a non-member must not count";
   EXPECT_FALSE(proposer.on_ack(4, ack(6, 6, Lsn(3000), 3)));
@@ -346,7 +351,8 @@ TEST(ProposerRule9, AJointMembershipCommitsByBothHalvesAndTheTermStays) {
 
 TEST(ProposerRule9, AHalfMadeChangeStopsNothing) {
   Proposer proposer = elected_proposer(6);
-  proposer.on_membership(1, 6, kJoint);  // Only 1 has the joint membership, and the changer died.
+  // Simulate a membership change that was interrupted after only safekeeper 1 had accepted the joint membership.
+  proposer.on_membership(1, 6, kJoint);
   EXPECT_FALSE(proposer.on_ack(1, ack(6, 6, Lsn(2000), 2)));
   EXPECT_FALSE(proposer.on_ack(2, ack(6, 6, Lsn(2000), 1)));
   EXPECT_TRUE(proposer.on_ack(3, ack(6, 6, Lsn(2000), 1)))
@@ -376,7 +382,8 @@ TEST(ProposerRule8, ANewcomerThatIsBeingFilledDoesNotCount) {
 }
 
 TEST(ProposerRule9, ATermWhoseStartIsNotCommittedDiesWithItsGeneration) {
-  // The new members never voted. They may hold more WAL of an older term and count it as committed among themselves.
+  // A term's start LSN must not be committed in a later membership, because its new members never voted for the term.
+  // They may hold more WAL of an older term and count it as committed among themselves.
   Proposer proposer = candidate(6);
   proposer.on_vote(1, vote(6, {}, Lsn(1000)));
   proposer.on_vote(2, vote(6, {}, Lsn(1000)));

@@ -40,12 +40,12 @@ class WalFeed {
   static constexpr Timeout kBatchDelay{50};
 
   struct History {
-    TermHistory entries;  // The entries up to the safekeeper's commit_lsn.
+    TermHistory entries;  // The timeline's term history up to the safekeeper's commit_lsn.
   };
   struct Wal {
     Lsn start;
     ByteView bytes;  // Valid until the next call of next().
-    Lsn commit_lsn;  // The safekeeper's value when it sent this. At least start + bytes.size().
+    Lsn commit_lsn;  // The safekeeper's commit_lsn when it sent this WAL. At least start + bytes.size().
   };
   struct Keepalive {
     Lsn commit_lsn;

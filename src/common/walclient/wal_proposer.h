@@ -39,7 +39,7 @@ using helium::TermSwitch;
 
 struct Safekeeper {
   uint64_t id = 0;
-  HostPort address;  // Its PostgreSQL protocol port.
+  HostPort address;  // The address at which the safekeeper accepts PostgreSQL protocol connections.
 };
 
 class WalProposer {
@@ -106,8 +106,9 @@ class WalProposer {
     const int wakeup_fd_;
   };
 
-  // Returns true if WAL is waiting to be committed, and the members needed for that have promised a later term. If this
-  // persists, no compute won that term, and only a restart of this compute regains those members.
+  // Returns true if WAL is waiting to be committed, and the safekeepers needed for a quorum refuse it because they have
+  // promised a later term. If this persists, no compute won that term, and this compute must restart and win a higher
+  // one to commit again.
   bool is_abandoned() const;
 
   // Returns the end of the WAL that a majority holds durably in this term. It never decreases.
@@ -120,7 +121,7 @@ class WalProposer {
     HostPort address;
     bool connected = false;
     Lsn flush_lsn;
-    std::string error;  // Why it does not take part in the election or in commits. Empty if it does.
+    std::string error;  // Why the safekeeper takes no part in the election or in commits. Empty if it does take part.
   };
   // Returns the safekeepers in use: at first those in the options, later the members. Also works after stop().
   std::vector<SafekeeperState> safekeepers() const;

@@ -114,7 +114,8 @@ Error WalProposer::Impl::stream(Peer& peer, PgSocket& socket) {
       if (reached) {
         peer.next = *reached;
       } else {
-        receive_acks(peer);  // The safekeeper may have sent the reason.
+        // Read pending messages first, because the safekeeper may have sent the reason for the failure.
+        receive_acks(peer);
         leave_loop(peer, reached.error());
       }
       peer.relaying = false;

@@ -67,7 +67,7 @@ Result<WalProposer::Elected> WalProposer::Impl::elect(Timeout timeout) {
     if (!core.next_term()) {
       if (!is_ready) return fail(timeout_error());
       if (const auto error = permanent_error()) return fail(*error);
-      continue;  // The quorum was lost again during the wait.
+      continue;  // Too few safekeepers are available for an election again, so go back to waiting.
     }
     start_vote();
     changed.wait_until(lock, deadline, [&]() REQUIRES(mutex_) {
@@ -168,7 +168,7 @@ std::string WalProposer::Impl::peer_error_text(const Peer& peer) const {
   return core.has_greeted(peer.safekeeper.id) ? "" : "no response yet";
 }
 
-// -- with one safekeeper ---------------------------------------------------------------------------------------------
+// -- the election messages exchanged with one safekeeper -------------------------------------------------------------
 
 Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socket) {
   uint64_t known_system_id;

@@ -49,20 +49,23 @@ struct WalProposer::Impl {
     uint32_t generation = 0;          // The membership generation used on this connection.
     uint32_t sent_generation = 0;     // The newest generation that was sent to this safekeeper.
     bool retry_now = false;           // The connection ended for a membership change, so reconnect without backoff.
-    bool removed = false;             // It is no longer a member, and its thread exits.
+    bool removed = false;  // True if the safekeeper is no longer a member, which makes this peer's thread exit.
 
-    // The fields below are used while streaming.
+    // The fields below are used while WAL is streamed to the safekeeper. `in_loop` is true while the event loop uses
+    // the connection.
     bool in_loop = false;
     Error loop_exit_error;
-    bool relaying = false;  // The peer's thread, not the event loop, is sending WAL from a donor.
-    bool counts = false;    // The safekeeper's last response showed that it counts toward commits.
-    bool is_due = false;    // A message is due in this loop iteration.
+    // True while the peer's own thread, and not the event loop, sends WAL that it fetches from another safekeeper.
+    bool relaying = false;
+    bool counts = false;  // The safekeeper's last response showed that it counts toward commits.
+    bool is_due = false;  // A message is due in this loop iteration.
     FlushLatency flush_latency;
-    Lsn next;  // WAL up to here was sent.
+    Lsn next;  // The LSN of the next WAL byte to send to this safekeeper.
     Lsn commit_sent;
     Bytes unsent;  // The rest of a message that did not fit into the socket.
     Clock::time_point sent_at;
-    std::optional<Clock::time_point> requested_at;  // Time of the oldest request since its last response.
+    // When the oldest request was sent that the safekeeper has not responded to yet.
+    std::optional<Clock::time_point> requested_at;
     Clock::time_point heartbeat_due;
     uint64_t term = 0;      // The term of the last Elected message sent to this safekeeper.
     uint64_t promised = 0;  // The promised term that the safekeeper last reported on this connection.
@@ -152,7 +155,9 @@ struct WalProposer::Impl {
 
   mutable Mutex mutex_;
   CondVar changed;
-  CondVar thread_wakeup;  // Wakes streaming peers' threads and loop_thread. Commits do not signal it.
+  // Wakes loop_thread, and the peer threads that sleep while the event loop uses their connections. Commits do not
+  // signal it.
+  CondVar thread_wakeup;
   int commit_waiters GUARDED_BY(mutex_) = 0;  // Threads waiting on `changed` for a commit.
   Proposer core GUARDED_BY(mutex_);
   WalBuffer buffer GUARDED_BY(mutex_);
@@ -162,16 +167,18 @@ struct WalProposer::Impl {
   bool fenced GUARDED_BY(mutex_) = false;
   size_t next_donor_index GUARDED_BY(mutex_) = 0;
   bool is_requesting_votes GUARDED_BY(mutex_) = false;  // True while votes are being requested for core's term.
-  uint32_t followed_generation GUARDED_BY(mutex_) = 0;  // Members of generations up to this one have a Peer.
-  uint32_t dropped_generation GUARDED_BY(mutex_) =
-      0;  // Safekeepers in no generation from this one on have been removed.
+  // A Peer has been created for every member of the membership generations up to this one.
+  uint32_t followed_generation GUARDED_BY(mutex_) = 0;
+  // The Peers of safekeepers that are not members of this generation or of any later one have been removed.
+  uint32_t dropped_generation GUARDED_BY(mutex_) = 0;
   uint64_t system_id GUARDED_BY(mutex_) = 0;
   Lsn timeline_start GUARDED_BY(mutex_);
   std::thread fence_thread;
 
   Fd epoll, wakeup_fd;  // start_loop() sets them before any thread uses them.
   std::thread loop_thread;
-  std::thread::id loop_owner GUARDED_BY(mutex_);       // The thread that holds a Loop. loop_thread sleeps meanwhile.
+  // The thread that runs the event loop through a WalProposer::Loop, if any. loop_thread sleeps while there is one.
+  std::thread::id loop_owner GUARDED_BY(mutex_);
   bool loop_thread_active GUARDED_BY(mutex_) = false;  // True while loop_thread is still running the loop.
   bool loop_sleeps GUARDED_BY(mutex_) = false;
 

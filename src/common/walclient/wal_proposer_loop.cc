@@ -77,7 +77,8 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
 
 // -- one iteration ---------------------------------------------------------------------------------------------------
 
-// The analysis is off because it cannot follow `lock`, which this function releases during epoll_wait().
+// Runs one iteration of the event loop. Clang's thread safety analysis is off because it cannot track `lock`, which
+// this function releases during epoll_wait().
 void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
   const auto now = Clock::now();
   const auto due = std::clamp(send_due(now), now, now + max_wait);
@@ -94,8 +95,8 @@ void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SA
     if (peer != nullptr && (events[i].events & EPOLLOUT) != 0) send_unsent(*peer);
   }
   for (const auto& peer : peers) {
-    // No heartbeat can be sent while the socket is full, so start the response timeout here. Otherwise a hung
-    // safekeeper would never time out.
+    // The response timeout normally starts when a reply is requested, but no request can be sent while the socket's
+    // send buffer is full. So start the timeout here too. Otherwise a hung safekeeper would never time out.
     if (!peer->unsent.empty() && !peer->requested_at) peer->requested_at = now;
     if (peer->requested_at && now - *peer->requested_at > kResponseTimeout)
       leave_loop(*peer, {ErrorCode::kTimeout, "timed out waiting for the safekeeper's response"});

@@ -9,8 +9,8 @@
 
 namespace helium::walclient {
 
-// Sends the newest membership to a safekeeper that has an older one. The safekeeper may refuse it if a later change is
-// in progress there, and then continues in its own generation.
+// Sends the newest membership to a safekeeper that has an older one. The safekeeper refuses it if it has already
+// promised a higher generation to a later membership change, and then keeps its old membership.
 Status WalProposer::Impl::send_membership(Peer& peer, PgSocket& socket) {
   wire::MembershipUpdate request;
   {
@@ -61,7 +61,8 @@ void WalProposer::Impl::follow_membership() {
   }
 }
 
-// Drops removed members, which are no longer needed once WAL is committed in a later generation.
+// Disconnects from the safekeepers that a membership change has removed. They are no longer needed once WAL has been
+// committed under a later generation (version) of the membership.
 void WalProposer::Impl::drop_removed() {
   const uint32_t oldest = core.oldest_generation();
   if (oldest == dropped_generation) return;

@@ -1,6 +1,6 @@
-// Sends WAL to safekeepers. The event loop sends it from the buffer, at once or in batches (flush_latency.h), along
-// with commit_lsn updates and heartbeats. WAL that is no longer in the buffer is relayed from a donor by the peer's own
-// thread.
+// Sends WAL to safekeepers. The event loop sends it from the proposer's in-memory buffer, at once or in batches
+// (flush_latency.h), along with commit_lsn updates and heartbeats. If a lagging safekeeper needs WAL that is no longer
+// in the buffer, the thread dedicated to that safekeeper relays the WAL from another one, called the donor.
 
 #include <algorithm>
 
@@ -24,14 +24,16 @@ Status send_append(PgSocket& socket, const wire::Append& append) {
 
 }  // namespace
 
-// Returns true if the event loop may send to this peer. Nothing is sent in a term that was given up.
+// Returns true if the event loop may send to this safekeeper now. Among other things, the connection must have been set
+// up in the proposer's current term, and the proposer must have won the election for that term.
 bool WalProposer::Impl::may_send(const Peer& peer) const {
   return peer.in_loop && !peer.relaying && peer.unsent.empty() && !stopping && !fenced &&
          core.election() == Proposer::Election::kWon && core.term() == peer.term;
 }
 
-// Returns true if this peer gets WAL at once. It does unless a majority of other members is faster or has already been
-// sent everything. During a membership change all peers get WAL at once, because a quorum is then not a simple count.
+// Returns true if this safekeeper is sent new WAL at once, and false if it gets delayed batches. Batches suffice if a
+// commit need not wait for it, because a majority of the members each flush faster or have already been sent all WAL.
+// During a membership change all safekeepers get WAL at once, because a quorum is then not a simple count.
 bool WalProposer::Impl::is_prompt(const Peer& peer, Clock::time_point now) const {
   const wire::Membership& membership = *core.newest();
   if (membership.is_joint() || membership.generation != core.oldest_generation() || !peer.counts) return true;
@@ -116,8 +118,9 @@ const Safekeeper* WalProposer::Impl::choose_donor(const Peer& peer, Lsn upto) {
   return &donors[next_donor_index++ % donors.size()]->safekeeper;
 }
 
-// Relays WAL that is no longer in the buffer from a donor to this peer. Returns the position reached.
-// The analysis is off because it cannot follow `lock`, which this function releases during the transfer.
+// Copies WAL that is no longer in the proposer's buffer from another safekeeper (the donor) to `peer`, starting at
+// `from`. Returns the LSN up to which it was sent. Clang's thread safety analysis is off because it cannot track
+// `lock`, which this function releases during the transfer.
 Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock)
     NO_THREAD_SAFETY_ANALYSIS {
   const Lsn upto = buffer.start();
@@ -149,8 +152,9 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
         }
         return sent;
       });
-  // The donor no longer has the WAL, which may have expired. An empty append that starts after the gap makes the
-  // lagging safekeeper check whether it has expired, skip the expired WAL and end the connection.
+  // The donor no longer has the requested WAL, possibly because that WAL has expired (was deleted as too old). Send the
+  // lagging safekeeper an empty append that starts after the missing range. That safekeeper then checks whether the
+  // range has expired, skips the expired WAL and ends the connection.
   if (sent && !read_status && read_status.error().code == ErrorCode::kLsnTooOld) {
     sent = send_append(socket, {.generation = generation,
                                 .term = term,

@@ -200,9 +200,9 @@ struct ThreeSafekeepers {
   }
 };
 
-// The other threads may win the election, announce it and send commit_lsn before the thread in elect() wakes up. A
-// sender once found the buffer not yet set to the term's start LSN, and sent uninitialized memory. In this test,
-// elect() requests votes and never wakes up.
+// Regression test. The proposer's background threads may win the election and send commit_lsn before the thread that
+// called elect() wakes up. They once sent uninitialized memory in that case, because the WAL buffer was not yet set to
+// the term's start LSN. The test forces this order by starting the election without waiting in elect().
 TEST(WalProposer, SendersThatRunBeforeElectReturnsSendOnlyTheCommitLsn) {
   ThreeSafekeepers safekeepers;
   WalProposer proposer(safekeepers.options());
@@ -214,8 +214,8 @@ TEST(WalProposer, SendersThatRunBeforeElectReturnsSendOnlyTheCommitLsn) {
   EXPECT_EQ(proposer.commit_lsn(), kEnd);
 }
 
-// The safekeeper that responds last holds a vote for a killed compute. Without waiting for it, too low a term would be
-// won.
+// The slowest safekeeper has already promised term 9, as if to a compute that was then killed. The proposer must wait
+// for its greeting. Otherwise the other two would elect the proposer in a term that the slowest one rejects.
 TEST(WalProposer, WaitsBrieflyForTheTermsOfTheRemainingSafekeepers) {
   ThreeSafekeepers safekeepers;
   safekeepers.one.promise(9);
@@ -248,14 +248,17 @@ TEST(WalProposer, ARestartedComputeIsFencedIfAnotherHadTheTimeline) {
   EXPECT_TRUE(options.earlier.was_elected);
   first.stop();
   {
-    WalProposer again(options);  // No other compute ran meanwhile.
+    // A restarted proposer is elected again, because no other compute has won a term since its previous run.
+    WalProposer again(options);
     const auto elected = again.elect(20s);
     ASSERT_TRUE(elected.has_value()) << elected.error().message;
     EXPECT_GT(elected->term, options.earlier.highest);
     options.earlier = again.terms();
   }
   const uint64_t successor = options.earlier.highest + 1;
-  safekeepers.one.adopt(successor);  // Two members, so that every majority includes one with the successor's WAL.
+  // Simulate another compute that has won the next term. Two of the three safekeepers adopt that term, so that every
+  // majority includes one of them.
+  safekeepers.one.adopt(successor);
   safekeepers.two.adopt(successor);
   WalProposer third(options);
   const auto refused = third.elect(20s);
@@ -264,7 +267,8 @@ TEST(WalProposer, ARestartedComputeIsFencedIfAnotherHadTheTimeline) {
   EXPECT_TRUE(eventually([&] { return reply == successor; }));
 }
 
-// Member 3 votes for a compute that dies before it gets a second vote.
+// Safekeeper 3 promises a later term to a compute that dies before it gets a second vote. No compute has won that term,
+// so the running proposer must not be fenced.
 TEST(WalProposer, OnlyTheWinnerOfALaterTermFencesNotItsPromises) {
   ThreeSafekeepers safekeepers;
   std::atomic<uint64_t> reply = 0;

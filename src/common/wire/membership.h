@@ -28,7 +28,7 @@
 
 namespace helium::wire {
 
-inline constexpr size_t kMaxMembers = 100;  // per list
+inline constexpr size_t kMaxMembers = 100;  // The maximum number of safekeepers in each list of a Membership.
 inline constexpr size_t kMaxMemberHostSize = 255;
 
 struct Member {
@@ -49,8 +49,8 @@ struct Membership {
   friend bool operator==(const Membership&, const Membership&) = default;
 };
 
-// Returns whether the generation is at least 1, `members` is not empty, each list is within the limits and has unique
-// nonzero ids, and a joint membership has no `previous`.
+// Returns whether the membership is well formed: the generation is at least 1, `members` is not empty, each list is
+// within the size limits and has unique nonzero ids, and `previous` is empty if `new_members` is not.
 bool is_valid_membership(const Membership& membership);
 
 // Returns null if the list has no member with this id.
@@ -72,7 +72,8 @@ std::string to_string(const Membership& membership);
 
 // -- messages between an acceptor and a changer (the command that changes the membership) --
 
-// Makes the acceptor promise to reject changes with a lower generation.
+// The first phase of a membership change. It makes the acceptor (a safekeeper) promise to reject changes whose
+// generation is lower than this one.
 struct PrepareRequest {
   uint32_t generation = 0;
   ChangerId changer;
@@ -81,12 +82,13 @@ struct PrepareRequest {
 // Makes the acceptor adopt this membership.
 struct AcceptRequest {
   Membership membership;
-  ChangerId changer;  // Unset if a proposer forwarded the membership.
+  // Identifies the command that makes the change. Unset if a compute's WAL proposer only forwarded the membership.
+  ChangerId changer;
 };
 
-// Sent to a new member so that it starts to count toward quorums. It does so only if its log has reached (log_term,
-// flush_lsn), and then raises its term to at least `term`. Otherwise its reply has `filling` set, which means that it
-// is still copying WAL.
+// Tells a newly added safekeeper to start counting toward quorums. The safekeeper does so only if its log has reached
+// (log_term, flush_lsn), and then raises its term to at least `term`. Otherwise it sets `filling` in its reply, which
+// means that it is still copying WAL.
 struct FillRequest {
   uint32_t generation = 0;
   uint64_t term = 0;
@@ -94,8 +96,8 @@ struct FillRequest {
   Lsn flush_lsn;
 };
 
-// The acceptor's durable state after any of the requests above. The changer derives from it whether the request
-// succeeded.
+// The acceptor's reply to a PrepareRequest, AcceptRequest or FillRequest. It has no success flag. It holds the
+// acceptor's durable state after the request, from which the sender derives whether the request succeeded.
 struct MembershipReply {
   uint64_t safekeeper_id = 0;
   Membership membership;

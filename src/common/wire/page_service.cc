@@ -101,7 +101,8 @@ class FrameReader : public ByteReader {
   bool refused_ = false;
 };
 
-// The protocol has one text field for an error. The detail is left out, because a tenant may see the text.
+// Joins an error's message and hint, because the protocol has only one text field for an error. Error::detail is left
+// out, because a tenant may see the text.
 std::string message_with_hint(const Error& error) {
   return error.hint.empty() ? error.message : error.message + ". " + error.hint;
 }
@@ -518,7 +519,7 @@ GetPagesReplyWriter::GetPagesReplyWriter(uint64_t request_id, size_t pages) {
 
 MutableByteView GetPagesReplyWriter::add(ByteView page) {
   CHECK(page.size() == kPageSize);
-  frame_.resize(frame_.size() + sizeof(uint16_t));  // no error
+  frame_.resize(frame_.size() + sizeof(uint16_t));  // Error code 0 means that a page follows.
   frame_.insert(frame_.end(), page.begin(), page.end());
   return MutableByteView(frame_).last(kPageSize);
 }

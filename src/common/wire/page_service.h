@@ -85,8 +85,8 @@ struct ReadAt {
 
 // --- handshake and errors
 
-// Identifies the client's cluster. It gets no response. A pageserver of another cluster rejects the following Hello
-// with kInvalid.
+// A message that a client sends before Hello to name the Helium cluster that it belongs to. It gets no response. If the
+// pageserver belongs to another cluster, it rejects the following Hello with kInvalid.
 struct ClusterName {
   ClusterIdentity cluster;
   std::string token{};  // Authenticates the client. Not sent if empty.
@@ -95,7 +95,9 @@ struct ClusterName {
 
 struct Hello {
   TenantTimelineId timeline;
-  uint64_t term = 0;     // The client's term. Tools send 0, and never get kFenced.
+  // The term in which the client's compute was elected. Tools send 0, which exempts them from the kFenced error that a
+  // compute with an outdated term gets.
+  uint64_t term = 0;
   bool primary = false;  // True for a compute that writes, false for tools and replicas.
   uint16_t version = kPageServiceVersion;
   // Since version 4: the last entries (at most kMaxHelloTerms) of the term history with which a primary was elected. If
@@ -146,7 +148,7 @@ struct GetPagesRequest {
   uint64_t request_id = 0;
   BlockOwner owner;
   ReadAt at;
-  std::vector<uint32_t> blknos;  // 1 to kMaxPagesPerRequest
+  std::vector<uint32_t> blknos;  // The block numbers to read: at least one, at most kMaxPagesPerRequest.
   friend bool operator==(const GetPagesRequest&, const GetPagesRequest&) = default;
 };
 
@@ -212,7 +214,7 @@ struct RelSize {
 };
 struct ListRelsReply {
   uint64_t request_id = 0;
-  std::vector<RelSize> rels;  // ascending
+  std::vector<RelSize> rels;  // Sorted in ascending order of the relation tag.
   friend bool operator==(const ListRelsReply&, const ListRelsReply&) = default;
 };
 
@@ -246,7 +248,7 @@ struct SlruSize {
 };
 struct ListSlruReply {
   uint64_t request_id = 0;
-  std::vector<SlruSize> segments;  // ascending
+  std::vector<SlruSize> segments;  // Sorted in ascending order of the segment.
   friend bool operator==(const ListSlruReply&, const ListSlruReply&) = default;
 };
 
@@ -262,11 +264,12 @@ struct BootstrapReply {
   uint64_t request_id = 0;
   uint32_t pg_version = 0;
   uint64_t system_identifier = 0;
-  Lsn lsn;                        // The LSN at which the compute starts.
-  Lsn prev_record_start;          // Start of the record that ends at `lsn`.
-  pg::Checkpoint checkpoint;      // Holds the counters as of `lsn`. The compute sets `redo` and `time`.
+  Lsn lsn;                // The LSN at which the compute starts.
+  Lsn prev_record_start;  // Start of the record that ends at `lsn`.
+  // PostgreSQL's counters (next xid, next oid and so on) as of `lsn`. The compute fills in `redo` and `time` itself.
+  pg::Checkpoint checkpoint;
   Bytes control_file;             // A template for pg_control, 8192 bytes.
-  std::vector<std::string> dirs;  // "base/1", …
+  std::vector<std::string> dirs;  // Directories to create in the data directory, such as "base/1".
   // PG_VERSION, relation maps and similar files. A version 1 client also gets the two-phase and auxiliary files here.
   std::vector<BootstrapFile> files;
   std::vector<SlruSize> slru_segments;

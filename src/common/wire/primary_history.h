@@ -12,7 +12,7 @@
 namespace helium::wire {
 
 enum class PrimaryHistoryMatch {
-  kSame,       // The pageserver holds WAL of the primary's term, so this result is final.
+  kSame,       // The pageserver has WAL of the primary's term, so the histories match and need no further check.
   kNotYet,     // Nothing conflicts so far, but the pageserver may still ingest WAL that does.
   kConflicts,  // The pageserver holds WAL that is not part of the primary's log.
 };
@@ -24,8 +24,8 @@ enum class PrimaryHistoryMatch {
 inline PrimaryHistoryMatch compare_primary_history(std::span<const TermSwitch> pageserver_history, Lsn pageserver_lsn,
                                                    std::span<const TermSwitch> elected) {
   const TermSwitch& start = elected.back();
-  // The pageserver's history begins after the primary's term, so the two cannot be compared. The primary is stopped
-  // anyway, because a later term exists.
+  // The pageserver's history begins after the primary's term, so the two cannot be compared. Reporting no conflict is
+  // safe: a later term exists, so the primary will be fenced anyway.
   if (!pageserver_history.empty() && pageserver_history.front().term > start.term) return PrimaryHistoryMatch::kNotYet;
   if (pageserver_lsn > start.lsn)
     return std::ranges::count(pageserver_history, start) > 0 ? PrimaryHistoryMatch::kSame

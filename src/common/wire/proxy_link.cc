@@ -24,7 +24,8 @@ struct LinkEncoder {
   }
 };
 
-// Reads words leniently. The caller validates a line by encoding the parsed message again and comparing the two.
+// Splits a line of the proxy link protocol into words, without reporting errors. The caller validates the line by
+// encoding the parsed message again and comparing the result with the line.
 class LinkWords {
  public:
   explicit LinkWords(std::string_view line) : remaining_(line) {}

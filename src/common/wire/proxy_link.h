@@ -21,10 +21,12 @@ namespace helium::wire {
 inline constexpr const char* kSocketDir = "sock";
 inline constexpr const char* kAgentSocket = "agent.sock";
 inline constexpr const char* kRolesCopy = "roles";
-// This file holds a line with the timeline id, then the response of GET /v1/catalog when the primary was suspended.
+// The file in which a primary saves its list of roles and databases when it is suspended. It holds a line with the
+// timeline id, followed by the response of GET /v1/catalog.
 inline constexpr const char* kCatalogCopy = "catalog";
 inline constexpr size_t kCatalogCopyBytes = 9 << 20;
-// The catalog lists at most this many roles and this many databases. If there are more, it lists the oldest.
+// The response of GET /v1/catalog lists at most this many roles and this many databases. If there are more, it lists
+// the oldest.
 inline constexpr size_t kCatalogEntries = 5000;
 inline std::string postgres_socket(uint16_t port) { return ".s.PGSQL." + std::to_string(port); }
 
@@ -48,10 +50,11 @@ struct LinkQuiesce {
 struct LinkRole {  // The response to the oldest pending LinkRoleRequest.
   std::string name;
   uint32_t oid = 0;          // 0 if no role with this name can log in with SCRAM.
-  uint64_t valid_until = 0;  // seconds since 1970
+  uint64_t valid_until = 0;  // When the password expires (rolvaliduntil), in seconds since 1970.
   std::string verifier = "-";
   bool is_superuser = false;  // Also true for a direct or indirect member of a superuser role.
-  bool is_from_copy = false;  // Not sent. The proxy read the role from the saved copy, so it may be out of date.
+  // True if the proxy read the role from the file kRolesCopy, so it may be out of date. This field is not transmitted.
+  bool is_from_copy = false;
 };
 struct LinkFailed {};  // Sent instead of LinkRole if pg_authid cannot be read at the moment.
 
@@ -71,8 +74,8 @@ std::string encode_link_message(const LinkMessage& message);
 Result<std::optional<LinkMessage>> take_link_message(std::string& received);
 
 std::string encode_roles_copy(std::string_view timeline, const std::vector<LinkRole>& roles);
-// Looks up a role by its hex name. An unknown role is returned with oid 0. Returns nullopt if the copy is incomplete or
-// malformed, or has another version or timeline.
+// Looks up a role by its hex-encoded name in `copy`, the content of the file kRolesCopy. An unknown role is returned
+// with oid 0. Returns nullopt if the file is incomplete or malformed, or has another format version or timeline.
 std::optional<LinkRole> find_in_roles_copy(std::string_view copy, std::string_view timeline, const std::string& name);
 
 }  // namespace helium::wire

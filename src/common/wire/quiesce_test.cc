@@ -50,7 +50,8 @@ class SuspendModel {
     }
     return true;
   }
-  // Returns whether the endpoint is suspended, or all gates are open once all messages are delivered.
+  // Checks that no proxy stays blocked forever. Returns true if PostgreSQL has stopped, or if every proxy forwards
+  // traffic again after the agent has ended the quiesce and all its messages have been delivered.
   bool settles() {
     if (stopped_) return true;
     quiesce_.end();
@@ -121,7 +122,7 @@ class SuspendModel {
     if (state == kOff) {
       open_to_all();
       if (random_() % 8 == 0) request_votes();
-    } else if (state != kVoting || random_() % 16 == 0) {  // The random case models the agent's timeout.
+    } else if (state != kVoting || random_() % 16 == 0) {  // At random, the agent times out while it waits for votes.
       stopped_ = state == kAgreed || (state == kVoting && bug_ == SuspendBug::kSilenceAgrees);
       quiesce_.end();
     }

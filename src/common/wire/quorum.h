@@ -18,7 +18,8 @@ namespace helium {
 // Returns the smallest size at which any two subsets of `members` members overlap.
 constexpr size_t majority(size_t members) { return members / 2 + 1; }
 
-// Returns the highest LSN that at least `quorum` entries have reached, or an invalid LSN if there are too few entries.
+// `reached` holds one LSN per member. Returns the highest LSN that at least `quorum` members have reached, or an
+// invalid LSN if there are fewer members than that.
 inline Lsn quorum_lsn(std::vector<Lsn> reached, size_t quorum) {
   if (quorum == 0 || reached.size() < quorum) return Lsn();
   std::sort(reached.begin(), reached.end(), std::greater<>());
@@ -39,11 +40,11 @@ inline bool is_quorum(const wire::Membership& membership, const std::set<uint64_
   return has_majority(membership.members, ids) && (!needs_both_lists || has_majority(membership.new_members, ids));
 }
 
-// Returns whether a member's reported log counts when the members compute the commit LSN without a proposer (rule 7 in
-// docs/internals/invariants.md).
-// As with a proposer, it counts only if the member has promised no term later than its log term. A log can still grow
-// after a promise, because a later winner's log contains WAL of the older term. An election in between may have been
-// decided on the shorter log.
+// Returns whether a safekeeper's log counts toward the quorum when safekeepers compute the commit LSN among themselves,
+// without a proposer (docs/internals/invariants.md, rule 7). `term` is the highest term that it has promised, and
+// `log_term` is the term at the end of its log. The log does not count if a later term was promised. The log may have
+// grown since that promise, because the winner of a later term also sends WAL of older terms. An election in between
+// may have seen only the shorter log, so its winner could still overwrite the added WAL.
 inline bool counts_without_proposer(uint64_t term, uint64_t log_term) {
   return log_term == term || planted(Bug::kCountsAfterLaterPromise);
 }

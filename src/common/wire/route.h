@@ -15,7 +15,8 @@
 namespace helium::wire {
 
 inline constexpr const char* kRoutesDir = "run/routes";
-inline constexpr const char* kWakeSocket = "wake.sock";  // in kRoutesDir
+// The Unix socket in kRoutesDir on which the control plane receives the proxy's requests to start (wake) an endpoint.
+inline constexpr const char* kWakeSocket = "wake.sock";
 
 using IpAddress = std::array<uint8_t, 16>;  // IPv4 as ::ffff:a.b.c.d
 struct IpRange {
@@ -32,8 +33,8 @@ struct Route {
   std::string roles_from;  // The endpoint that supplies the roles while this one is suspended: itself or its primary.
   std::vector<std::string> allowed_ips;  // An empty list allows all addresses.
   bool disabled = false;
-  // The control plane is working on the branch, so the proxy must send it a wake request, and wait for the response,
-  // even if the endpoint is running.
+  // True while the control plane is working on the branch. Before the proxy lets a client in, it must then send the
+  // control plane a wake request and wait for the response, even if the endpoint is running.
   bool gated = false;
 
   // Routes written by earlier releases lack the following fields.

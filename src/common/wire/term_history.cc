@@ -38,7 +38,8 @@ uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn) {
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness) {
   if (history.empty()) return false;
   if (lsn < history.front().lsn) return true;  // WAL before the first entry is common to all logs.
-  // The log equals that of the witness term until a later term begins.
+  // If `history` contains the witness term, its log equals the committed log until a later term begins. So no later
+  // term may begin at or before `lsn`.
   return std::ranges::count(history, witness, &TermSwitch::term) > 0 && log_term_at(history, lsn) <= witness;
 }
 
@@ -59,12 +60,14 @@ std::optional<Lsn> fork_point(std::span<const TermSwitch> local, Lsn local_flush
     local_next = first_from(local, remote.front().term);
     remote_next = first_from(remote, local.front().term);
   }
-  // A shared entry proves a common prefix, because each term starts at exactly one position in exactly one log.
+  // If both histories have the same entry, the two logs are equal up to that entry's LSN. That holds because each term
+  // has only one winner, which starts it at one LSN of one log.
   const auto is_common = [&] {
     return local_next < local.size() && remote_next < remote.size() && local[local_next] == remote[remote_next];
   };
   const bool has_common_entry = is_common();
-  if (!has_common_entry) local_next = remote_next = 0;  // Only the WAL before both histories is known to be shared.
+  // Without a common entry, only the WAL before the first entry of either history is known to be equal in both logs.
+  if (!has_common_entry) local_next = remote_next = 0;
   while (is_common()) ++local_next, ++remote_next;
   // After the common entries, both logs continue in the last common term until one of them switches terms.
   Lsn fork = local_flush_lsn;
@@ -87,8 +90,8 @@ HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn r
   if (fork_lsn) return remote_commit_lsn <= *fork_lsn ? HistoryMatch::kLags : HistoryMatch::kDisagrees;
   if (remote.empty()) return HistoryMatch::kLags;
   if (!reader_history.empty() && remote.back().term < reader_history.front().term) {
-    // All of the safekeeper's terms are older than the reader's first term, so the safekeeper's committed WAL must end
-    // where that term begins.
+    // All of the safekeeper's terms are older than the reader's first term. The two conflict only if both hold
+    // committed WAL past the LSN at which the reader's first term begins.
     return std::min(reader_lsn, remote_commit_lsn) <= reader_history.front().lsn ? HistoryMatch::kLags
                                                                                  : HistoryMatch::kDisagrees;
   }

@@ -30,16 +30,18 @@ using TermHistory = std::vector<TermSwitch>;
 // Returns whether terms are at least 1 and increase strictly, and positions are valid and never decrease.
 bool is_valid_history(std::span<const TermSwitch> history);
 
-// Returns the log term of a log that ends at `flush_lsn`, which elections compare. It is the term of the last entry
-// that starts at or before `flush_lsn`, or 0 if there is none. An entry that starts exactly there counts, because the
-// acceptor has adopted the start of that term.
+// Returns the term at the end of a log that ends at `flush_lsn`. Elections use this "log term" to find the most
+// advanced log. It is the term of the last entry that starts at or before `flush_lsn`, or 0 if there is none. An entry
+// that starts exactly at `flush_lsn` counts, because the acceptor has already adopted that term's log.
 uint64_t log_term_at(std::span<const TermSwitch> history, Lsn flush_lsn);
 
-// Returns the term that passes_through() needs to prove that another log equals this one up to `lsn` and in the record
-// that follows. `committed` must be the non-empty history of a committed log that extends past `lsn`.
+// Returns the witness term for `lsn`: the term that wrote the committed WAL there, or the first term of `committed` if
+// that is later. With it, passes_through() can check that another log equals the committed log up to `lsn` and in the
+// next record. `committed` must be the non-empty history of a committed log that extends past `lsn`.
 uint64_t witness_term(std::span<const TermSwitch> committed, Lsn lsn);
-// Returns whether `history` proves that its log contains the committed WAL at `lsn`. `witness` comes from
-// witness_term(). The result is true for the history of every term that can still commit.
+// Returns true if the log that `history` describes provably equals the committed log up to `lsn` and in the next
+// record. `witness` is the result of witness_term() for the committed log and the same LSN. The result is true for the
+// history of every proposer that can still commit WAL.
 bool passes_through(std::span<const TermSwitch> history, Lsn lsn, uint64_t witness);
 
 // Returns the entries of `history` that start at or before `flush_lsn`. The first entry is always kept, because it
@@ -64,7 +66,8 @@ enum class HistoryMatch {
   kAgrees,     // The reader may ingest the safekeeper's WAL after `reader_lsn`.
   kLags,       // The histories differ only where the safekeeper has committed nothing, so they may still converge.
   kDisagrees,  // Both have committed the same position in different terms, so one of them is wrong.
-  // The reader has WAL after the start of `remote` in terms that `remote` has pruned, so one of them is wrong.
+  // The reader has WAL past the first entry of the safekeeper's history, but attributes it to older terms, which the
+  // safekeeper has pruned from its history. So either the reader or the safekeeper is wrong.
   kPruned,
 };
 HistoryMatch compare_histories(std::span<const TermSwitch> reader_history, Lsn reader_lsn,

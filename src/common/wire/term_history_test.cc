@@ -60,7 +60,7 @@ TEST(TermHistory, AReaderAgreesIfEveryByteItHasIsOfTheSameTerm) {
   EXPECT_TRUE(histories_agree({}, local, Lsn(100)));
 }
 
-// The reader's history has terms 1, 2 and 4. Term 3 was elected at 300 and committed nothing.
+// The reader's history has terms 1, 2 and 4. Term 3 is missing because it also began at LSN 300, but committed nothing.
 TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
   const TermHistory reader_history{{1, Lsn(100)}, {2, Lsn(200)}, {4, Lsn(300)}};
   const auto fit = [&](uint64_t reader_lsn, const TermHistory& remote, uint64_t commit) {
@@ -82,7 +82,7 @@ TEST(TermHistory, ASafekeeperDisagreesOnlyIfItHasCommittedWalOfAnotherTerm) {
   // Conflicting committed WAL is a disagreement even if the safekeeper's last term is older.
   EXPECT_EQ(fit(301, two, 301), HistoryMatch::kDisagrees);
   EXPECT_EQ(fit(400, then(two, 3, 300), 301), HistoryMatch::kDisagrees);
-  // A later last term does not conflict as long as it has committed nothing.
+  // A safekeeper whose last term is later than the reader's does not conflict while nothing is committed in that term.
   EXPECT_EQ(fit(400, then(two, 5, 300), 300), HistoryMatch::kLags);
   EXPECT_EQ(compare_histories({}, Lsn(50), reader_history, Lsn(400)), HistoryMatch::kAgrees);
 }
@@ -106,7 +106,8 @@ TEST(TermHistory, PruningChangesNoProvableForkPoint) {
         const TermHistory local(kFullHistory.begin() + static_cast<ptrdiff_t>(i), kFullHistory.end());
         const TermHistory remote(other.begin() + static_cast<ptrdiff_t>(j), other.end());
         for (uint64_t flush = 100; flush <= 500; flush += 25) {
-          // Only final entries are pruned, so skip the cases in which a history would begin after the fork.
+          // Real histories prune only entries that all logs agree on. So skip the cases in which a pruned history would
+          // begin after the LSN at which the two logs diverge.
           const Lsn fork = *fork_point(kFullHistory, Lsn(flush), other);
           if (remote.front().lsn > *fork_point(kFullHistory, Lsn(500), other) ||
               local.front().lsn > *fork_point(kFullHistory, Lsn(500), other))

@@ -1,6 +1,6 @@
-// Assigns a range of terms to each start of a compute. A compute whose token has the start number n may use only the
-// terms n * 2^24 to (n + 1) * 2^24 - 1. A later start therefore always has higher terms than an earlier one. The
-// functions are pure. See docs/protocols/wal_commit.md.
+// Assigns a range of terms to each start of a compute. Starts are numbered, and the compute's authentication token
+// holds the number n of its start. The compute may use only the terms n * 2^24 to (n + 1) * 2^24 - 1, so a later start
+// always has higher terms than an earlier one. The functions are pure. See docs/protocols/wal_commit.md.
 
 #pragma once
 
@@ -14,7 +14,8 @@
 namespace helium::wire {
 
 inline constexpr uint64_t kTermsPerStart = uint64_t{1} << 24;
-// A vote request for this term only queries the state of the acceptor's log.
+// A proposer sends a vote request for this term only to learn the state of the acceptor's log from the reply, not to be
+// elected. Any compute may use this term, whatever its own range of terms is.
 inline constexpr uint64_t kProbeTerm = 1;
 
 struct TermRange {

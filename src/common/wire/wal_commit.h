@@ -49,7 +49,8 @@ inline constexpr size_t kMaxHistoryEntries = 1'000'000;
 
 struct Greeting {
   uint32_t version = kWalCommitVersion;
-  uint32_t generation = 0;  // The newest generation that the proposer knows, or 0.
+  // The newest generation (version) of the safekeeper membership that the proposer knows, or 0 if it knows none.
+  uint32_t generation = 0;
   ProposerId proposer;
   TenantTimelineId timeline;
   uint32_t pg_version = 0;
@@ -98,8 +99,8 @@ struct Elected {
   friend bool operator==(const Elected&, const Elected&) = default;
 };
 
-// Carries WAL that begins at start_lsn. Without WAL, it is a heartbeat or an update of commit_lsn. commit_lsn was
-// computed in `term`.
+// A proposer's message that carries WAL beginning at start_lsn. With empty `wal`, it serves as a heartbeat or as an
+// update of commit_lsn. commit_lsn is always one that the proposer computed in `term`, not in an earlier term.
 struct Append {
   uint32_t generation = 0;
   uint64_t term = 0;
@@ -117,7 +118,8 @@ struct AppendReply {
   uint64_t log_term = 0;  // The term of the last history entry at or before flush_lsn.
   Lsn flush_lsn;
   Lsn commit_lsn;
-  bool filling = false;  // The acceptor is a new member that is still catching up and does not count yet.
+  // True if the acceptor is a new member that is still copying WAL and does not count toward quorums yet.
+  bool filling = false;
   friend bool operator==(const AppendReply&, const AppendReply&) = default;
 };
 

@@ -56,7 +56,8 @@ std::string last_fatal_line(const std::string& tail) {
   return tail.substr(fatal, tail.find('\n', fatal) - fatal);
 }
 
-// The file is not synced, because after a power failure no caller is waiting for the result of the stop.
+// Writes the file that tells the control plane why a stop was not clean. The file is not fsynced, because after a power
+// failure no caller is still waiting for the result of the stop.
 void write_unclean_stop_file(std::string_view reason) {
   const Result<Fd> file = open_file(wire::kUncleanStopFile, O_CREAT | O_TRUNC | O_WRONLY | O_NOFOLLOW, 0600);
   if (file) (void)pwrite_all(*file, as_bytes(reason), 0);
@@ -162,7 +163,7 @@ bool Compute::wait_for_event(milliseconds timeout) {
   return true;
 }
 
-// Logs when the compute starts and stops waiting for storage, and runs the periodic checks of the run's WalRole.
+// Logs when a wait for storage begins and when it ends. Also runs the current run's periodic checks.
 void Compute::watch_storage() {
   const Clock::time_point now = Clock::now();
   if (now - storage_checked_at_ < kStorageCheckInterval) return;
@@ -299,7 +300,8 @@ bool Compute::wait_backoff(uint64_t consecutive_crashes) {
 }
 
 Compute::Outcome Compute::run_once() {
-  stop_cleaner();  // The new run moves directories into the trash that the cleaner is emptying.
+  // Stop the thread that empties the trash directory, because the new run is about to move old files into it.
+  stop_cleaner();
   auto current_run = std::make_shared<ComputeRun>(options_.spec, restart_state_, peers_, [this] { wake(); });
   {
     const MutexLock lock(mutex_);
@@ -336,12 +338,12 @@ Compute::Outcome Compute::run_once() {
   }
   if (current_run->fenced()) outcome = Outcome::kFenced;
   is_saving_ = outcome == Outcome::kStopped;
-  // If PostgreSQL failed to start after the saved cache was reused, that cache must be saved again, because it holds
-  // the only copy of the unlogged tables.
+  // If this run took over the cache that an earlier run saved, and PostgreSQL then failed to start, the cache must be
+  // saved again. It holds the only copy of the unlogged tables.
   const bool has_unused_cache = exited_before_ready_ && current_run->why_cold().empty();
   if (outcome == Outcome::kStopped || has_unused_cache) current_run->on_stopped();
   current_run->end();
-  restart_state_ = current_run->restart_state();  // It cannot change after end().
+  restart_state_ = current_run->restart_state();  // Read only now, because it may change until end() returns.
   return outcome;
 }
 
@@ -354,7 +356,8 @@ PostgresCommand Compute::base_command() const {
           .log_fd = options_.log.get()};
 }
 
-// Waits for prepare() to finish. Returns the outcome that the run has if the caller does not go on to spawn postgres.
+// Waits for the thread that runs ComputeRun::prepare(), and meanwhile launches the postgres process, which waits until
+// it is released. Returns the outcome to report if the run ends here, without PostgreSQL being started.
 Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& prepared, HeldPostgres& postgres) {
   bool canceled = false;
   std::optional<PostgresCommand> predicted;
@@ -484,7 +487,7 @@ Compute::Outcome Compute::supervise(pid_t pid) {
         log::info("PostgreSQL exited", {{"how", describe_exit(*status)}});
         return Outcome::kStopped;
       }
-      // The WAL role has logged the reason.
+      // The agent itself killed this read-only PostgreSQL in order to restart it, and has already logged why.
       if (current->needs_restart() && current->primary() == nullptr) return Outcome::kCrashed;
       const std::string tail = last_lines("postgres.log", kLogLinesShown);
       std::string error = state().error;

@@ -31,7 +31,8 @@ namespace helium::agent {
 inline constexpr int kExitStopped = 0;
 inline constexpr int kExitFailed = 1;
 inline constexpr int kExitFenced = 3;
-inline constexpr int kExitUnclean = 4;  // a fast stop was requested, and unlogged tables were lost
+// Exit status after a requested fast stop that did not complete cleanly, so that unlogged tables lost their content.
+inline constexpr int kExitUnclean = 4;
 
 // After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. For up to this
 // long, the agent still counts as making progress, so that it is not killed as hung.
@@ -79,7 +80,8 @@ class Compute {
   bool was_elected() const;
   // Returns the current run, or null before the first one and after the last one.
   std::shared_ptr<ComputeRun> current_run() const;
-  // Counts the iterations of the main thread's loops. It rises at least once a second, unless is_saving() is true.
+  // Returns how many loop iterations the main thread has run, which shows that it is not hung. The count rises at least
+  // once a second, unless is_saving() is true.
   uint64_t main_loop_iterations() const { return main_loop_iterations_.load(); }
   // Returns true once PostgreSQL has stopped for the last time and the main thread is saving what the next start needs.
   bool is_saving() const { return is_saving_.load(); }
@@ -128,9 +130,9 @@ class Compute {
   bool was_ready_ = false;            // PostgreSQL accepted connections in this or an earlier run.
   bool exited_before_ready_ = false;  // In this run, PostgreSQL exited by itself before it was ready.
   // The next three fields track failed starts with the ALTER SYSTEM settings since PostgreSQL was last ready.
-  int failed_starts_ = 0;                  // Number of failed starts with these settings.
-  bool auto_conf_disabled_ = false;        // The current attempt runs without these settings.
-  bool failed_without_auto_conf_ = false;  // PostgreSQL also failed to start without these settings.
+  int failed_starts_ = 0;                  // Failed starts that used the ALTER SYSTEM settings.
+  bool auto_conf_disabled_ = false;        // The current start omits the ALTER SYSTEM settings.
+  bool failed_without_auto_conf_ = false;  // A start without the ALTER SYSTEM settings failed too.
   // The safekeepers, terms and commit LSN that the previous run last knew. They may be newer than the spec.
   RestartState restart_state_;
   StorageWatch storage_watch_;

@@ -62,7 +62,7 @@ class ComputeRun {
   }
   // Returns the final postgres command. Call it after prepare().
   PostgresCommand command(const PostgresCommand& base) const { return files_.command(base, read_services_.cache()); }
-  // Returns true if PostgreSQL has loaded the file layer.
+  // Returns true once PostgreSQL is known to have loaded libhelium_vfs.so, the library that intercepts its file I/O.
   bool interception_proven() const { return read_services_.cache().is_interception_verified(); }
   const SavedSettings& saved_settings() const { return files_.saved_settings(); }
   const std::string& why_cold() const { return warm_start_.why_cold(); }
@@ -79,9 +79,9 @@ class ComputeRun {
   bool fenced() const { return fenced_.load(); }
   // Returns true if PostgreSQL was killed and a new run must start.
   bool needs_restart() const { return needs_restart_.load(); }
-  // Returns the storage responses that the compute is currently waiting for.
+  // Returns what the compute is currently waiting for from storage, such as a commit or a page.
   std::vector<StorageWait> waits() const;
-  // After prepare(): a number that grows whenever storage commits WAL or returns a page.
+  // Returns a counter that grows whenever storage commits WAL or returns a page. Call it after prepare().
   uint64_t storage_progress() const;
   // Returns the state to pass to the next run.
   RestartState restart_state() const { return primary() != nullptr ? primary()->restart_state() : RestartState(); }

@@ -46,7 +46,8 @@ struct DiskLimits {
 };
 
 struct EndpointSpec {
-  ClusterIdentity cluster;  // The cluster that owns the storage. Unknown in files from an earlier release.
+  // The Helium cluster that owns the storage. It is unset if an earlier release wrote endpoint.json.
+  ClusterIdentity cluster;
   std::string name;
   TenantTimelineId timeline;
   std::string branch_name;
@@ -67,7 +68,8 @@ struct EndpointSpec {
   // argument names it, and it stays open until compute_ctl exits.
   int primary_lock_fd = -1;
   double suspend_timeout_seconds = 0;  // Idle time after which the endpoint suspends. 0 means never.
-  // Static endpoints only: rely on the proxy for authentication, because the endpoint's own passwords are outdated.
+  // Static endpoints only: accept the clients that the proxy has authenticated without checking their passwords. The
+  // endpoint shows a past LSN, so the passwords in its own catalog may be outdated.
   bool trusts_proxy = false;
   std::vector<SafekeeperAddress> safekeepers;
   uint32_t generation = 1;                      // Generation of the timeline's safekeeper membership.

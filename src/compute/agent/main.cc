@@ -80,8 +80,9 @@ Result<Fd> lock_dir() {
   return lock;
 }
 
-// Marker files for the control plane. "fenced" explains why this endpoint is not running. "elected" shows that this
-// endpoint won a take-over, so the previous primary is being stopped.
+// Marker files that the agent writes for the control plane. "fenced" shows that this endpoint stopped because another
+// compute took over its timeline. "elected" shows that this endpoint has taken the timeline over from the previous
+// primary, which is therefore being stopped.
 constexpr const char* kFencedFile = "fenced";
 constexpr const char* kElectedFile = "elected";
 
@@ -119,7 +120,8 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   // Without a take-over, a failed start stops no other compute. So skip the trial start that tests the settings, which
   // takes as long as the real start.
   if (!takes_over) return {};
-  HELIUM_TRY(make_empty_dirs("."));  // If an earlier run filled the disk, there is no space for a trial either.
+  // Clear out the files of an earlier run first. They may fill the disk and leave no space for the trial start.
+  HELIUM_TRY(make_empty_dirs("."));
   // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
   // with a notice.
   HELIUM_ASSIGN(SavedSettings saved, load_saved_settings("."));
@@ -146,9 +148,9 @@ void stop_if_dir_deleted(const std::stop_token& stop, const DirWatch& dir, Compu
   }
 }
 
-// Cancels a take-over if the process that requested it has exited or given up, so that it does not happen unexpectedly
-// later. Once this compute is elected, the other one is fenced, so this one keeps running. The argument is a pipe that
-// carries no data. The requester closes it to cancel.
+// Cancels this compute's take-over of the timeline from a running primary if the process that requested it has exited
+// or given up. Otherwise the take-over could happen unexpectedly later. Once this compute is elected, the old primary
+// is fenced, so it is too late to cancel. `cancel_pipe` carries no data. The requester closes it to cancel.
 void cancel_takeover_on_hangup(const std::stop_token& stop, const Fd& cancel_pipe, Compute& compute) {
   constexpr int kInterval = 100;
   constexpr std::chrono::milliseconds kEndTimeout{60'000};
@@ -158,7 +160,8 @@ void cancel_takeover_on_hangup(const std::stop_token& stop, const Fd& cancel_pip
     if (compute.was_elected()) break;
     log::info("canceling the take-over because the requesting process stopped waiting before the election was won");
     compute.request_stop(StopMode::kImmediate);
-    compute.wait_ended(kEndTimeout);  // The election may still succeed.
+    // Wait before checking was_elected() below, because the election may still be won while the compute is stopping.
+    compute.wait_ended(kEndTimeout);
     break;
   }
   if (compute.was_elected()) write_marker_file(kElectedFile, "the timeline was taken over\n");

@@ -36,14 +36,16 @@ class Peers {
   // Returns the running primary of this timeline that has the highest term.
   std::optional<Primary> find_primary() const;
 
-  // A primary uses the next three methods to request hot standby feedback from its standbys.
+  // The hot standby feedback of one standby. A primary's agent collects it with set_standby_apis(), standby_apis() and
+  // fetch_feedback().
   struct Feedback {
     uint64_t xmin = 0;  // epoch << 32 | xid; 0 if the standby does not run or sends no feedback
     uint64_t term = 0;  // The term of the primary that last confirmed the feedback.
   };
   void set_standby_apis(std::vector<HostPort> apis);
   std::vector<HostPort> standby_apis() const;
-  std::optional<Feedback> fetch_feedback(const HostPort& api) const;  // returns nothing after a timeout
+  // Requests the feedback from the standby's agent at `api`. Returns nullopt after a timeout.
+  std::optional<Feedback> fetch_feedback(const HostPort& api) const;
 
   struct Safekeeper {
     uint64_t id = 0;
@@ -64,8 +66,8 @@ class Peers {
   // Compares the "term_history" of a safekeeper's or pageserver's response, which has WAL committed up to `commit_lsn`,
   // with the longest history seen so far. `source` names that server in the error.
   void check_term_history(const nlohmann::json& entries, Lsn commit_lsn, const std::string& source);
-  // Returns kExists, permanently, once two responses have shown different committed WAL
-  // (docs/concepts/restored-state.md).
+  // Returns kExists if check_term_history() has ever found that two storage servers hold different committed WAL. That
+  // can happen when storage was restored to an earlier state (docs/concepts/restored-state.md).
   Status check_histories_agree() const;
 
  private:
@@ -78,7 +80,8 @@ class Peers {
   std::vector<SafekeeperAddress> members_ GUARDED_BY(mutex_);
   uint32_t generation_ GUARDED_BY(mutex_);
   WalService wal_service_ GUARDED_BY(mutex_);
-  TermHistory history_ GUARDED_BY(mutex_);  // committed up to history_end_lsn_
+  // The longest term history that a server has reported. Its WAL is committed up to history_end_lsn_.
+  TermHistory history_ GUARDED_BY(mutex_);
   Lsn history_end_lsn_ GUARDED_BY(mutex_);
   Status history_conflict_ GUARDED_BY(mutex_);
 };

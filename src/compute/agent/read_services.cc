@@ -45,8 +45,8 @@ Status ReadServices::make_cache() {
   options.budget_bytes = spec_.cache_bytes;
   options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
   options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
-  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr)
-    options.stall_timeout = std::chrono::hours(1);  // for tests on a slow machine
+  // Tests on slow machines set this variable, so that writers keep waiting for storage and the cache does not grow.
+  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.stall_timeout = std::chrono::hours(1);
   if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_evicted_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
   const MutexLock lock(mutex_);
@@ -69,7 +69,8 @@ Status ReadServices::connect(const WalRole& role, std::function<void()> on_fence
       .on_history_conflict = std::move(on_history_conflict),
   };
   client_ = std::make_shared<PageClient>(options);
-  options.on_fenced = nullptr;  // The prefetch connection does not report these errors.
+  // The prefetch connection gets no callbacks, so only the main connection reports fencing and history conflicts.
+  options.on_fenced = nullptr;
   options.on_history_conflict = nullptr;
   prefetch_client_ = std::make_shared<PageClient>(options);
   return {};

@@ -21,8 +21,8 @@ struct ExportSource {
   TenantTimelineId timeline;
   int pg_version = 0;
   Lsn lsn;  // The LSN that the lease was granted for.
-  // The LSN to renew the lease with. It equals `lsn`, unless the requested LSN was rounded down into an ancestor's WAL.
-  // In that case it is the requested LSN.
+  // The LSN to send when renewing the lease. It normally equals `lsn`. If the pageserver rounded the user's LSN down to
+  // one in the WAL of an ancestor timeline, it is the user's LSN from before the rounding.
   Lsn renewal_lsn;
 };
 

@@ -15,11 +15,13 @@
 namespace helium::transfer {
 namespace {
 
-using Findings = std::map<std::string, std::vector<std::string>>;  // names by kind
+// Maps each kind of finding, such as "superuser", to the names of the roles, databases or other objects concerned.
+using Findings = std::map<std::string, std::vector<std::string>>;
 
 constexpr size_t kDatabasesExamined = 100;  // Limited because each database needs a start of PostgreSQL.
 
-// The query returns (kind, name) rows. {0} is agent::kIsSuperuser, and {1} is the catalog query.
+// A query for findings about the whole cluster, as (kind, name) rows. The placeholder {0} is replaced with the SQL
+// expression agent::kIsSuperuser, and {1} with the query that lists the roles and databases as JSON.
 constexpr const char* kClusterFindings = R"(
   WITH logins AS (SELECT r.*, {0} AS is_super FROM pg_authid r WHERE rolcanlogin AND rolname <> 'cloud_admin')
   SELECT 'catalog', ({1})::text

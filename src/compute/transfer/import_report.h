@@ -16,8 +16,9 @@
 namespace helium::transfer {
 
 struct ImportReport {
-  std::string catalog_json;        // one line, as the agent's GET /v1/catalog would return it
-  std::vector<std::string> notes;  // for the user, one line each
+  // The cluster's roles and databases as one line of JSON, in the format of the agent's GET /v1/catalog.
+  std::string catalog_json;
+  std::vector<std::string> notes;  // Notes for the user about the imported cluster, one line each.
 };
 Result<ImportReport> report_on_copy(const std::filesystem::path& postgres);
 

@@ -73,7 +73,7 @@ Status refuse_new_tablespace(const pg::WalRecordView& view, int pg_version) {
 using LastSegments = std::map<uint32_t, Lsn>;
 
 Result<LastSegments> find_last_segments() {
-  constexpr uint64_t kPageAddressAt = 8;  // xlp_pageaddr
+  constexpr uint64_t kPageAddressAt = 8;  // Byte offset of xlp_pageaddr in a WAL page header.
   LastSegments found;
   std::error_code error;
   for (fs::directory_iterator it("pg_wal", error), last; !error && it != last; it.increment(error)) {
@@ -92,7 +92,7 @@ Result<LastSegments> find_last_segments() {
 
 struct WalEnd {
   Lsn record_end_lsn;
-  Lsn read_lsn;  // No segment at or after this LSN was read.
+  Lsn read_lsn;  // The scan read only segments that start before this LSN.
 };
 
 // Scans the WAL that recovery would replay on these PostgreSQL timelines, and returns its end. For each segment, it
@@ -246,7 +246,7 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
 Result<std::vector<std::string>> prepare_cluster(const fs::path& postgres, int pg_version, const Locations& locations) {
   HELIUM_ASSIGN(const pg::ControlFile control, read_control_file(pg_version));
   HELIUM_TRY(agent::make_data_dirs(".", pg_version));
-  // A standby also counts as crashed, because in both cases nothing records where the WAL must end.
+  // A copy of a standby also counts as crashed, because, as after a crash, no file records where its WAL must end.
   const bool has_crashed = !control.is_shut_down() && !path_exists("backup_label");
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
@@ -257,7 +257,9 @@ Result<std::vector<std::string>> prepare_cluster(const fs::path& postgres, int p
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));
   for (const auto& [oid, location] : locations) {
-    if (agent::is_tablespace_location(location))  // Otherwise it remains an in-place tablespace.
+    // Record the tablespace's original location if it is a valid one. Without that record, the tablespace remains an
+    // in-place tablespace (a directory in pg_tblspc).
+    if (agent::is_tablespace_location(location))
       HELIUM_TRY(write_durable(fmt::format("pg_tblspc/{}.location", oid), as_bytes(location)));
   }
   return notes_on(control, facts);

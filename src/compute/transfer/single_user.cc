@@ -50,7 +50,8 @@ Result<int> wait_with_progress(pid_t child) {
   }
 }
 
-// Returns PostgreSQL's last error as one line. The hint is omitted, because it would refer to the copy.
+// Returns the last error in PostgreSQL's log as one line. The HINT is omitted, because it would refer to the import's
+// temporary data directory instead of the user's.
 std::string last_postgres_error(int status) {
   std::string text = agent::last_lines(kSingleUserLog, 30);
   if (const size_t at = std::min(text.find("FATAL:"), text.find("PANIC:")); at != text.npos) text.erase(0, at);

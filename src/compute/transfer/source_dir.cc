@@ -59,8 +59,8 @@ struct DirListing {
       return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a regular file or directory", full_path.string()),
                   "Replace it with the file or directory that it refers to.");
     }
-    // A tablespace's top directory is not listed, so the copy gets it only together with its content. An empty location
-    // (such as an unmounted disk) is therefore reported as missing.
+    // A tablespace's top directory is not added to `entries`, so it is created in the temporary data directory only if
+    // it has content. An empty tablespace location (such as an unmounted disk) is therefore reported as missing.
     if (!tablespace_of(path)) entries[path].is_dir = true;
     return add_all_in(path);
   }

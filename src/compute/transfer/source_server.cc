@@ -105,7 +105,7 @@ class BaseBackup {
     in_tar_ = true;
     const Result<bool> unpacked = unpack_tar([this] { return next_chunk(); }, destination, copy);
     if (unpacked) return skip_to_next_tar();
-    // Prefer the server's error, which explains why the stream ended.
+    // Unpacking failed. If the server has ended the COPY with an error, return that error, because it is the cause.
     if (!in_copy_) HELIUM_TRY(expect(PGRES_TUPLES_OK));
     return fail(unpacked.error());
   }

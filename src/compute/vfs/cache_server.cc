@@ -270,7 +270,7 @@ Result<std::unique_ptr<CacheServer>> CacheServer::create(CacheOptions options) {
     return fail_errno("access data directory " + options.pgdata_dir, errno);
   Fd cache_dir(open(options.cache_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!cache_dir) return fail_errno("open cache directory " + options.cache_dir, errno);
-  // The blocks file may have one slot for each block whose state fits in the arena.
+  // Limit the number of slots in the blocks file to the number of blocks whose states the arena could hold.
   const auto block_slots =
       static_cast<uint32_t>(std::min(options.arena_bytes / kUnitSize * kChunkBlocks, uint64_t{1} << 31));
   HELIUM_ASSIGN(ArenaMapping mapping, ArenaMapping::make(options.arena_bytes, block_slots, options.wal_segment_bytes));

@@ -65,10 +65,11 @@ struct CacheOptions {
   uint64_t disk_reserve_bytes = 0;  // The cache and temporary files leave this much of the disk free.
   // How long writers wait for storage to receive the written blocks that fill the cache. After that, the cache grows.
   std::chrono::milliseconds stall_timeout{10'000};
-  uint32_t max_packing_moves = 32768;  // Maximum number of blocks that save() moves into gaps.
-  ComparePages stress;                 // If set, enables stress mode (cache_stress.h).
-  int workers = 4;                     // Number of threads that serve requests.
-  bool expect_parent = true;           // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
+  // Maximum number of blocks that save() moves into free slots in order to compact the blocks file.
+  uint32_t max_packing_moves = 32768;
+  ComparePages stress;        // If set, enables stress mode (cache_stress.h).
+  int workers = 4;            // Number of threads that serve requests.
+  bool expect_parent = true;  // PostgreSQL processes die with the thread that spawned them (PR_SET_PDEATHSIG)
 };
 
 class CacheServer {
@@ -129,8 +130,8 @@ class CacheServer {
   virtual Status save(const std::filesystem::path& dir, const CacheSeal& seal, Lsn unlogged_lsn) = 0;
   // Lists the cached blocks for a later prewarm(), hot ones first. The encoded list fits in `max_bytes`.
   virtual Result<HotBlocks> hot_blocks(const TimelineId& timeline, size_t max_bytes) const = 0;
-  // Start fetching blocks in the background (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start()
-  // and not concurrently with stop().
+  // prewarm() and prefetch_small_relations() start fetching blocks in the background
+  // (compute/vfs/warm_start/prewarmer.h). Call each at most once, after start() and not concurrently with stop().
   virtual void prewarm(HotBlocks hot) = 0;
   virtual void prefetch_small_relations(std::vector<RelationId> relations) = 0;
 

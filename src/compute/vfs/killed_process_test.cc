@@ -27,8 +27,8 @@ class ArenaView {
   ~ArenaView() { munmap(base_, bytes_); }
   Arena arena() const { return Arena(base_); }
 
-  // Returns the values in shared memory that the file layer's calls change. Of each chunk only the first cell is
-  // included, because the others repeat its steps.
+  // Returns the values in shared memory that the file layer's calls change. Of each chunk of 64 block states, only the
+  // first is included, because the other 63 go through the same changes.
   std::vector<uint64_t> state() const {
     const ArenaHeader& all = arena().header();
     const auto& lock = *reinterpret_cast<const std::atomic<uint32_t>*>(&all.lock);
@@ -154,7 +154,8 @@ TEST_F(Preload, AProcessThatWaitsForTheFileLockOfAZombieEnds) {
 TEST_F(Preload, KillAllSparesAProcessThatOnlyHasTheSamePid) {
   Program p = program();
   open_in(p, "base/5/100");
-  --ArenaView(cache_->arena_fd()).arena().slot(0).start_ticks;  // the slot now belongs to an earlier process
+  // Change the recorded start time, so that the process slot seems to belong to an earlier process with the same pid.
+  --ArenaView(cache_->arena_fd()).arena().slot(0).start_ticks;
   cache_->kill_all();
   EXPECT_EQ(p("stat base/5/100_vm"), "8192");
 }

@@ -46,7 +46,7 @@ TEST_F(Preload, BlocksComeFromStorageWhenTheyAreReadFirst) {
   EXPECT_EQ(p("read " + fd + " 5 4"), "32768 102 103 104 105");
   EXPECT_EQ(p("read " + fd + " 38 5"), "16384 115 116");  // A short read at the end of the file.
   EXPECT_EQ(p("read " + fd + " 40"), "0");
-  EXPECT_EQ(p("next " + fd + " 100"), "0");  // "size" left the position at the end.
+  EXPECT_EQ(p("next " + fd + " 100"), "0");  // The "size" command left the file offset at the end of the file.
 }
 
 TEST_F(Preload, EveryForkIsKnownAfterOneRequest) {
@@ -73,7 +73,8 @@ TEST_F(Preload, EverySpellingOfTheDataDirectoryLeadsToTheSameFile) {
     EXPECT_EQ(p("stat " + path), std::to_string(40 * 8192)) << path;
   const std::string elsewhere = open_in(p, "base", "r");
   EXPECT_EQ(p("stat /proc/self/fd/" + elsewhere + "/5/100"), errno_response(ENOENT));
-  EXPECT_EQ(p("stat base/5/../5/100"), errno_response(ENOENT));  // An unrecognized spelling fails with an error.
+  // The library does not resolve "..", so this path fails instead of reaching the relation file.
+  EXPECT_EQ(p("stat base/5/../5/100"), errno_response(ENOENT));
 }
 
 TEST_F(Preload, AWriteIsNeverOverwrittenByALateFill) {
@@ -122,7 +123,7 @@ TEST_F(Preload, ADroppedRelationNeverComesBackFromStorage) {
   EXPECT_EQ(b("size " + fresh), "0");
   EXPECT_EQ(b("write " + fresh + " 2 66"), "8192");
   EXPECT_EQ(b("read " + fresh + " 0 3"), "24576 0 0 66");
-  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // The write is dropped.
+  EXPECT_EQ(b("write " + old + " 0 55"), "8192");  // A write to the removed file succeeds but is discarded.
   EXPECT_EQ(a("stat base/5/100_vm"), "8192");
   EXPECT_EQ(source_->pages, 1);
 }
@@ -164,7 +165,7 @@ TEST_F(Preload, DirectoriesListWhatStorageHas) {
   EXPECT_EQ(p("ls base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
   EXPECT_EQ(p("ls " + root_ + "/pgdata/base/5"), "100 100_vm 200 200_init 300 PG_VERSION");
   EXPECT_EQ(p("access base/5/12345"), errno_response(ENOENT));
-  EXPECT_EQ(source_->rel_infos, 0);  // The relation list was enough.
+  EXPECT_EQ(source_->rel_infos, 0);  // Listing the database made requests for single relations unnecessary.
 }
 
 TEST_F(Preload, DatabaseIsListedAfterSeveralLookups) {
@@ -205,7 +206,8 @@ TEST_F(Preload, FailedFetchOfARemovedFileDoesNotAffectItsSuccessor) {
   old.send("read " + gone + " 3");
   gate_.wait_for_waiter();
   EXPECT_EQ(next("unlink base/5/100"), "0");
-  // Relation 400 reuses this entry, and its file reuses the entry of 100.
+  // Free two arena entries for reuse. Relation 400 gets the entry of 100_vm, and its main fork gets the entry of file
+  // 100, for which a read is still waiting.
   EXPECT_EQ(next("unlink base/5/100_vm"), "0");
   const std::string fd = open_in(next, "base/5/400");
   const uint64_t requests = cache_->metrics().requests;
@@ -266,8 +268,8 @@ TEST_F(Preload, UnsupportedCallsAreRefused) {
   EXPECT_EQ(p("map " + fd), errno_response(ENODEV));
 }
 
-// Every way of accessing an absent block either returns the block or fails. None returns zeros, in this program or
-// another.
+// Each libc function that reads a block which is not cached yet must return the block's real contents or fail. It must
+// never return zeros, even in a child program that inherits the descriptor.
 TEST_F(Preload, NoAccessMethodReadsZerosForAnAbsentBlock) {
   const std::string served = "8192 97";
   const std::vector<std::pair<std::string, std::string>> expected = {
@@ -337,11 +339,12 @@ TEST_F(Preload, FileOpenedByAnUnusualPathIsWrittenThroughTheCache) {
   const auto page = cache_->inspector().read_block(kRel, 3);
   ASSERT_TRUE(page);
   EXPECT_EQ(static_cast<char>((*page)[0]), 'F');
-  // After a truncation through another name, the removed blocks read as zeros and are not fetched from storage.
+  // After a relation file is truncated through its /proc/self/fd path, the removed blocks read as zeros and are not
+  // fetched from storage.
   const std::string again = open_in(p, "/proc/self/fd/" + fd, "trunc");
   EXPECT_EQ(p("write " + again + " 7 71"), "8192");
   EXPECT_EQ(p("read " + fd + " 6 2"), "16384 0 71");
-  // A write to WAL through another name is reported to the agent.
+  // A write to a WAL segment is reported to the agent even if the segment was opened through /proc/self/fd.
   const std::string wal = open_in(p, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + open_in(p, "/proc/self/fd/" + wal) + " 0 1"), "8192");
   EXPECT_EQ(cache_->wal().write_state().seq, 1u);
@@ -351,7 +354,8 @@ TEST_F(Preload, FileOpenedByAnUnusualPathIsWrittenThroughTheCache) {
   EXPECT_EQ(p("size " + open_in(p, root_ + "/pgdata/plain", "trunc")), "0");
 }
 
-// The test detects that a sync reached the kernel by its error, using a device that cannot be synced.
+// Syncs of files outside the data directory must reach the kernel. The test syncs /dev/null, which the kernel rejects,
+// so an error proves that the library passed the call on.
 TEST_F(Preload, ASyncOfAFileElsewhereIsPassedOn) {
   Program p = program();
   EXPECT_EQ(p("syncall " + open_in(p, "/dev/null")), "-22 -22 -29 0");
@@ -508,7 +512,7 @@ TEST_F(Preload, ASyncOfWalWaitsForTheAgentAndOtherSyncsDoNot) {
   EXPECT_EQ(p("write " + other + " 0 1"), "8192");
   EXPECT_EQ(p("sync " + other), "0");
   const std::string wal = open_in(p, "pg_wal/000000010000000000000003", "create");
-  EXPECT_EQ(p("sync " + wal), "0");  // Nothing has been written to it yet.
+  EXPECT_EQ(p("sync " + wal), "0");  // The sync does not wait, because no WAL has been written yet.
   EXPECT_EQ(p("write " + wal + " 2 1"), "8192");
   const auto signal = cache_->wal().wait(0, std::chrono::seconds(5));
   EXPECT_EQ(signal.seq, 1u);
@@ -544,7 +548,8 @@ TEST_F(Preload, SyncSpinsWithinItsLimitAndReturnsOnlyAfterTheFlush) {
   EXPECT_EQ(sync_until(100us, [&] { return words.counts().spin_timeouts == 1; }), "2 spins, 1 in vain");
 }
 
-// Another process was still copying a record into the last page when it was written.
+// PostgreSQL may write the last WAL page while another backend is still copying a record into it. The sync must then
+// write that page again until the record is complete.
 TEST_F(Preload, SyncRewritesTheLastPageUntilItsRecordIsComplete) {
   const uint64_t page = (16u << 20) + 5 * 8192;
   const auto last_byte = [&] {
@@ -647,7 +652,8 @@ TEST_F(Preload, KillAllReachesForkedProcessesToo) {
   EXPECT_EQ(p.wait(), SIGKILL);
 }
 
-// An arena with space for 2,000 files and relations, and 600 chunks.
+// A fixture with a small shared-memory arena, which has space for about 2,000 entries (files and relations) and 600
+// chunks (the states of 64 blocks each).
 class SmallArena : public Preload {
  protected:
   SmallArena() { arena_bytes_ = uint64_t{1} << 20; }
@@ -733,7 +739,8 @@ class FullDisk : public Preload {
     Preload::TearDown();
   }
   std::string p(const std::string& command) { return (*program_)(command); }
-  // Takes all free space as an unrelated program would. The cache frees nothing for it.
+  // Fills the disk by writing directly to a file, as an unrelated program would. These writes bypass the preload
+  // library, so the cache evicts nothing to make space for them.
   void fill_up() {
     const Fd file(open((disk_ + "/pgdata/filler").c_str(), O_WRONLY | O_APPEND | O_CLOEXEC));
     const Bytes some(kBlockSize);
@@ -820,7 +827,8 @@ TEST_F(FullDisk, HasSpaceForSlrusAndCriticalSections) {
   EXPECT_EQ(p("write " + table + " 1000 1"), errno_response(ENOSPC));
 }
 
-// Goal: Reads keep working without using up the WAL reserve, because unwritten blocks are evicted for them.
+// Goal: On a full disk, reads from storage keep working without using up the WAL reserve, because the cache makes space
+// by evicting blocks that PostgreSQL has not modified.
 TEST_F(FullDisk, ReadsEvictOtherReadBlocks) {
   const std::string old = open_in(*program_, "base/5/100");
   EXPECT_EQ(p("write " + old + " 0 7"), "8192");
@@ -924,8 +932,8 @@ TEST_F(FullDisk, ReusesTheSpaceOfRemovedFiles) {
   EXPECT_EQ(p("write " + temporary + " 0 1 256"), "2097152");
 }
 
-// Goal: After libc has closed a WAL descriptor internally, its number is not mistaken for WAL when the reserve file
-// reuses it.
+// Goal: fclose() closes the descriptor of a WAL file without the preload library seeing it. If the WAL reserve file
+// then gets the same descriptor number, the library must not mistake it for WAL.
 TEST_F(FullDisk, HasSpaceForWalAfterWalWasReadAsAStream) {
   const std::string wal = open_in(*program_, "pg_wal/000000010000000000000001", "create");
   EXPECT_EQ(p("write " + wal + " 0 1"), "8192");
@@ -955,8 +963,8 @@ TEST_F(FullDisk, BlocksSignalsWhileItUsesTheReserve) {
   EXPECT_FALSE(holds_signals());
 }
 
-// The main data of the records that the program has inserted since the last query, and the LSN up to which it has
-// flushed.
+// What the simulated PostgreSQL has put into WAL: the main data of each record inserted since the previous call of
+// inserted(), and the LSN up to which WAL is flushed.
 struct Inserted {
   std::vector<Bytes> records;
   uint64_t flushed = 0;
@@ -1011,7 +1019,8 @@ TEST_F(PreloadAuxiliary, ASlotGoesIntoWalWhenItsDirectoryIsSynced) {
   EXPECT_EQ(first.flushed, 101u) << "the sync must flush WAL up to the slot's record";
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
   EXPECT_TRUE(inserted(p).records.empty()) << "an unchanged slot must not be written to WAL again";
-  // A new state of the same size, written under a temporary name first as PostgreSQL does.
+  // Replace the replication slot's state file with different contents of the same size. Like PostgreSQL, write a
+  // temporary file first and rename it.
   put("pg_replslot/s/state.tmp", "two");
   EXPECT_EQ(p("rename pg_replslot/s/state.tmp pg_replslot/s/state"), "0");
   EXPECT_EQ(p("fsync pg_replslot/s"), "0");
@@ -1054,7 +1063,7 @@ TEST_F(PreloadAuxiliary, SnapshotsAndMappingsGoIntoWalAndOutAgain) {
   EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(mapping, "onetwo")});
   EXPECT_EQ(p("unlink " + std::string(kSnapshot)), "0");
   EXPECT_EQ(inserted(p).records, std::vector<Bytes>{message(kSnapshot, "", true)});
-  // Files with other names or in other directories produce no record.
+  // Syncing a file that only resembles a logical decoding file, by its name or directory, writes no WAL record.
   put("pg_logical/snapshots/0-16B5A50.snap.7.tmp", "x");
   fs::create_directories(root_ + "/pgdata/base/pg_replslot/s");
   put("base/pg_replslot/s/state", "x");
@@ -1089,13 +1098,13 @@ TEST_F(PreloadAuxiliary, AlterSystemIsSavedAndManagedSettingsAreRefused) {
   EXPECT_EQ(saved_settings(), "# by hand\nwork_mem = '77MB'\n");
   EXPECT_EQ(alter("work_mem = '78MB'\n"), "0");
   EXPECT_EQ(saved_settings(), "work_mem = '78MB'\n");
-  // In a real PostgreSQL, the reason is reported with ereport.
+  // ALTER SYSTEM on a forbidden setting fails with EPERM here. In a real PostgreSQL, ereport() also gives the reason.
   EXPECT_EQ(alter("work_mem = '79MB'\nfsync = 'off'\n"), errno_response(EPERM));
   EXPECT_EQ(alter("full_page_writes = 'on'\n"), errno_response(EPERM));
   EXPECT_EQ(saved_settings(), "work_mem = '78MB'\n");
   EXPECT_TRUE(inserted(p).records.empty());
-  // If the settings cannot be saved, the call fails before PostgreSQL's own file has them. Otherwise they would be in
-  // effect after an ERROR.
+  // If Helium cannot save its copy of the ALTER SYSTEM settings, the sync fails before PostgreSQL replaces
+  // postgresql.auto.conf. Otherwise the new settings would take effect although ALTER SYSTEM reported an ERROR.
   fs::create_directory(root_ + "/postgresql.auto.conf.new");
   put("postgresql.auto.conf.tmp", "work_mem = '80MB'\n");
   EXPECT_EQ(p("fsync postgresql.auto.conf.tmp"), errno_response(EISDIR));
@@ -1140,7 +1149,8 @@ TEST_F(Preload, APresentBlockCostsLittleMoreThanTheSystemCall) {
   for (int i = 0; i < 5; ++i)
     best = std::min(best, std::stol(p("speed " + ours + " 50000")) - std::stol(p("speed " + plain + " 50000")));
   printf("a present block costs %ld ns more\n", best);
-  EXPECT_LT(best, 300);  // About 150 on an idle machine, but other processes share it.
+  // Reading a cached block takes about 150 ns longer than reading a plain file. The limit allows for a busy machine.
+  EXPECT_LT(best, 300);
 }
 
 }  // namespace

@@ -83,7 +83,7 @@ const Route& find_route(const http::Request& request, Call& call) {
     }
     return route;
   }
-  // Clients match on this wording to detect an unsupported feature.
+  // Do not reword this message. API clients match its text to detect an unsupported feature.
   reject_request(control::kObjectNotFound,
                  "this route does not exist on this server: docs/guides/api.md lists those that do");
 }

@@ -34,7 +34,8 @@ control::Endpoint Call::endpoint(const std::string& id) {
 control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
   const std::vector<control::Endpoint> endpoints = endpoints_of(timeline);
   if (const control::Endpoint* primary = control::primary_among(endpoints, timeline.id)) return *primary;
-  // An open operation may be about to create the endpoint. The error's own hint is for the operator.
+  // An unfinished operation may be about to create the primary endpoint, so report the branch as busy in that case.
+  // Replace the error's hint, which is written for the operator and not for API callers.
   if (const Status idle = control::check_not_busy(cluster, project().id, &timeline); !idle) {
     Error error = idle.error();
     error.hint = "Try again when it has finished.";

@@ -24,7 +24,9 @@ struct RequestLogFields {
 
 struct Call {
   control::Engine& engine;
-  state::Cluster& cluster;  // Reloaded by submit() and before `respond`, which invalidates references into it.
+  // submit() reloads the cluster's state, and so does the server before it calls Route::respond. A reload invalidates
+  // all references into `cluster`.
+  state::Cluster& cluster;
   control::ApiKey key;
   std::map<std::string, std::string> path;  // Path parameters. ":branch" in a route is path["branch"].
   Input query, body;
@@ -32,8 +34,8 @@ struct Call {
   Timeout timeout = std::chrono::seconds(2);  // How long to wait for the operation before reporting it as running.
   std::string new_password;                   // The password of the role that this request creates or resets.
   RequestLogFields request{};
-  // Rejects the request if the key lacks permission. submit() repeats it under the lock, because a branch may have
-  // become protected.
+  // Rejects the request if the API key lacks permission. submit() calls it again under the cluster lock, because a
+  // branch may have become protected since the first check.
   std::function<void()> check_permissions{};
 
   // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
@@ -56,8 +58,12 @@ struct Call {
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
 };
 
-// Extra permissions that a route requires. Every method except GET also requires a key that is not read-only. On a
-// protected branch, changes and kPasswords routes require an owner key, except for kAnyWriter routes.
+// The permission that a route requires of the API key. Every method except GET also requires a key that is not
+// read-only. On a protected branch, changes and password reads require an owner key (one that is neither read-only nor
+// limited to a project).
+// - kPasswords: The route reveals passwords.
+// - kAllProjects: The key must not be limited to one project.
+// - kAnyWriter: The route does not require an owner key on a protected branch.
 enum class Permission { kNone, kPasswords, kAllProjects, kAnyWriter };
 
 struct Route {

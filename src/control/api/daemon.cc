@@ -44,8 +44,8 @@ class ControlMetrics {
       counter.Increment(static_cast<double>(count) - counter.Value());
     }
   }
-  // Adds to an endpoint's running time, and removes the series of endpoints that have not run for an hour. Only one
-  // thread may call it.
+  // Adds `seconds` to the Prometheus counter of the endpoint's running time, and removes the counters of endpoints that
+  // have not run for an hour. Only one thread may call it.
   void record_running_time(const control::Endpoint& endpoint, double seconds) {
     auto& series = compute_seconds_.Add(
         {{"project", to_string(endpoint.tenant)}, {"branch", endpoint.branch_id}, {"endpoint", endpoint.id()}});
@@ -73,8 +73,8 @@ class ControlMetrics {
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
 
-// Upgrades the state of earlier releases, because the API can rename branches. Moves tenants out of config.json, and
-// adds the branch id to endpoints that identify their branch by name.
+// Upgrades state that an earlier release wrote. Moves tenants out of config.json, and adds the branch id to endpoints
+// that identify their branch only by name, because the API can rename branches.
 Status upgrade_state(state::Cluster& cluster) {
   const auto lacks_branch_id = [&](const control::Endpoint& endpoint) {
     const std::filesystem::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
@@ -104,10 +104,11 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       1s,
       std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)),
       housekeep));
-  // Ignore errors here, because housekeeping logs the same failures.
+  // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
       repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
-  // This is a separate task, because housekeeping sends requests to agents and so may wait for a hung one.
+  // Hung agents are replaced in a task of their own, because the Housekeeper task sends requests to agents and could
+  // itself be blocked by a hung one.
   tasks.push_back(repeat(1s, std::make_shared<control::HungAgentMonitor>(), [&engine](control::HungAgentMonitor& hung) {
     if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
   }));
@@ -134,7 +135,8 @@ Status serve_cluster() {
   ControlMetrics metrics;
   http::Server status(metrics.registry);
   status.set_status([] { return R"({"status":"running"})"; });
-  // Start this before taking the cluster lock, because the starting command holds that lock while it polls this port.
+  // Start the status server before taking the cluster lock. The command that launched this daemon holds that lock while
+  // it waits for the status port to respond.
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
     Result<state::ClusterLock> lock = cluster.take_lock();

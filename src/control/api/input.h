@@ -17,8 +17,8 @@ using nlohmann::json;
   throw Error{.code = code, .message = std::move(message), .hint = std::move(hint)};
 }
 
-// Returns the value, or throws the error unchanged. The API's caller gets a fixed text for the error unless it is
-// public (public_error.h).
+// Returns the value of `result`, or throws its error unchanged. Unless the error has a public code (public_error.h),
+// the HTTP response has a generic message instead of the error's text.
 template <typename T>
 T or_throw(Result<T> result) {
   if (!result) throw std::move(result).error();
@@ -37,7 +37,8 @@ class Input {
   Input required() const;  // Returns this field, and rejects the request if it is absent.
 
   std::string text(const std::string& default_value = "") const;
-  // These functions also accept the value as a string, as in a query parameter.
+  // flag(), number(), integer() and time() also accept their value as a JSON string, because query parameters are
+  // always strings.
   bool flag(bool default_value = false) const;
   double number(double min, double max, double default_value) const;
   int64_t integer(int64_t min, int64_t max, int64_t default_value) const;

@@ -18,7 +18,8 @@ constexpr auto kIngestTimeout = std::chrono::seconds(30);
 // Ingest counts as stalled after this long without progress.
 constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
-// Waits until `lsn` is readable on the pageserver, which can round a branch point down only within ingested WAL.
+// Waits until the pageserver has ingested WAL up to `lsn`. The pageserver needs that WAL before it can round a
+// requested branch point down to a valid LSN.
 Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
   const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
   const state::WaitNotice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
@@ -130,7 +131,7 @@ Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, cons
 
 Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
                                 const state::TimelineConfig& branch, const BranchPoint& point) {
-  // An exact point came from the safekeepers, so the pageserver may not have it yet.
+  // An exact point's LSN came from the safekeepers, so the pageserver may not have ingested WAL up to it yet.
   if (point.exact) HELIUM_TRY(wait_until_current(config, tenant, branch));
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));

@@ -28,7 +28,7 @@ struct WalCopy {
     kNotReady,     // The safekeeper is still creating, recovering or copying the timeline.
   };
   State state = State::kUnreachable;
-  uint64_t log_term = 0;  // The term and the positions are valid only for kPresent.
+  uint64_t log_term = 0;  // log_term, flush_lsn and commit_lsn are valid only if `state` is kPresent.
   Lsn flush_lsn;
   Lsn commit_lsn;
 };

@@ -61,7 +61,8 @@ class HealthSampler {
         sample.copies[id].state = WalCopy::State::kUnreachable;
       }
     }
-    // An idle branch whose WAL is all in uploaded layers costs no request.
+    // Query the pageserver only if the branch has committed WAL that is not in uploaded layer files yet. This avoids a
+    // request for each idle branch.
     if (pageservers_up[tenant.pageserver] && uploaded_lsn < sample.commit_lsn())
       sample.ingest = ingest_position(tenant, timeline);
     sample.is_pageserver_up = pageservers_up[tenant.pageserver];
@@ -86,8 +87,9 @@ class HealthSampler {
             lsn_field(entry, "commit_lsn").value_or(Lsn())};
   }
 
-  // A detached tenant and an archived timeline are not meant to ingest. A timeline that the pageserver could not load
-  // or attach has no position, and an error.
+  // Returns how far the pageserver has ingested the timeline's WAL. Returns nothing for a detached tenant or an
+  // archived timeline, which are not meant to ingest. For a timeline that the pageserver could not load or attach, the
+  // result has an error and no LSN.
   std::optional<IngestPosition> ingest_position(const state::TenantConfig& tenant,
                                                 const state::TimelineConfig& timeline) {
     const auto response = call_pageserver(config_, tenant.pageserver, "GET", timeline_path({tenant.id, timeline.id}),

@@ -31,8 +31,8 @@ bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Ls
          HistoryMatch::kDisagrees;
 }
 
-// An outdated control.db may not know that a branch has WAL by now. Its members are then assumed to be the active
-// safekeepers.
+// Returns `timeline` as if all its safekeepers had confirmed it, because an outdated control.db may not know that the
+// branch has WAL by now. If no members are recorded, the cluster's active safekeepers are assumed.
 state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, state::TimelineConfig timeline) {
   if (timeline.members.empty()) timeline.members = config.active_safekeepers();
   timeline.confirmed_by = timeline.members;
@@ -151,7 +151,7 @@ Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config,
                                                  info.value("reason", "")));
   PageserverHistory found;
   HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
-  // Earlier releases lack this field.
+  // A pageserver of an earlier release does not report known_commit_lsn.
   found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);
   found.latest_term = number_field(info, "latest_term");
   found.has_ingest_error = !info.value("ingest_error", "").empty();
@@ -178,8 +178,8 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
   verdict.donor_id = now.donor_id;
   const SafekeeperTimeline& donor = *std::ranges::find(responses, now.donor_id, &SafekeeperTimeline::safekeeper_id);
 
-  // Ignore a new member that is still copying WAL, and a member with another membership generation. It may have
-  // responded later than the others and be ahead of them without any conflict.
+  // Ignore a safekeeper that is new and still copying WAL, or that reports another membership generation. Such a
+  // safekeeper may have responded later than the other members, and so be ahead of them without any conflict.
   const auto counts = [&](const SafekeeperTimeline& each) {
     return !each.filling && generation_of(each) == membership.generation;
   };
@@ -211,8 +211,8 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
   if (verdict.kind == HistoryVerdict::Kind::kConflict)
     return fail(ErrorCode::kExists, conflict_text(config, tenant, timeline, pageserver, verdict));
 
-  // A majority seems to lack committed WAL, so make it catch up. With a busy primary it may only seem so, because the
-  // responses are not simultaneous. The loop then ends in its first round.
+  // A majority of the safekeepers seems to lack committed WAL, so make them catch up. With a busy primary this can be a
+  // false alarm, because the safekeepers responded at different times. The loop below then ends in its first iteration.
   const state::WaitNotice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
   const SafekeeperTimeline donor = *std::ranges::find(responses, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
   const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;

@@ -17,7 +17,9 @@ namespace helium::clients {
 // What the pageserver knows about a timeline's WAL.
 struct PageserverHistory {
   Lsn last_record_lsn;
-  Lsn known_commit_lsn;  // At least last_record_lsn, and higher if a branch point or the object store proves it.
+  // The highest LSN that the pageserver knows to be committed. It exceeds last_record_lsn if a branch point or data in
+  // the object store proves that later WAL was committed.
+  Lsn known_commit_lsn;
   TermHistory history;
   uint64_t latest_term = 0;
   bool has_ingest_error = false;
@@ -34,15 +36,17 @@ struct HistoryVerdict {
   Kind kind = Kind::kConsistent;
   Lsn commit_lsn;               // The highest position that any component knows to be committed.
   Lsn safekeepers_end_lsn;      // The end of the log that an election would choose.
-  uint64_t donor_id = 0;        // A safekeeper that has that log.
+  uint64_t donor_id = 0;        // A safekeeper that has the WAL up to safekeepers_end_lsn.
   std::vector<uint64_t> stale;  // The safekeepers whose WAL ends before commit_lsn.
 };
-// Compares the histories without any I/O. `pageserver` must have been read before `responses`, so that ongoing commits
-// cannot put it ahead.
+// Decides whether the safekeepers' WAL (`responses`) agrees with what the pageserver knows to be committed. Does no
+// I/O. The pageserver must have been queried before the safekeepers, because otherwise ongoing commits could make it
+// seem ahead of them.
 HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<const SafekeeperTimeline> responses);
 
-// Checks that the next election on the timeline keeps all committed WAL, and makes a stale majority catch up first.
-// Returns kExists with recovery instructions, or an error of the pageserver.
+// Checks that the next election on the timeline would keep all committed WAL. If a majority of the safekeepers lacks
+// WAL that another safekeeper has, it first makes them catch up. Returns kExists with recovery instructions if
+// committed WAL would be lost, or the error of a failed request to the pageserver.
 Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
                          const state::TimelineConfig& timeline);
 

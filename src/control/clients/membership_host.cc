@@ -39,8 +39,8 @@ struct Response {
   bool is_delete = false;
 };
 
-// Collects the safekeepers' responses. A response that arrives after its round is used by a later round. The request
-// threads share ownership of the mailbox.
+// Collects the safekeepers' responses from the request threads, which share ownership of it. A response that arrives
+// too late for its round of requests is handled in a later round.
 struct Mailbox {
   Mutex mutex;
   CondVar arrived;
@@ -162,7 +162,8 @@ class MembershipChangeRunner {
   Call membership_query(const wire::Member& member) const {
     return {address_of(member), "GET", path("/membership"), ""};
   }
-  // The response to a catch-up is not a membership reply, so it is ignored and the membership is queried afterwards.
+  // Returns the request to send after `request`, if any. A catch-up request is followed by a membership query, because
+  // its own response does not contain the membership that MembershipChange expects.
   std::optional<Call> follow_up(const MembershipChange::Request& request) const {
     if (!std::holds_alternative<MembershipChange::CatchUp>(request.message)) return std::nullopt;
     return membership_query(request.to);

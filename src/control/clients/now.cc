@@ -30,8 +30,8 @@ void request_catch_up(const state::ClusterConfig& config, const TenantTimelineId
                       const std::vector<SafekeeperTimeline>& responses) {
   const auto donor = std::ranges::find(responses, decision.donor_id, &SafekeeperTimeline::safekeeper_id);
   for (const uint64_t laggard : decision.laggards) {
-    // An error is not fatal, because a compute may send the WAL or another member may respond. The next round shows the
-    // result.
+    // Ignore a failed catch-up, because a running compute may still send the WAL, or another safekeeper may complete
+    // the majority. The next poll of the safekeepers shows whether that happened.
     (void)catch_up_safekeeper(config, laggard, id, *donor, decision.target.lsn);
   }
 }
@@ -58,8 +58,9 @@ NowDecision decide_now(const wire::Membership& membership, std::span<const Membe
       decision.target.lsn = std::max(decision.target.lsn, member.flush_lsn);
     }
   }
-  // Keep the previous target while its log term is the highest, but lower it to what a responding member holds. The
-  // only member that had it may be gone, and then it was never acknowledged.
+  // While the highest log term is unchanged, do not raise the target LSN above that of the previous poll, or a busy
+  // timeline would never reach it. The target may fall, though: if the only safekeeper that had it no longer responds,
+  // then that WAL was never acknowledged.
   if (previous_target && previous_target->log_term == decision.target.log_term)
     decision.target.lsn = std::min(decision.target.lsn, previous_target->lsn);
 
@@ -111,7 +112,8 @@ Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tena
     if (decision.kind == NowDecision::Kind::kResolved) return decision.target.lsn;
     if (is_first) continue;
     if (decision.kind == NowDecision::Kind::kNoMajority) {
-      // During a membership change, some members become known only in later rounds.
+      // During a membership change, poll again before giving up, because the responses may have named new safekeepers
+      // that have not been queried yet.
       if (is_changing && Clock::now() - begin < kChangeGrace) {
         std::this_thread::sleep_for(kPollInterval);
         continue;

@@ -35,7 +35,7 @@ struct MemberPosition {
   Lsn commit_lsn;
   uint32_t generation = 1;
   bool filling = false;
-  uint64_t term = 0;  // The highest term that the member has promised.
+  uint64_t term = 0;  // The highest election term in which the safekeeper has promised to reject earlier terms.
 };
 
 struct NowTarget {
@@ -48,7 +48,7 @@ struct NowDecision {
   enum class Kind { kNoMajority, kResolved, kWait };
   Kind kind = Kind::kNoMajority;
   NowTarget target;                // The result for kResolved. For kWait, the position that a majority must reach.
-  uint64_t donor_id = 0;           // For kWait, a member that has the target.
+  uint64_t donor_id = 0;           // For kWait, a safekeeper that has the WAL up to `target`.
   std::vector<uint64_t> laggards;  // For kWait, the members that could catch up.
 };
 
@@ -56,8 +56,9 @@ struct NowDecision {
 NowDecision decide_now(const wire::Membership& membership, std::span<const MemberPosition> responses,
                        std::optional<NowTarget> previous_target);
 
-// Polls the safekeepers and makes lagging ones catch up until "now" is known. Returns kUnavailable if no majority
-// responds, and kTimeout if no majority reaches the position. Both errors explain what to do.
+// Returns the end of all acknowledged WAL of the timeline. Polls the safekeepers, and makes lagging ones catch up,
+// until a majority has that WAL. Returns kUnavailable if no majority responds, and kTimeout if no majority catches up.
+// Both errors explain what to do.
 Result<Lsn> resolve_now(const state::ClusterConfig& config, const TenantId& tenant,
                         const state::TimelineConfig& timeline);
 

@@ -1,4 +1,5 @@
-// Goal: "now" includes everything that was acknowledged to any client, and never a byte that could still be lost.
+// Goal: The LSN that decide_now() chooses as the current end of a timeline covers all WAL that was acknowledged to any
+// client, and no WAL that could still be lost.
 // Method: handmade responses, and an exhaustive check of small clusters against a reference that sees all members.
 
 #include "control/clients/now.h"
@@ -106,8 +107,9 @@ TEST(DecideNow, InAJointMembershipBothHalvesCount) {
       << "the caller must wait until a majority of the new members has the WAL";
 }
 
-// This is the case of AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms. The unresponsive member 2 may have adopted
-// term 6 without the term 5 WAL that members 1 and 4 hold, and the next election would follow member 2.
+// A safekeeper that has voted in term 6 must not count towards a majority for WAL of term 5. The unresponsive member 2
+// may have adopted term 6 without the term 5 WAL that members 1 and 4 hold, and the next election would then choose
+// member 2's log. The test AcceptorRule7.APromiseEndsTheCountingOfEarlierTerms covers the safekeeper's side.
 TEST(DecideNow, MemberThatPromisedALaterTermDoesNotCount) {
   wire::Membership stable{
       3, {{1, "", 0, 0}, {2, "", 0, 0}, {4, "", 0, 0}}, {}, {{1, "", 0, 0}, {2, "", 0, 0}, {3, "", 0, 0}}};

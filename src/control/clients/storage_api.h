@@ -20,7 +20,9 @@ struct PageserverTimeline {
   TimelineId id;
   Lsn start_lsn;  // initdb_lsn for a root, and ancestor_lsn for a branch.
   Lsn last_record_lsn;
-  Lsn readable_lsn;  // Lower than last_record_lsn while an ancestor has not reached the branch point.
+  // The highest LSN at which pages can be read. It is below last_record_lsn while the pageserver has not ingested an
+  // ancestor's WAL up to the branch point.
+  Lsn readable_lsn;
   Lsn disk_consistent_lsn;
   std::string system_id;
   std::string ingest_error;  // Empty if there is no error.
@@ -29,7 +31,9 @@ struct PageserverTimeline {
 struct BranchPoint {
   TimelineId ancestor_id;
   Lsn lsn;
-  bool exact = false;                 // If false, the pageserver rounds `lsn` down to a WAL position.
+  // If true, the branch starts exactly at `lsn`. If false, the pageserver rounds `lsn` down to the nearest LSN at which
+  // a branch can start (docs/internals/invariants.md, "WAL position").
+  bool exact = false;
   std::vector<HostPort> safekeepers;  // The safekeepers that have the ancestor's WAL.
 };
 
@@ -73,7 +77,7 @@ struct SafekeeperTimeline {
   std::vector<TermStart> term_history;
   wire::Membership membership;  // The membership that this safekeeper reports.
   bool filling = false;         // True for a new member that does not count toward the quorum yet.
-  uint64_t term = 0;            // The highest term that the safekeeper has promised.
+  uint64_t term = 0;  // The highest election term in which the safekeeper has promised to reject earlier terms.
 };
 
 // Returns the ids of the safekeepers that respond to /v1/status.

@@ -109,7 +109,8 @@ Status check_new_branch_name(const state::TenantConfig& tenant, const std::strin
 
 Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline) {
   if (timeline.members.empty()) {
-    // Save the members before contacting any safekeeper, because a generation number must always mean the same members.
+    // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
+    // different list under the same membership generation number.
     timeline.members = cluster.config.active_safekeepers();
     HELIUM_TRY(cluster.store());
   }
@@ -130,8 +131,9 @@ Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, st
         first_error = created.error();
       return true;
     });
-    if (timeline.confirmed_by.size() > known)
-      HELIUM_TRY(cluster.store());  // Save without waiting for slower members. See create_missed_timelines().
+    // Save each confirmation at once. If one were lost and that safekeeper then lost its disk, it would be sent the
+    // creation again, and would vote with an empty timeline.
+    if (timeline.confirmed_by.size() > known) HELIUM_TRY(cluster.store());
   }
   if (timeline.has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
@@ -267,7 +269,8 @@ Status create_missed_timelines(state::Cluster& cluster, uint64_t safekeeper_id) 
         continue;
       }
       keep_first_error(first, created);
-      if (!is_definite_rejection(created.error())) return first;  // The safekeeper does not respond.
+      // Any error other than a rejection suggests that the safekeeper is unreachable, so skip the remaining timelines.
+      if (!is_definite_rejection(created.error())) return first;
     }
   }
   return first;

@@ -75,7 +75,7 @@ Result<ApiKey> authenticate(const state::Cluster& cluster, std::string_view secr
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
   if (const state::UnixMillis now = state::unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
-        // Ignore errors, because the disk may be full.
+        // Record the key's use. Errors are ignored, so that authentication still works on a full disk.
         {{kKeyUseKind, found.id, "", json_text(std::pair(now, address))}});
   return key;
 }

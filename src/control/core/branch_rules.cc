@@ -105,7 +105,8 @@ Status rename_branch(state::TenantConfig& tenant, state::TimelineConfig& timelin
   HELIUM_TRY(state::check_label("branch", name));
   if (tenant.find_branch(name) != nullptr || (name != timeline.branch.id && find_branch_by_id(tenant, name) != nullptr))
     return fail(kObjectConflict, fmt::format("branch '{}' already exists", name), "Choose another name.");
-  // Pin the default branch by id, because so far it may have been chosen by its name.
+  // Record the current default branch by id before renaming. Without a recorded id, the default is the branch named
+  // "main", so a rename could change it.
   tenant.project.default_branch = default_branch(tenant).branch.id;
   set_branch_name(tenant, timeline, name);
   return {};
@@ -153,7 +154,8 @@ Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineI
   state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
   HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
   if (spec.ancestor != target) HELIUM_TRY(check_may_have_children(*tenant.find_timeline(spec.ancestor)));
-  // Until the swap, the new timeline carries the branch record that the swap will give to the old timeline.
+  // The operation's swap step exchanges the branch records (id, name and flags) of the two timelines. So the record
+  // that is prepared here on the new timeline ends up on the old one, as the backup or a deleted branch.
   new_timeline.branch.is_closed = true;
   if (!backup_name.empty()) return rename_branch(tenant, new_timeline, backup_name);
   if (has_listed_children(tenant, old_timeline))
@@ -170,7 +172,7 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
   for (const state::TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_unprotected(*each));
     lock_branch(operation, "create_branch", *each);
-    // A new timeline has no endpoints to stop, and already has is_closed set.
+    // A timeline that is still being created has no endpoints to stop, and `is_closed` already keeps any from starting.
     if (each == &other && other.creation) continue;
     operation.steps.push_back({StepKind::kClose, each->id});
     operation.steps.push_back({StepKind::kStopEndpoints, each->id});
@@ -198,7 +200,8 @@ Status plan_recovery(state::TenantConfig& tenant, Operation& operation, state::T
   if (!branch.deleted) return refuse_branch(timeline, "is not deleted, so there is nothing to recover");
   if (branch.is_purging) return refuse_branch(timeline, "is permanently deleted and cannot be recovered");
   lock_branch(operation, "apply_config", timeline);
-  // If the name is taken, the branch keeps its id as its name.
+  // Give the branch back the name that it had before its deletion. If another branch has that name by now, the
+  // recovered branch stays named after its id.
   (void)rename_branch(tenant, timeline, std::exchange(branch.label, ""));
   branch.deleted = {};
   branch.expires_at = 0;

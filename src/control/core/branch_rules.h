@@ -39,11 +39,12 @@ struct BranchSpec {
 // Plans the creation of a branch or snapshot. The new timeline is appended to the tenant, with its branch id as its
 // name.
 Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot = false);
-// Plans moving the branch of `target` to the new timeline `spec`. The old timeline gets the name `backup_name`, or
-// becomes a deleted branch if `backup_name` is empty.
+// Plans a restore, which moves the branch that is now on timeline `target` to a new timeline described by `spec`. The
+// old timeline becomes a branch named `backup_name`, or a deleted branch if `backup_name` is empty.
 Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
                     const std::string& backup_name, state::Instant now);
-// Plans exchanging the branches of `target` and `other`. Each branch takes its endpoints along.
+// Plans a swap, after which the branch that was on timeline `target` is on timeline `other`, and vice versa. Endpoints
+// stay with their branch, and so change timeline too.
 Status plan_swap(Operation& operation, const state::TimelineConfig& target, const state::TimelineConfig& other);
 // These functions plan a deletion that can be undone during the recovery period, or the recovery that undoes it.
 Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,

@@ -8,7 +8,8 @@
 
 namespace helium::control {
 
-// Private codes. As with the codes of ErrorCode, the text is for the operator, and a tenant gets a fixed text.
+// Private codes. As with the codes of ErrorCode, only the operator sees the error's message. API callers get a generic
+// message instead.
 
 // Storage or control.db was restored from an older copy, so the branch's data is in doubt.
 inline constexpr ErrorCode kHistoryConflict{100};
@@ -29,7 +30,7 @@ inline constexpr ErrorCode kTemporarilyUnavailable{
     503};                                      // A component is unavailable or busy. The request can be retried.
 inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but has lost its unlogged tables.
 
-// Returns true if the error is retryable.
+// Returns true if the error may be temporary, so that the same request can succeed later.
 inline bool is_retryable(const Error& error) {
   using enum ErrorCode;
   return error.code == kTimeout || error.code == kUnavailable || error.code == kClosed || error.code == kNoSpace ||

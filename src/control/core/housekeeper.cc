@@ -19,7 +19,9 @@ namespace {
 
 constexpr uint64_t kTicksPerUsageRecord = 5, kTicksPerCleanUp = 60;
 constexpr state::UnixMillis kOperationRetentionMs = 7 * 86'400'000;
-constexpr size_t kExpiryTasksPerTick = 20;  // Per project, to leave capacity for its API requests.
+// No further expiry or purge is submitted for a project that has this many unfinished operations. This leaves capacity
+// for the project's API requests.
+constexpr size_t kExpiryTasksPerTick = 20;
 
 bool has_deleted_objects(const state::TenantConfig& tenant) {
   return tenant.project.deleted ||
@@ -68,7 +70,7 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
     size_t open_count = open_operations(cluster, id).value_or(std::vector<Operation>()).size();
     for (const ExpiryTask& task : tasks) {
       if (open_count >= kExpiryTasksPerTick) break;
-      // A rejected task is retried at the next tick.
+      // Submit the expiry or purge as an operation. If that fails, it is still due at the next tick and is retried.
       open_count +=
           engine_
               .submit(cluster, {.tenant = id},
@@ -116,8 +118,9 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
     else
       (void)save_observed_catalog(cluster, endpoint);
   }
-  // A takeover may have died after a safekeeper voted for it, together with the command that started it. That
-  // safekeeper now rejects the running primary's WAL, so restart that primary.
+  // An endpoint that was taking over a branch may have died, along with the command that started it, after a safekeeper
+  // voted for it. That safekeeper now rejects the WAL of the primary that is still running, so restart that primary to
+  // make it hold a new election.
   for (const Endpoint& candidate : load_endpoints(cluster)) {
     const auto has_superseded = [&](const Endpoint& primary) {
       return primary.conflicts_with(candidate) && is_superseded(cluster, primary);

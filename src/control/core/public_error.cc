@@ -8,7 +8,7 @@
 namespace helium::control {
 namespace {
 
-// Returns nullopt if the code is not public.
+// Returns the HTTP status for an error code that tenants may see (a public code), or nullopt for any other code.
 std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
   constexpr std::pair<ErrorCode, HttpStatus> kStatuses[] = {
       {kInvalidRequest, HttpStatus::kBadRequest},

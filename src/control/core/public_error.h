@@ -32,13 +32,14 @@ bool is_public(const Error& error);
 // Returns the error's message if it is public, or else a fixed message that depends only on its code.
 std::string public_message(const Error& error);
 
-// Returns public_message() followed by its hint, because Neon's error object has only one text field. The result never
-// includes the detail, or the hint of a private error. For a private error, it says that the log has the cause under
-// `request_id`, if that is given.
+// Returns public_message() followed by the error's hint as one string, because the error object of Neon's API has only
+// one text field. The result never includes Error::detail, or the hint of a private error. If the error is private and
+// `request_id` is given, the result says that the cause can be found in the log under that id.
 std::string public_text(const Error& error, std::string_view request_id = {});
 
-// Gives the error a public code. Use it where the message is known to be fit for tenants. As a precaution, a hint that
-// appears to contain a path, an address or a command moves to the detail.
+// Gives the error a public code, which lets tenants read its message and hint. Use it where the message is known to be
+// fit for tenants. As a precaution, a hint that appears to contain a path, an address or a command is moved to
+// Error::detail, which tenants never see.
 Error with_public_code(ErrorCode code, Error error);
 
 // Makes an error public. Use it for functions whose errors are about the caller's own input, such as an invalid LSN or

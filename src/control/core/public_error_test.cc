@@ -1,4 +1,5 @@
-// Goal: no text for the operator reaches a tenant, and a flood cannot fill the log.
+// Goal: error text that is meant for the operator never reaches a tenant, and a large number of errors cannot fill the
+// log.
 
 #include "control/core/public_error.h"
 

@@ -10,25 +10,29 @@
 namespace helium::control {
 
 struct ScheduleItem {
-  std::string frequency;          // "hourly", "daily", "weekly", "monthly" or "yearly".
-  int hour = 0;                   // Used by all frequencies except hourly.
-  int day = 1;                    // Day of the week (Monday is 1) or of the month. A shorter month uses its last day.
-  int month = 1;                  // Used only by yearly.
+  std::string frequency;  // "hourly", "daily", "weekly", "monthly" or "yearly".
+  int hour = 0;           // The hour of the day (UTC). Ignored if the frequency is hourly.
+  // The day of the week (Monday is 1) or of the month. In a month with fewer days, the last day is used.
+  int day = 1;
+  int month = 1;                  // The month (1 to 12). Used only if the frequency is yearly.
   int64_t retention_seconds = 0;  // 0 keeps the snapshots forever.
 };
 
 struct Schedule {
   std::vector<ScheduleItem> items;
-  state::UnixMillis served_at = 0;  // Snapshots due up to this time were taken, or predate the schedule.
-  // The operation of the last snapshot. If it fails, served_at reverts to served_before.
+  // Scheduled times up to this time need no snapshot any more: either one was taken, or the schedule did not exist yet.
+  state::UnixMillis served_at = 0;
+  // The id of the operation that takes the most recent snapshot. If that operation fails, served_at is set back to its
+  // previous value, served_before, so that the snapshot becomes due again.
   std::string operation_id;
   state::UnixMillis served_before = 0;
 };
 
 // Returns the item's latest scheduled time that is not after `now`.
 state::UnixMillis latest_scheduled_time(const ScheduleItem& item, state::UnixMillis now);
-// Returns the due item with the longest retention. One snapshot covers all due items, however often they were missed.
-// If served_at is more than an hour in the future, all items are due, so that a wrong clock cannot suppress snapshots.
+// Returns the item with the longest retention among those that are due, or nullopt if none is due. A single snapshot is
+// taken for all due items, even if several of their scheduled times were missed. If schedule.served_at is more than an
+// hour in the future, all items count as due, so that a clock that was once wrong cannot suppress snapshots.
 std::optional<ScheduleItem> due_item(const Schedule& schedule, state::UnixMillis now);
 
 }  // namespace helium::control

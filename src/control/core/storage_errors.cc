@@ -24,7 +24,8 @@ Error diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant
 }
 
 Error branch_point_error(const state::ClusterConfig& config, const TenantId& tenant, Error error) {
-  if (error.code == ErrorCode::kExists) error.code = kHistoryConflict;  // It comes from check_one_history().
+  // Here, kExists comes from check_one_history() and means that the WAL histories of the storage daemons conflict.
+  if (error.code == ErrorCode::kExists) error.code = kHistoryConflict;
   return diagnose_outage(config, tenant, make_public(std::move(error)));
 }
 

@@ -12,8 +12,9 @@ namespace helium::control {
 Error pageserver_outage(const Error& cause);
 Error safekeeper_outage(const Error& cause);
 
-// If the error is private and may be due to an outage, checks the tenant's pageserver and the safekeepers. If either is
-// unavailable, returns the corresponding error above. Otherwise returns `error` unchanged.
+// Finds out whether an outage caused `error`. If the error is retryable and private (hidden from tenants), checks the
+// tenant's pageserver and the safekeepers, and returns pageserver_outage() or safekeeper_outage() if one of them is
+// unavailable. Otherwise returns `error` unchanged.
 Error diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Error error);
 template <typename T>
 Result<T> diagnose_outage(const state::ClusterConfig& config, const TenantId& tenant, Result<T> result) {
@@ -21,8 +22,8 @@ Result<T> diagnose_outage(const state::ClusterConfig& config, const TenantId& te
   return result;
 }
 
-// Converts an error of choose_branch_point() or lease_point(). An error about the requested LSN or time becomes public,
-// and an outage is diagnosed.
+// Prepares an error of choose_branch_point() or lease_point() for the tenant. An error about the requested LSN or time
+// is made public (readable by the tenant). Other errors go through diagnose_outage().
 Error branch_point_error(const state::ClusterConfig& config, const TenantId& tenant, Error error);
 
 }  // namespace helium::control

@@ -25,10 +25,11 @@ Result<UsageByBranch> load_usage(const state::Cluster& cluster, const TenantId& 
                                  state::UnixMillis time);
 // Adds to the stored usage. Only one thread of one process may call it.
 Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageByBranch>& added, state::UnixMillis time);
-// Deletes the records that ended more than 200 of their periods ago.
+// Deletes old usage records: hourly ones after 200 hours, daily ones after 200 days, and monthly ones after 200 months.
 Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now);
 
-// Returns kNotAllowed if the project has used up its time for this month, or if the branch is too large.
+// Returns kNotAllowed if the endpoint's project has used up this month's quota of running time, or if the endpoint's
+// branch exceeds its size quota.
 Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint);
 
 }  // namespace helium::control

@@ -37,8 +37,10 @@ struct LaunchedProcess {
   uintmax_t log_offset = 0;
 };
 
-constexpr auto kWaitNoticeDelay = std::chrono::seconds(1);  // A longer wait prints a message.
-constexpr int kStatusPollIntervalMs = 500;  // Interval between status requests while waiting on a daemon's ready pipe.
+// If a daemon takes longer than this to become ready, a message says that the command is waiting for it.
+constexpr auto kWaitNoticeDelay = std::chrono::seconds(1);
+// The interval between status requests while waiting on the pipe through which a daemon signals that it is ready.
+constexpr int kStatusPollIntervalMs = 500;
 constexpr int kPortAttempts = 3;
 
 Status wait_for_ports(const Daemon& daemon) {
@@ -84,8 +86,8 @@ std::string final_error_line(const std::string& tail) {
   }
   return "";
 }
-// Prints what a starting daemon is waiting for, once the reason has lasted for kTimeout. Prints again for a new
-// reason.
+// Prints what a starting daemon is waiting for, once the daemon has reported the same reason for kTimeout (two
+// seconds). Each new reason is printed once in the same way.
 class WaitReporter {
  public:
   void update(const std::string& name, const std::string& waits_for) {
@@ -263,7 +265,8 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
     if (response && waits_for != nullptr) wait_reporter.update(name, waits_for(*response));
     if (process::has_exited(pid)) return fail(error_with_log_tail(name + " exited during startup", files, log_offset));
     if (readiness == Readiness::kFailed) {
-      // Wait for the exit, because the process logs the reason last.
+      // Wait for the process to exit before reading its log, because it logs the reason for the failure just before
+      // exiting.
       while (!process::has_exited(pid) && std::chrono::steady_clock::now() < deadline)
         std::this_thread::sleep_for(pause);
       return fail(error_with_log_tail(name + " failed to start", files, log_offset));
@@ -309,7 +312,7 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
     keep_first_error(*optional_daemon_error, std::move(status));
     return Status();
   };
-  // Daemons whose ports are usable, with the pid if already running.
+  // The daemons that are already running (with their pid) or whose ports are free (without a pid).
   std::vector<std::pair<const Daemon*, std::optional<pid_t>>> startable;
   for (const Daemon& daemon : daemons) {
     const std::optional<pid_t> running = find_daemon(daemon);
@@ -333,11 +336,15 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
 Status replace_daemon(Daemon daemon) {
   const std::optional<pid_t> old = find_daemon(daemon);
   if (!old) return start_daemons({daemon});
-  const std::string old_pid_file = daemon.files.pid_file.string() + ".old";  // The lock stays with the renamed file.
+  // The old process's pid file is renamed to make way for the new one. The old process keeps its lock on the renamed
+  // file.
+  const std::string old_pid_file = daemon.files.pid_file.string() + ".old";
   if (::rename(daemon.files.pid_file.c_str(), old_pid_file.c_str()) != 0)
     return fail_errno("rename the pid file", errno);
   daemon.arguments.push_back("--take-over");
-  Fd ready_pipe;  // The port cannot show readiness, because the old process responds on it.
+  // The new process signals through this pipe that it is ready. Polling the status port would not show that, because
+  // the old process still responds on it.
+  Fd ready_pipe;
   const Result<LaunchedProcess> started = launch(daemon, &ready_pipe);
   pollfd ready_poll{ready_pipe.get(), POLLIN, 0};
   if (started && ::poll(&ready_poll, 1, static_cast<int>(kStartTimeout.count())) == 1 &&

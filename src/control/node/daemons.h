@@ -25,9 +25,12 @@ struct Daemon {
   std::vector<std::string> arguments;
   process::DaemonFiles files;
   std::vector<std::pair<HostPort, std::string>> ports;  // The addresses that it listens on, with their purposes.
-  HostPort status;                                      // Responds to /v1/status once the daemon is ready.
-  std::string port_conflict_hint;                       // The hint for the error that one of the ports is in use.
-  bool is_optional = false;  // True for one of several pageservers, because other tenants do not need it.
+  // The address at which the daemon responds to /v1/status once it is ready.
+  HostPort status;
+  std::string port_conflict_hint;  // The hint for the error that one of the ports is in use.
+  // True if the cluster may start without this daemon. That applies to a pageserver if there are several, because the
+  // tenants of the other pageservers do not need it.
+  bool is_optional = false;
   std::function<Status(std::vector<std::string>& argv)>
       add_credentials;  // If set, called before each launch to add credentials.
 };

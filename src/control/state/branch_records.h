@@ -10,13 +10,15 @@
 
 namespace helium::state {
 
-// Updates the records after a commit to control.db. A record that cannot be written is removed. Call under the lock.
+// Updates the files in branch_records/ after a commit to control.db. A file that cannot be written is removed, so that
+// it is not left outdated. The caller must hold the cluster lock.
 void update_branch_records(const Cluster& cluster, const StateChanges& changes);
 
 // Returns the timeline that the branch's last restore or reset gave it, if there was one.
 std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch& branch);
 
-// Returns true if `branch`, as control.db has it, has an expiry that was changed or removed later.
+// Returns true if `branch`, as read from control.db, has an expiry time that its file in branch_records/ shows to have
+// been changed or removed since. That happens when control.db was restored from an older copy.
 bool has_outdated_expiry(const Cluster& cluster, const Branch& branch);
 
 }  // namespace helium::state

@@ -119,7 +119,9 @@ Status Cluster::refresh() {
 }
 
 Status Cluster::read(bool was_unmodified) {
-  // If config.json has the old format, `config` also holds its tenants, which control.db does not have yet.
+  // is_as_stored is true if the tenants in `config` equal what was last read from or written to control.db, so that
+  // only changes need to be loaded. That is not the case with an old-format config.json, whose tenants are in `config`
+  // but not yet in control.db.
   const bool is_as_stored = was_unmodified && !has_legacy_format();
   is_unmodified_ = false;
   HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
@@ -141,7 +143,7 @@ Status Cluster::read(bool was_unmodified) {
     for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})
       HELIUM_TRY(config.find_pageserver(id));
   }
-  set_own_cluster(identity());  // From now on, this process's requests name the cluster.
+  set_own_cluster(identity());  // From now on, this process includes the cluster's identity in its requests to daemons.
   authenticate_as_control(*this);
   return {};
 }
@@ -161,8 +163,8 @@ Status Cluster::open_state(bool may_create) {
   return {};
 }
 
-// Writes control.db before config.json. After a crash in between, no tenant refers to a removed pageserver, and no
-// tenant from an old-format config.json is lost.
+// Writes control.db before config.json. This order ensures that a crash between the two writes neither leaves a tenant
+// that refers to a removed pageserver, nor loses a tenant that is being moved out of an old-format config.json.
 Status Cluster::store() {
   hit_cli_failpoint();
   if (!state_) {  // This is a new cluster, possibly with leftovers of an interrupted init.

@@ -50,8 +50,9 @@ class Cluster {
   Status store();
   // Rereads config.json and control.db into `config`, discarding changes that were not stored.
   Status load();
-  // Like load(), but for callers that do not hold the lock, and in a time that does not grow with the number of
-  // branches. It relies on the rule that the tenants in `config` are modified only under the lock.
+  // Like load(), but for callers that do not hold the cluster lock. It copies only what other writers have changed, so
+  // its cost does not grow with the number of branches. This is correct because callers modify the tenants in `config`
+  // only while they hold the cluster lock.
   Status refresh();
   // True if config.json still holds the tenants. The next store() moves them to control.db.
   bool has_legacy_format() const { return file_text_.contains("\"tenants\":"); }

@@ -26,7 +26,8 @@
 
 namespace helium::state {
 
-// Version 1 had a single pageserver. Version 2 held the tenants and had no `auth`.
+// The format version of config.json. Version 1 supported only one pageserver. Version 2 stored the tenants in
+// config.json instead of control.db, and had no `auth` field.
 inline constexpr int kConfigFormatVersion = 3;
 inline constexpr int kDefaultPgVersion = 15;
 
@@ -55,7 +56,9 @@ struct SafekeeperConfig {
   uint64_t id = 0;
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
-  std::optional<SafekeeperAddress> advertised = std::nullopt;  // Set if it differs from `host` and the ports above.
+  // The address that other daemons connect to. Set only if it differs from the cluster's `host` and this safekeeper's
+  // own ports.
+  std::optional<SafekeeperAddress> advertised = std::nullopt;
   SafekeeperRole role = SafekeeperRole::kActive;
   friend bool operator==(const SafekeeperConfig&, const SafekeeperConfig&) = default;
 };
@@ -86,11 +89,11 @@ struct TimelineConfig {
   std::string system_id;  // In decimal, as PostgreSQL prints it.
   uint32_t generation = 1;
   std::vector<uint64_t> members;  // The safekeepers that form the quorum.
-  // Members that have created the timeline. They are never sent a create request again.
+  // The safekeepers in `members` that have confirmed creating the timeline. They are never sent a create request again.
   std::vector<uint64_t> confirmed_by;
   std::optional<PendingCreation> creation;  // Set while creation is unfinished and start_lsn and system_id are unknown.
-  // The name of the parent branch that users see, if a reset or restore made it differ from the branch of
-  // `ancestor_id`. If it equals the branch's own name, the branch has no parent.
+  // Overrides the parent branch that users see. It is set if a reset or restore made that parent differ from the branch
+  // of the timeline `ancestor_id`. If it equals this branch's own name, users see no parent.
   std::string parent_name;
   Branch branch{};
   // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
@@ -112,7 +115,9 @@ struct TenantConfig {
   std::vector<TimelineConfig> timelines;
   uint64_t pageserver = 1;            // The pageserver that owns the tenant.
   std::optional<uint64_t> moving_to;  // The target of a migration, until all computes have switched to it.
-  std::set<uint64_t> left_at;         // Other pageservers that may still have the tenant on their disks.
+  // The ids of other pageservers that may still have the tenant's files on their disks: those that it was migrated away
+  // from, and the targets of abandoned migrations.
+  std::set<uint64_t> left_at;
   Project project{};
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
@@ -126,8 +131,9 @@ struct TenantConfig {
   const TimelineConfig* find_timeline(const TimelineId& id) const;
 };
 
-// The address at which a daemon serves users. Its status and metrics are served at the cluster's `host`. Ports that the
-// user did not choose are moved if another program uses them.
+// The host and port at which a user-facing daemon (the control plane or the proxy) serves users, and the HTTP port for
+// its status and metrics. Unless the user chose the ports (`are_chosen`), Helium switches to free ports when another
+// program uses them.
 struct FrontPorts {
   uint16_t port = 0, http_port = 0;
   std::string host = "127.0.0.1";
@@ -137,7 +143,8 @@ struct FrontPorts {
 
 struct ControlConfig {
   FrontPorts listen{7480, 7481};
-  uint32_t recovery_seconds = 7 * 86400;  // Time from a deletion through the API until the purge.
+  // How long a project or branch that was deleted through the API stays recoverable before its data is purged.
+  uint32_t recovery_seconds = 7 * 86400;
   // Limits that the API enforces. branches_max and endpoints_max apply per project.
   uint32_t projects_max = 1000, branches_max = 10'000, endpoints_max = 2000;
   friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
@@ -160,21 +167,28 @@ struct ClusterConfig {
   std::optional<HostPort> advertised_broker;
   // Never empty. Includes every pageserver that a tenant refers to.
   std::vector<PageserverConfig> pageservers{PageserverConfig()};
-  // The highest id assigned so far. Ids are never reused, because the object store records which pageserver owns a
-  // tenant by this id.
+  // The highest pageserver id assigned so far. Ids are never reused, because the object store identifies the owner of a
+  // tenant by its pageserver id.
   uint64_t last_pageserver_id = 1;
   std::vector<SafekeeperConfig> safekeepers;
   uint16_t endpoint_port = 55432;  // The port of the first endpoint. Its HTTP port is the next one.
   std::string pg_distrib_dir;      // The directory that holds vNN/bin/postgres. Empty for Debian's directories.
-  bool auth = false;               // See docs/operations/security.md. False in a cluster from an earlier release.
+  // Whether the cluster's processes require authentication (docs/operations/security.md). False in a cluster from an
+  // earlier release.
+  bool auth = false;
   bool pgpass = false;      // Whether starting an endpoint adds cloud_admin's password to the user's password file.
   bool check_redo = false;  // Whether the pageserver compares its redo with PostgreSQL's page images.
   // A directory, s3://BUCKET/PREFIX, or "none". Empty means object_store in the cluster directory.
   std::string object_store;
   S3Access s3;
-  std::optional<uint64_t> keep_wal_mb, evict_idle_after;  // Safekeeper options. If unset, their defaults apply.
-  std::optional<uint64_t> disk_reserve_bytes;  // See disk_reserve.h. If unset, derived from the size of the disk.
-  // Applies to endpoints without their own limit. If unset, derived from the disk space.
+  // The values of the safekeepers' options --keep-wal-mb and --evict-idle-after (in seconds). If unset, the
+  // safekeepers' defaults apply.
+  std::optional<uint64_t> keep_wal_mb, evict_idle_after;
+  // The free disk space that is kept for the safekeepers and the control plane (disk_reserve.h). If unset, it is
+  // derived from the size of the disk.
+  std::optional<uint64_t> disk_reserve_bytes;
+  // The limit on temporary files for endpoints that have no limit of their own. If unset, it is derived from the disk
+  // space.
   std::optional<uint64_t> temp_limit_bytes;
   ControlConfig control;
   ProxyConfig proxy;
@@ -223,10 +237,12 @@ std::vector<SafekeeperConfig> make_safekeepers(uint64_t count, uint16_t first_pg
 // Returns a description of the storage daemon that uses this port, such as "safekeeper 2's HTTP".
 std::optional<std::string> port_owner(const ClusterConfig& config, uint16_t port);
 
-// Returns kInvalid, naming both, if two parts of the cluster would share a port.
+// Returns kInvalid if two components of the cluster would use the same port. The error names both components.
 Status check_ports_differ(const ClusterConfig& config);
 
-// Encoding omits the tenants, the default tenant and the deletions. Decoding reads them from an earlier format.
+// Convert between ClusterConfig and the text of config.json. encode_config() omits `tenants`, `default_tenant` and
+// `deletions`, which are stored in control.db. decode_config() still reads them from a config.json in an earlier
+// format.
 std::string encode_config(const ClusterConfig& config);
 Result<ClusterConfig> decode_config(std::string_view text);
 

@@ -9,7 +9,7 @@
 
 namespace helium::state {
 
-using UnixMillis = int64_t;  // 0 means never.
+using UnixMillis = int64_t;  // Milliseconds since the Unix epoch. 0 means "never" or "not set".
 
 inline UnixMillis unix_millis() {
   return std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
@@ -31,12 +31,14 @@ struct Project {
   bool is_purging = false;     // True once the project can no longer be recovered.
   std::string default_branch;  // The id of the default branch.
   bool stores_passwords = true;
-  std::string settings;  // JSON with the API's fields settings and default_endpoint_settings, or empty.
+  // A JSON object with the project's API fields "settings" and "default_endpoint_settings", or an empty string.
+  std::string settings;
   friend bool operator==(const Project&, const Project&) = default;
 };
 
-// The API's attributes of a branch. A deleted branch or a snapshot does not reserve a name. Its timeline uses the
-// branch id as branch_name, and `label` holds the displayed name.
+// The attributes that the API has for a branch. The name of a deleted branch or a snapshot must stay available for
+// other branches. For those, TimelineConfig::branch_name therefore holds the branch id, and `label` holds the name that
+// users see.
 struct Branch {
   std::string id;  // "br-…" or "snap-…".
   std::string label;
@@ -45,7 +47,7 @@ struct Branch {
   bool is_purging = false;
   bool is_protected = false;
   bool is_closed = false;        // True while the branch moves to another timeline. No endpoint can start.
-  std::string annotation;        // JSON, or empty.
+  std::string annotation;        // The branch's annotation in the API, as JSON. Empty if it has none.
   std::string source_branch_id;  // For a snapshot, or a branch restored from one: the id of the original branch.
   bool is_snapshot() const { return id.starts_with("snap-"); }
   bool is_listed() const { return !deleted && !is_snapshot(); }

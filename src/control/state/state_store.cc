@@ -23,7 +23,8 @@ struct Table {
     create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name,
                          columns);
     index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
-    // The '+' makes SQLite use the revision index.
+    // The unary '+' keeps SQLite from scanning the whole table in the order of `number`, so it uses the index on
+    // `revision`.
     select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);
     replace =
         fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})",
@@ -52,8 +53,9 @@ Status for_each_pair(const std::vector<T>& before, const std::vector<T>& after, 
   return {};
 }
 
-// Copies the tenants, the default tenant and the deletions. If `differences` is set, it lists all differences between
-// the two, which avoids a full copy. Usually only one of thousands of timelines is new or changed.
+// Copies `tenants`, `default_tenant` and `deletions` from `from` to `to`. If `differences` is set, it must list all
+// differences between the two configurations, so that copying only the listed timelines is usually enough. Typically
+// just one of thousands of timelines is new or changed.
 void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optional<StateChanges>& differences) {
   to.default_tenant = from.default_tenant;
   to.deletions = from.deletions;
@@ -114,7 +116,9 @@ Status StateStore::read_changes(std::optional<StateChanges>& changes) {
   int64_t newest = 0, known = std::exchange(revision_, 0);
   HELIUM_TRY(db_.run("SELECT * FROM cluster", {}, [&](SqlRow row) {
     newest = row.number();
-    if (row.number() > known) known = 0;  // Reread everything after a removal, because a removed row leaves no trace.
+    // The second column is the last revision that removed a tenant or timeline. If it is newer than the cached state,
+    // reread all rows, because a query for changed rows cannot find a removed one.
+    if (row.number() > known) known = 0;
     ColumnReader column(row, bad_column);
     column("default_tenant", stored_.default_tenant);
     column("deletions", stored_.deletions);

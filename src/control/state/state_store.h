@@ -14,9 +14,10 @@ namespace helium::state {
 
 struct Document {
   std::string kind, id;
-  std::string owner;   // A tenant id, or empty. The document is deleted with that tenant.
+  // The id of the tenant that the document belongs to, or empty. Deleting the tenant also deletes the document.
+  std::string owner;
   std::string body;    // JSON. Storing an empty body removes the document.
-  int64_t number = 0;  // Assigned by the store. Numbers increase and are never reused.
+  int64_t number = 0;  // A sequence number that the store assigns. The numbers increase and are never reused.
 };
 
 // Documents of these kinds use a timeline id as their id, and are deleted with that timeline.
@@ -38,11 +39,12 @@ class StateStore {
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const { return db_.can_write(); }
 
-  // Loads the tenants, the default tenant and the deletions. If `is_unmodified` is set, the tenants in `config` must be
-  // as the last load() or store() left them, and only the changes of other writers are copied.
+  // Loads `tenants`, `default_tenant` and `deletions` of `config` from control.db. If `is_unmodified` is set, the
+  // tenants in `config` must be as the last load() or store() left them, and only the changes of other writers are
+  // copied.
   Status load(ClusterConfig& config, bool is_unmodified = false);
-  // Stores the tenants, the default tenant, the deletions and `documents` in one commit. Returns kExists if another
-  // writer has stored since load().
+  // Stores `tenants`, `default_tenant` and `deletions` of `config`, together with `documents`, in one commit. Returns
+  // kExists if another writer has stored since load().
   Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
 
   // Checks the database's pages, then returns the bytes of a file that can replace control.db.
@@ -50,7 +52,8 @@ class StateStore {
 
   // Returns kNotFound if there is no such document.
   Result<Document> find(const std::string& kind, const std::string& id);
-  // Lists documents with a number less than `below`, newest first.
+  // Lists up to `limit` documents (-1 for all) of this kind and owner whose Document::number is less than `below`,
+  // newest first.
   Result<std::vector<Document>> list(const std::string& kind, const std::string& owner, int64_t limit = -1,
                                      int64_t below = std::numeric_limits<int64_t>::max());
   Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
@@ -61,7 +64,9 @@ class StateStore {
 
  private:
   Status create_tables();
-  Status read_changes(std::optional<StateChanges>& changes);  // `changes` stays empty if everything was reread.
+  // Brings the cached state up to date with control.db, and lists the differences in `changes`. If all rows had to be
+  // reread, `changes` is left unset.
+  Status read_changes(std::optional<StateChanges>& changes);
   Status write_changes(const ClusterConfig& config, StateChanges& changes);
   Status write_documents(const std::vector<Document>& documents);
   Result<std::vector<Document>> select(const std::string& condition, const std::vector<SqlValue>& values);

@@ -136,7 +136,9 @@ TEST_F(StateTest, LegacyTenantsAreMigratedEvenAfterAnInterruption) {
   earlier.update(nlohmann::json::parse(R"({"format_version": 2, "default_tenant_id": "0123456789abcdef0123456789abcdef",
     "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": [{"timeline_id": "ff23456789abcdef0123456789abcdef",
       "branch_name": "main", "start_lsn": "0/8", "pg_version": 15, "system_id": "7", "generation": 1, "members": [1], "confirmed_by": []}]}]})"));
-  for (const uint32_t generation : {1, 2}) {  // The second round simulates a crash between writing the two files.
+  // The second iteration writes the old config.json again, which simulates a crash after store() wrote control.db but
+  // before it wrote config.json.
+  for (const uint32_t generation : {1, 2}) {
     ASSERT_TRUE(write_durable(dir_ / "config.json", as_bytes(earlier.dump())));
     Cluster cluster = Cluster::open().value();
     ASSERT_EQ(cluster.config.tenants.size(), 1u);

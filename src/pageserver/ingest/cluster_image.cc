@@ -96,7 +96,8 @@ Status ClusterImage::check_page(const pg::RelTag& rel, uint32_t blkno, MutableBy
                   fmt::format("block {} of relation {} has a wrong {}", blkno, rel, has_header ? "checksum" : "header"),
                   "Repair the source cluster, or import a backup.");
     }
-    // PostgreSQL does the same. A visibility map page may be torn, and an empty one is always valid.
+    // Replace a damaged visibility map page with an empty one, as PostgreSQL does. Such a page may be torn by a crash,
+    // and an empty one is always valid.
     pg::page_init(page, 0);
   }
   if (pg::page_lsn(page) <= end_lsn_) return {};

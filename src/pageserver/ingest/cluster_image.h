@@ -5,7 +5,8 @@
 //
 // Every page is checked. The pageserver computes a new checksum whenever it serves a page, so damage that is imported
 // could not be detected later.
-// The file pg_tblspc/OID.location contains the location of a tablespace. Without that file, the tablespace is in place.
+// If the data directory has a file pg_tblspc/OID.location, that file contains the location of the tablespace. A
+// tablespace without such a file is an in-place tablespace.
 //
 // Memory use is that of layer::ImageImport. Calls for the same store must not run concurrently. Errors:
 // - kInvalid: the directory is not a cleanly stopped cluster that Helium can run.

@@ -5,14 +5,15 @@
 namespace helium::pageserver {
 namespace {
 
-// Returns true if the commit arrived just after its time, so that two clocks agree on it. A time that equals the
-// arrival proves nothing: the caller may have replaced it.
+// Returns true if the commit record reached the pageserver shortly after the commit time that it carries, so that the
+// compute's and the pageserver's clocks agree on that time. A commit time that equals the arrival time does not count,
+// because the caller may have substituted the arrival time for it.
 bool is_confirmed(const TimedCommit& commit) {
   return commit.time < commit.arrival && commit.arrival - commit.time <= kCommitReorderMax;
 }
 
-// Returns true if the next two commits continue from the previous commit's time, and this one is clearly later than
-// both.
+// Returns true if the time of commits[i] is an outlier: it is clearly later than the times of the next two commits,
+// while the commits just before and after it are in order with each other.
 bool is_ahead_of_successors(std::span<const TimedCommit> commits, size_t i) {
   if (i + 2 >= commits.size() || is_confirmed(commits[i])) return false;
   const Timestamp next = commits[i + 1].time;
@@ -26,7 +27,9 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
   std::vector<Timestamp> times, trusted;
   for (size_t i = 0; i < commits.size(); ++i) {
     const TimedCommit& commit = commits[i];
-    // An earlier commit with a time after this one's arrival is wrong itself, and proves nothing.
+    // True if the time of an earlier commit is clearly later than this commit's time, which suggests that this commit's
+    // time is too early. An earlier time that is even after this commit's arrival must be wrong itself, so it does not
+    // count.
     const auto contradicts = [&](Timestamp earlier) {
       return earlier > commit.time + kCommitReorderMax && earlier <= commit.arrival;
     };
@@ -41,8 +44,8 @@ std::vector<Timestamp> corrected_times(std::span<const TimedCommit> commits) {
       trusted.push_back(commit.time);
     }
   }
-  // Lower each replaced time to that of the next trusted commit. If the WAL was ingested late, that is a much closer
-  // upper bound than the arrival.
+  // Limit each corrected time to the time of the next commit that needed no correction. If the WAL was ingested late,
+  // that is a much closer upper bound on the real commit time than the arrival time is.
   Timestamp next_trusted = Timestamp::max();
   for (size_t i = commits.size(); i-- > 0;) {
     if (times[i] == commits[i].time)
@@ -67,19 +70,21 @@ size_t count_later_commits(std::span<const TimedCommit> commits, Timestamp time)
 size_t count_commits_until(std::span<const TimedCommit> commits, Timestamp time) {
   const std::vector<Timestamp> times = corrected_times(commits);
   size_t count = 0;
-  // Among the commits after the first `count`, the number at or before `time` minus the number after it.
+  // The first `count` commits are included in the result so far. Among the commits examined after those, `balance` is
+  // the number with a time at or before `time`, minus the number with a later time.
   int balance = 0;
   for (size_t i = 0; i < commits.size(); ++i) {
-    // A commit that read the clock before `time` may write its record after a commit that began later. It was then not
-    // yet visible at `time`.
+    // Commit i may have read the clock before `time` but written its record after a commit j that read the clock after
+    // `time`. Commit i was then not yet visible at `time`, so stop here if the time of commit j is credible.
     for (size_t j = count; j < i && times[i] <= time; ++j) {
       const bool is_later = times[j] > time && times[j] == commits[j].time;
       if (is_later && (is_confirmed(commits[j]) || times[j] - times[i] <= kCommitReorderMax)) return count;
     }
     balance += times[i] <= time ? 1 : -1;
     if (balance < 0) continue;
-    // If the balance is 0, either this commit or the first excluded one has a wrong time. Include both only if the
-    // excluded time is after this commit's arrival, or the two times are close.
+    // A balance of 0 is a tie: either commit i or the first commit that is not included yet has a wrong time. Include
+    // both only if the time of the latter is after the arrival of commit i (so it must be wrong), or if the two times
+    // are close.
     const Timestamp excluded = commits[count].time;
     if (balance > 0 || excluded > commits[i].arrival || excluded - times[i] <= kCommitReorderMax) {
       if (times[i] > time) continue;

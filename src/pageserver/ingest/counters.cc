@@ -57,8 +57,8 @@ Status Counters::apply_xlog(const pg::DecodedRecord& record) {
     case redo::kXlogCheckpointOnline: {
       HELIUM_ASSIGN(pg::Checkpoint online, pg::decode_checkpoint(record.main_data, pg_version_));
       const pg::Checkpoint before = checkpoint_;
-      // Take the redo pointer, time and modes from the record. Counters only advance, and nextOid is left to NEXTOID
-      // records.
+      // Start from the online checkpoint's fields (such as the redo pointer and the time), and then restore the
+      // counters that it must not move backward. nextOid keeps its value, because NEXTOID records maintain it.
       checkpoint_ = online;
       checkpoint_.next_oid = before.next_oid;
       checkpoint_.next_full_xid = std::max(before.next_full_xid, online.next_full_xid);

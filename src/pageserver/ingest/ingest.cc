@@ -83,8 +83,9 @@ Status Ingest::store_position() {
 Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
   HELIUM_TRY(pg::decode_record(view.bytes, pg_version_, decoded_));
   const pg::DecodedRecord& record = decoded_;
-  // A branch whose initial state is unknown (see timeline.cc) takes it from its first record. Every compute first
-  // writes a shutdown checkpoint, which contains all counters.
+  // A new branch may not know its previous record or its counters (see timeline.cc). It then accepts a shutdown
+  // checkpoint as its first record without checking the link to the previous record. Every compute begins by writing
+  // such a checkpoint, which contains all counters.
   const bool is_first_checkpoint = !state_.last_record_start.is_valid() &&
                                    record.rmgr == static_cast<uint8_t>(pg::Rmgr::kXlog) &&
                                    record.op() == redo::kXlogCheckpointShutdown;
@@ -109,10 +110,12 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
 // Each image replaces the record at the same LSN, which is safe because readers cannot see that LSN yet.
 Status Ingest::put_hot_images(Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count_puts(writer_.puts())) {
-    // Readers wait for this batch, so do not access the object store.
+    // Readers are waiting for the WAL that is being ingested, so do not delay it with reads from the object store.
     const layer::ReadTierLimit limit(layer::ReadTier::kDisk);
     const auto page = reader_.reconstruct_page(key, lsn);
-    if (!page) continue;  // The page stays unreadable, or gets its image at the next flush.
+    // Skip a page that cannot be reconstructed now. Either its redo fails anyway, or it needs the object store and the
+    // next flush creates its image.
+    if (!page) continue;
     const layer::Put image{key, layer::ValueKind::kImage, true, *page};
     HELIUM_TRY(store_->writer().write(lsn, {&image, 1}));
   }

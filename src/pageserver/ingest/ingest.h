@@ -65,7 +65,8 @@ class Ingest {
   // cutoff may later be placed at the flushed LSN, and a branch must be able to start there.
   Status store_position();
 
-  // Returns the state after the last record. The caller maintains the `history` field.
+  // Returns the state after the last ingested record. Ingest does not update its `history` field (the safekeepers' term
+  // history), so the caller must do that.
   const IngestState& state() const { return state_; }
   IngestState& mutable_state() { return state_; }
   WalPosition position() const;
@@ -84,7 +85,9 @@ class Ingest {
   };
   using Handler = Status (Ingest::*)(const RecordContext&);
   struct RmgrEntry {
-    Handler effects;  // Applies effects other than blocks, SLRU pages and counters. May be null.
+    // The function that applies a record's effects on anything other than blocks, SLRU pages and counters. Null if the
+    // resource manager has no such effects.
+    Handler effects;
   };
   static const RmgrEntry kRmgrTable[pg::kLastBuiltinRmgr + 1];
 
@@ -95,17 +98,17 @@ class Ingest {
   Status put_hot_images(Lsn lsn);
   void roll_back();
 
-  // ingest_blocks.cc
+  // Defined in ingest_blocks.cc:
   Status put_blocks(const RecordContext& context);
   Status put_block(const RecordContext& context, const pg::BlockRef& ref);
   Status put_vm_effects(const RecordContext& context);
-  // ingest_revmaps.cc
+  // Defined in ingest_revmaps.cc:
   // Fills in the entries of a copied BRIN revmap page. Returns false if its source page cannot be read.
   Result<bool> fill_copied_revmap(const pg::BlockRef& ref, MutableByteView page);
-  // ingest_rels.cc
+  // Defined in ingest_rels.cc:
   Status on_smgr(const RecordContext& context);
   Status drop_rel(const pg::RelTag& any_fork);
-  // ingest_slru.cc
+  // Defined in ingest_slru.cc:
   Status put_slru_effects(const RecordContext& context);
   Status on_clog(const RecordContext& context);
   Status on_commit_ts(const RecordContext& context);
@@ -113,18 +116,18 @@ class Ingest {
   Status truncate_slru(const RecordContext& context, pg::SlruKind kind);
   Status start_commit_ts();
   Status stop_commit_ts();
-  // ingest_database.cc
+  // Defined in ingest_database.cc:
   Status on_dbase(const RecordContext& context);
   Status copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32_t to_spcnode, uint32_t to_dbnode);
   Status drop_database(uint32_t spcnode, uint32_t dbnode);
   Status make_database_dir(const pg::RelTag& rel);
   Status on_tblspc(const RecordContext& context);
   Status on_relmap(const RecordContext& context);
-  // ingest_origins.cc
+  // Defined in ingest_origins.cc:
   Status on_repl_origin(const RecordContext& context);
   Status advance_origin(const RecordContext& context, uint16_t origin_id, Lsn remote_lsn, bool allow_backward);
 
-  // ingest_auxiliary.cc
+  // Defined in ingest_auxiliary.cc:
   Status on_logical_message(const RecordContext& context);
   Status put_auxiliary(const RecordContext& context, const pg::AuxiliaryMessage& message);
   struct AuxiliaryKeys {
@@ -134,12 +137,12 @@ class Ingest {
   Result<AuxiliaryKeys> find_auxiliary(std::string_view path, uint64_t piece_index) const;
   Status drop_auxiliary_pieces(std::string_view path, uint64_t first_index);
 
-  // ingest_pages.cc
+  // Defined in ingest_pages.cc:
   Status put_page_from_message(const pg::PageMessage& message);
   Result<bool> is_unwritten_block(const pg::RelTag& rel, uint32_t blkno);
   Status truncate_free_space_map(const pg::RelTag& map, uint32_t main_nblocks);
 
-  // ingest_files.cc
+  // Defined in ingest_files.cc:
   Status on_xlog(const RecordContext& context);
   Status on_xact(const RecordContext& context);
   // Stores the checkpoint if it changed. Returns true if this record needs a WalPosition.
@@ -151,7 +154,8 @@ class Ingest {
   const int pg_version_;
   IngestState state_;
   pg::ControlFile control_;
-  // The control file before the current record, if that record changes it.
+  // If the current record changes the control file, this is its previous content, which roll_back() restores on
+  // failure.
   std::optional<pg::ControlFile> control_before_;
   const pg::AuxiliaryKey auxiliary_key_;
   Counters counters_;

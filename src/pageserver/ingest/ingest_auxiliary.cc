@@ -13,13 +13,16 @@ namespace helium::pageserver {
 using layer::Key;
 
 namespace {
-constexpr uint8_t kKeySlots = 4;  // The slot number in the key distinguishes names whose hashes collide.
+// The number of file names with the same hash that can be stored. Each gets a different slot number in its key.
+constexpr uint8_t kKeySlots = 4;
 }  // namespace
 
 Status Ingest::on_logical_message(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::LogicalMessage record, redo::parse_logical_message(context.record));
   const auto decode_and_verify = [&](auto decode, auto& message) {
-    const bool by_sql = record.dbnode != 0 || record.transactional;  // A SQL session is always connected to a database.
+    // Detect messages that a SQL user wrote: a SQL session is always connected to a database, whereas the compute's own
+    // messages have no database and are not transactional.
+    const bool by_sql = record.dbnode != 0 || record.transactional;
     const auto verdict = by_sql ? pg::AuxiliaryDecodeStatus::kForged : decode(record.payload, auxiliary_key_, message);
     if (verdict != pg::AuxiliaryDecodeStatus::kValid) rejected_message_ = verdict;
     return verdict == pg::AuxiliaryDecodeStatus::kValid;
@@ -69,7 +72,9 @@ Status Ingest::put_auxiliary(const RecordContext& context, const pg::AuxiliaryMe
   if (message.removed) return drop_auxiliary_pieces(message.path, 0);
   HELIUM_ASSIGN(const AuxiliaryKeys keys, find_auxiliary(message.path, message.piece_index()));
   if (!keys.existing && !keys.unused) {
-    rejected_message_ = pg::AuxiliaryDecodeStatus::kUnknownName;  // This many hash collisions must be deliberate.
+    // All kKeySlots keys for this hash belong to other names. So many hash collisions must be deliberate, so reject the
+    // message.
+    rejected_message_ = pg::AuxiliaryDecodeStatus::kUnknownName;
     return {};
   }
   writer_.put_data(

@@ -107,11 +107,12 @@ TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   EXPECT_TRUE(build_bootstrap(*timeline_, whole, false).has_value());
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(18, std::byte{0xFF})).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(3)).error().code, ErrorCode::kCorrupt);
-  // While a longer version is only partly written, as after a compute crash, neither version is complete.
+  // While a longer version of the snapshot file is only partly written, as after a compute crash, neither its old nor
+  // its new version has all pieces, so only the slot file is returned.
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 0, kThree))), (Sizes{{kSlot, 3}}));
   ingest(piece(kSnapshot, 1, kThree));
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 2, kThree))), (Sizes{{kSlot, 3}, {kSnapshot, kThree}}));
-  // The file shrinks, and then shrinks to a single message.
+  // The snapshot file shrinks from three pieces to two, and then to a size that fits in a single message.
   ingest(piece(kSnapshot, 0, kTwo));
   EXPECT_EQ(complete_files(*timeline_, ingest(piece(kSnapshot, 1, kTwo))), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
   EXPECT_EQ(complete_files(*timeline_, ingest(message(kSnapshot, "short"))), (Sizes{{kSlot, 3}, {kSnapshot, 5}}));
@@ -161,7 +162,7 @@ TEST_F(IngestAuxiliary, ABranchInheritsTheLatestStatistics) {
   const Lsn stopped = ingest(message(kStatistics, "counted"));
   EXPECT_EQ(files(stopped), (Files{{kSlot, "one"}, {kStatistics, "counted"}}));
   const auto child = branch(timeline_, *timeline_->branch_point(stopped, Timeline::Rounding::kExact), "child");
-  // This is the first record of the next compute.
+  // Simulate a compute restart: a new compute always writes a shutdown checkpoint as its first record.
   const Lsn started = ingest(checkpoint());
   EXPECT_EQ(files(started), files(stopped));
   ASSERT_TRUE(child->start_ingest().has_value());

@@ -40,7 +40,8 @@ Status Ingest::put_blocks(const RecordContext& context) {
 }
 
 Status Ingest::put_block(const RecordContext& context, const pg::BlockRef& ref) {
-  // A new block starts from zeros, even if the store has versions from an earlier incarnation of it (rule 17).
+  // A block beyond the end of the fork must start from zeros, even if the store still has versions of it from before a
+  // truncation or drop (rule 17 in docs/internals/invariants.md). `is_new` therefore sets will_init below.
   HELIUM_ASSIGN(const bool is_new, rel_sizes_.extend_to_include(ref.rel, ref.blkno, writer_));
   const Key key = Key::rel_block(ref.rel, ref.blkno);
   if (is_plain_image(context.record, ref)) {
@@ -73,7 +74,7 @@ Status Ingest::put_vm_effects(const RecordContext& context) {
       status = fail(std::move(size).error());
       return;
     }
-    // If the map page does not exist, there are no bits to clear.
+    // If the visibility map page does not exist, there are no bits to clear.
     if (*size && page.blkno < (*size)->nblocks) writer_.put_record(Key::rel_block(page.rel, page.blkno), false);
   });
   return status;

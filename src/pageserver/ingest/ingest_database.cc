@@ -35,7 +35,8 @@ Status Ingest::copy_database(uint32_t from_spcnode, uint32_t from_dbnode, uint32
 
   HELIUM_ASSIGN(const auto dir, store_->reader().get_latest(Key::db_dir(from_spcnode, from_dbnode), source_lsn));
   HELIUM_TRY(drop_database(to_spcnode, to_dbnode));  // Remove what an earlier database with this OID left there.
-  // A directory outside the database's default tablespace has no PG_VERSION, and neither does its copy.
+  // Only a database's directory in its default tablespace has a PG_VERSION file. The copy gets one only if the source
+  // directory has one.
   const bool is_full_database = !dir || dir->kind != layer::ValueKind::kData || is_whole_database(dir->bytes.view());
   writer_.put_data(Key::db_dir(to_spcnode, to_dbnode),
                    encode(is_full_database ? DbDirValue::kWholeDatabase : DbDirValue::kRelationsOnly));

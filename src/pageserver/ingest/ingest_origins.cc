@@ -15,7 +15,8 @@ using layer::Key;
 
 namespace {
 constexpr uint16_t kNoOrigin = 0;
-// Marks changes that must not be replicated further. It has no progress.
+// PostgreSQL's DoNotReplicateId: the origin id of changes that must not be replicated further. No progress is tracked
+// for it.
 constexpr uint16_t kDoNotReplicate = UINT16_MAX;
 }  // namespace
 

@@ -71,8 +71,8 @@ class IngestOrigins : public TestTimeline {
 
 TEST_F(IngestOrigins, EveryRecordWithProgressAdvancesTheOrigin) {
   EXPECT_EQ(origins(ingest(commit(1001))), Origins{});
-  EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));  // commit
-  EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));  // abort
+  EXPECT_EQ(origins(ingest(end(0x00, 1002, 1, 0x100))), (Origins{{1, Lsn(0x100)}}));  // 0x00 is XLOG_XACT_COMMIT.
+  EXPECT_EQ(origins(ingest(end(0x20, 1003, 1, 0x180))), (Origins{{1, Lsn(0x180)}}));  // 0x20 is XLOG_XACT_ABORT.
   EXPECT_EQ(origins(ingest(prepare(1004, 2, 0x200))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}}));
   EXPECT_EQ(origins(ingest(prepare(1005, 0, 0x900))), (Origins{{1, Lsn(0x180)}, {2, Lsn(0x200)}}))
       << "a record without a replication origin must not advance any origin";

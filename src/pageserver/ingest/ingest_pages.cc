@@ -31,11 +31,14 @@ Status Ingest::put_page_from_message(const pg::PageMessage& message) {
   return {};
 }
 
-// Returns true if no WAL record has written the block yet. An index build logs its pages from shared buffers, while the
-// compute takes the pages for its messages from the file, which can stay older for a long time. A message must
-// therefore not overwrite a logged page.
+// Returns true if no WAL record has written the block yet, so that a page from a compute's logical message may be
+// stored for it. A message must not overwrite a WAL-logged page, because it can be older: an index build logs its pages
+// from shared buffers, while the compute reads the pages for its messages from the relation file, which is updated
+// later.
 Result<bool> Ingest::is_unwritten_block(const pg::RelTag& rel, uint32_t blkno) {
-  constexpr Lsn kBuildLsn{1};  // GistBuildLSN. Other index builds leave the LSN at 0.
+  // The page LSN that a GiST index build sets on pages that it has not WAL-logged yet (GistBuildLSN). Other index
+  // builds leave it at 0.
+  constexpr Lsn kBuildLsn{1};
   HELIUM_ASSIGN(const auto size, rel_sizes_.get(rel));
   if (!size || (size->copied_from && blkno < size->copied_from->nblocks)) return false;
   if (blkno >= size->nblocks) return true;

@@ -20,13 +20,14 @@ Status Ingest::on_smgr(const RecordContext& context) {
   HELIUM_ASSIGN(const redo::SmgrTruncate truncate, redo::parse_smgr_truncate(context.record));
   if (truncate.main) {
     HELIUM_ASSIGN(const auto existing, rel_sizes_.get(truncate.rel));
-    rel_sizes_.set_created_or_truncated(
-        truncate.rel, existing.value_or(RelSizeValue{}));  // PostgreSQL's redo creates the fork first.
+    // If the fork does not exist, create it with size 0, as PostgreSQL's redo of a truncation does.
+    rel_sizes_.set_created_or_truncated(truncate.rel, existing.value_or(RelSizeValue{}));
     HELIUM_TRY(rel_sizes_.truncate(truncate.rel, truncate.nblocks));
   }
   if (truncate.fsm) HELIUM_TRY(truncate_free_space_map(with_fork(truncate.rel, pg::Fork::kFsm), truncate.nblocks));
   if (truncate.vm) {
-    // put_vm_effects() clears the tail of the last remaining map page.
+    // Only the size of the visibility map changes here. put_vm_effects() clears the bits of the truncated blocks in its
+    // last remaining page.
     HELIUM_TRY(
         rel_sizes_.truncate(with_fork(truncate.rel, pg::Fork::kVm), redo::vm_truncation(truncate.nblocks).nblocks));
   }

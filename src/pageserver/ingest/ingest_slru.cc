@@ -9,7 +9,7 @@ namespace helium::pageserver {
 using layer::Key;
 
 namespace {
-// COMMIT_TS_XACTS_PER_PAGE. An entry is a timestamp and an origin.
+// PostgreSQL's COMMIT_TS_XACTS_PER_PAGE. Each entry takes 10 bytes: an 8-byte timestamp and a 2-byte origin id.
 constexpr uint32_t kCommitTsPerPage = pg::kBlockSize / 10;
 }  // namespace
 

@@ -134,7 +134,8 @@ TEST_F(IngestRecords, ImagesAreStoredForInitForksButNotForFreeSpaceMaps) {
 TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   ingest(full_page(kRel, 0, 1));
   ingest(full_page(kRel, 1, 2));
-  // xl_dbase_create_file_copy_rec: db_id, tablespace_id, src_db_id, src_tablespace_id
+  // Copy database 5 to 77. The words are the fields of xl_dbase_create_file_copy_rec: db_id, tablespace_id, src_db_id,
+  // src_tablespace_id.
   const Lsn copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({77, 1663, 5, 1663})));
   const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain};
   ingest(full_page(kRel, 0, 8));  // The source changes after the copy.
@@ -155,14 +156,14 @@ TEST_F(IngestRecords, AFileCopiedDatabaseReadsItsSourceAsOfThatMoment) {
   const Lsn again = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({78, 1663, 77, 1663})));
   const pg::RelTag second{1663, 78, 16384, pg::Fork::kMain};
   EXPECT_EQ(fill_of(second, 1, again), 4);
-  // xl_dbase_drop_rec: db_id, ntablespaces, tablespace_ids
+  // Drop database 77. The words are the fields of xl_dbase_drop_rec: db_id, ntablespaces, tablespace_ids.
   const Lsn dropped = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(words({77, 1, 1663})));
   EXPECT_EQ(nblocks(copy, dropped), std::nullopt);
   EXPECT_EQ(fill_of(second, 1, dropped), 4) << "a copy must stay readable after its source database is dropped";
   EXPECT_TRUE(timeline_->reader().list_rels(1663, 77, dropped)->empty());
 }
 
-// Returns a BRIN revmap page whose first entry is (block, 1).
+// Returns a BRIN revmap page with the given page LSN, whose first entry points to item 1 of block `block`.
 Bytes revmap_page(uint16_t block, Lsn lsn) {
   Bytes page(pg::kBlockSize);
   redo::init_brin_page(page, redo::kBrinRevmapPage);
@@ -186,7 +187,8 @@ TEST_F(IngestRecords, ACopiedRevmapHasTheEntriesOfThePageThatWasCopied) {
     return ingest(RecordBuilder(pg::Rmgr::kXlog, 0xB0).standard_image(0, rel, 1, page));
   };
   const pg::RelTag copy{1663, 77, 16384, pg::Fork::kMain}, unrelated{1663, 78, 16384, pg::Fork::kMain};
-  for (const uint32_t database : {77u, 78u})  // xl_dbase_create_wal_log_rec: db_id, tablespace_id
+  // Create two databases. The words are the fields of xl_dbase_create_wal_log_rec: db_id, tablespace_id.
+  for (const uint32_t database : {77u, 78u})
     ingest(RecordBuilder(pg::Rmgr::kDbase, 0x10).main(words({database, 1663})));
   logged(unrelated, revmap_page(9, Lsn()));
   const Lsn first = logged(kRel, revmap_page(5, Lsn()));  // The page gets this record's LSN.
@@ -197,10 +199,10 @@ TEST_F(IngestRecords, ACopiedRevmapHasTheEntriesOfThePageThatWasCopied) {
   // A later change of the source does not affect the copy.
   const Lsn second = logged(kRel, revmap_page(6, Lsn()));
   EXPECT_EQ(revmap_entry(*timeline_, copy, second), 5);
-  // If no page has the LSN of the copied page, the copy stays empty.
+  // If no revmap page in another database has the same page LSN, the source is unknown and the copy gets no entries.
   EXPECT_EQ(revmap_entry(*timeline_, copy, copied(copy, revmap_page(5, first + 8))), 0);
   EXPECT_EQ(revmap_entry(*timeline_, copy, copied(copy, revmap_page(5, Lsn()))), 0);
-  // An unchanged copy can stand in for its source.
+  // If the source page has changed since, the entries are taken from an unchanged copy of it, here in database 79.
   const Lsn file_copied = ingest(RecordBuilder(pg::Rmgr::kDbase, 0x00).main(words({79, 1663, 5, 1663})));
   EXPECT_EQ(revmap_entry(*timeline_, {1663, 79, 16384, pg::Fork::kMain}, file_copied), 6);
   logged(kRel, revmap_page(7, Lsn()));
@@ -273,8 +275,8 @@ TEST_F(IngestRecords, TablespacesAndTheirDirectoriesAreCreatedAndDropped) {
 }
 
 TEST_F(IngestRecords, NextXidAdvancesPastTheXidOfEveryRecord) {
-  // A record of any resource manager advances nextXid (rule 12). This one is a logical message of a transaction that
-  // never ends.
+  // A record of any resource manager advances nextXid (rule 12 in docs/internals/invariants.md). The record here is a
+  // logical message of a transaction that never commits or aborts.
   ByteWriter message;
   message.u32(5);
   message.u32(0);
@@ -314,7 +316,7 @@ TEST_F(IngestRecords, ARelationMapIsReplaced) {
 
 TEST_F(IngestRecords, ClogPagesComeWithTheirFirstRecordAndSegmentsGoWithTruncation) {
   ByteWriter zero_page;
-  zero_page.u32(0);  // pageno
+  zero_page.u32(0);  // The number of the clog page to zero.
   ingest(RecordBuilder(pg::Rmgr::kClog, 0x00).main(zero_page.view()));
   const Lsn committed = ingest(commit(1001));
   const pg::SlruSegment segment{pg::SlruKind::kClog, 0};
@@ -323,7 +325,8 @@ TEST_F(IngestRecords, ClogPagesComeWithTheirFirstRecordAndSegmentsGoWithTruncati
   EXPECT_EQ(static_cast<int>(page->view()[1001 / 4]) >> (1001 % 4 * 2) & 3, 1)
       << "pg_xact must show transaction 1001 as committed";
   EXPECT_EQ(timeline_->reader().get_slru_page(segment, 1, committed).error().code, ErrorCode::kNotFound);
-  // xl_clog_truncate: pageno, oldestXact, oldestXactDb
+  // Zero clog page 40, and then truncate the clog before it. The words of the second record are the fields of
+  // xl_clog_truncate: pageno, oldestXact, oldestXactDb.
   ingest(RecordBuilder(pg::Rmgr::kClog, 0x00).main(words({40})));
   const Lsn cut = ingest(RecordBuilder(pg::Rmgr::kClog, 0x10).main(words({40, 40 * 32768, 5})));
   EXPECT_EQ(*timeline_->reader().slru_size(segment, cut), std::nullopt);
@@ -479,7 +482,8 @@ TEST_F(IngestRecords, AStreamThatDisagreesWithWhatWeHaveIsRefused) {
   EXPECT_EQ(timeline_->fence().latest_term(), 2u);
 }
 
-// The safekeeper's commit_lsn lags behind the pageserver's WAL, and a new term began between the two positions.
+// A safekeeper's commit_lsn is behind the WAL that the pageserver has ingested, and a new term began in between, which
+// the safekeeper does not know yet. The pageserver must wait for it instead of reporting a conflict.
 TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
@@ -501,7 +505,8 @@ TEST_F(IngestRecords, ASafekeeperThatLagsIsWaitedFor) {
   EXPECT_TRUE(*longer);
 }
 
-// Term 3 was elected without the record of term 1, and ended without a commit. Term 4 then committed that record.
+// The primary of term 3 was elected without the WAL record that term 1 wrote, and committed nothing. Term 4 then
+// committed that record. A safekeeper that is still in term 3 merely lags, so it must not be reported as a conflict.
 TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWaitedFor) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
@@ -509,15 +514,16 @@ TEST_F(IngestRecords, ASafekeeperWhoseLastTermDiedBeforeOlderWalWasCommittedIsWa
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {3, kStart}}, first).has_value())
       << "the history must be an error, because term 3 committed WAL that conflicts with ingested WAL";
-  // A safekeeper that does not know term 4 replaces the stored history with a shorter one. Term 3 still counts as
-  // lagging.
+  // A safekeeper that does not know term 4 replaces the stored term history with a shorter one. Even after that, a
+  // safekeeper in term 3 must count as lagging, not as conflicting.
   EXPECT_EQ(timeline_->announce_history({{1, kStart}}, first), true);
   EXPECT_EQ(timeline_->announce_history({{1, kStart}, {3, kStart}}, kStart), false);
   EXPECT_FALSE(timeline_->announce_history({{1, kStart}, {2, kStart}, {3, first}}).has_value())
       << "the history must be an error, because term 2 committed WAL that conflicts with ingested WAL";
 }
 
-// Safekeepers trim the start of a term history once the pageserver has WAL of the first remaining term.
+// Safekeepers drop the oldest entries of a term history once the pageserver has WAL of the first remaining term. The
+// pageserver must accept such a shortened history if it is consistent with the ingested WAL.
 TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
   ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
   const Lsn first = ingest(commit(1001));
@@ -533,8 +539,8 @@ TEST_F(IngestRecords, AHistoryThatBeginsLaterAgreesWhereItIsProven) {
       << "a history that begins after the ingested WAL must be accepted, because all earlier WAL is committed";
 }
 
-// A rebuild ingests from the timeline's start, using a stream whose term history begins later. It must be able to
-// resume after an interruption at any point.
+// When the pageserver rebuilds a timeline, it ingests WAL from the timeline's start, but the safekeeper's term history
+// may begin at a later LSN. Ingest must be able to resume after a restart even before it has reached that LSN.
 TEST_F(IngestRecords, WhatIsIngestedBeforeAHistoryBeginsIsShared) {
   const Lsn ahead(kStart.bytes() + 100'000);
   ASSERT_TRUE(*timeline_->announce_history({{3, ahead}}));

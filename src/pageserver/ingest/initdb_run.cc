@@ -151,7 +151,8 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
     else if (!cache_key.empty() && cache_key.back() != '_')
       cache_key += '_';
   cache_key += "-cloud_admin-UTF8-C.UTF-8";
-  // Set only to override the default, because older versions have no option for "off".
+  // Pass a checksum option only if it differs from initdb's default, because versions before 18 lack
+  // --no-data-checksums.
   const char* checksum_option = nullptr;
   if (data_checksums != has_checksums_by_default(pg_version))
     checksum_option = data_checksums ? "--data-checksums" : "--no-data-checksums";

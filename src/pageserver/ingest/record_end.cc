@@ -20,8 +20,8 @@ Error not_a_record_end_error(Lsn lsn) {
           .hint = "Use the end LSN of a record, or omit 'exact' to round the LSN down."};
 }
 
-// Returns true if a record ends at `lsn`. Returns false if this safekeeper's committed WAL ends earlier, and raises
-// `committed` to that end.
+// Queries one safekeeper. Returns true if a WAL record ends at `lsn`, and an error if `lsn` is inside a record. Returns
+// false if the safekeeper's committed WAL ends before `lsn`, and then raises `committed` to the end of that WAL.
 Result<bool> query_record_end(const HostPort& safekeeper, const TenantTimelineId& timeline, int pg_version, Lsn lsn,
                               RecordEndClock::time_point deadline, Lsn& committed) {
   const auto remaining_time = [&] {

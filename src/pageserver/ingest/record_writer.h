@@ -24,7 +24,8 @@ class RecordWriter {
 
   // Stores the whole record as a version of `key`. With `will_init`, readers apply it to a page of zeros.
   void put_record(const layer::Key& key, bool will_init) {
-    // Assign in place, because copying a temporary would stall on the CPU's pending stores.
+    // Assign directly to the new element, which is faster than push_back(): copying a just-written temporary would
+    // stall the CPU (failed store-to-load forwarding).
     puts_.emplace_back() = {key, layer::ValueKind::kRecord, will_init, record_};
   }
   void put_zero_page(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kZeroPage, true, {}}); }

@@ -39,8 +39,9 @@ class RelSizes {
   // Returns the fork's size, or nothing if the fork does not exist.
   Result<std::optional<RelSizeValue>> get(const pg::RelTag& rel);
   void set(const pg::RelTag& rel, const RelSizeValue& value) { update(rel, value); }
-  // Like set(), for a record that creates or truncates the fork. Ingest ignores pages that the compute read from its
-  // files before this record and sends later (ingest_pages.cc).
+  // Like set(), for a record that creates or truncates the fork. It also stores the record's LSN with the size. Ingest
+  // uses that LSN to ignore stale pages that the compute read from its files before this record but sends after it
+  // (ingest_pages.cc).
   void set_created_or_truncated(const pg::RelTag& rel, RelSizeValue value) {
     value.created_or_truncated_lsn = record_end_lsn_;
     set(rel, value);
@@ -91,7 +92,8 @@ class SlruSizes {
  private:
   const PageReader& reader_;
   Lsn record_end_lsn_;
-  LruMap<uint64_t, uint32_t> npages_;  // 0 means that the segment does not exist.
+  // The number of pages in each SLRU segment. 0 means that the segment does not exist.
+  LruMap<uint64_t, uint32_t> npages_;
 };
 
 }  // namespace helium::pageserver

@@ -36,7 +36,7 @@ Status ImageImport::finish(Bytes metadata) {
     index.metadata = metadata;
     index.layout = layout_;
   });
-  // Invalidates cache entries that recorded keys as absent at start_lsn.
+  // A read before the import may have cached that a key does not exist at start_lsn. Discard such cache entries.
   writer_.state_.invalidate_cached_versions();
   return published;
 }

@@ -45,7 +45,7 @@ class ImageImport {
   const Lsn start_lsn_;
   Blocks slru_blocks_{KeyRange::all_of(KeyKind::kSlruBlock).start, new_output()};
   Blocks rel_blocks_{KeyRange::all_of(KeyKind::kRelBlock).start, new_output()};
-  LayerOutput unspilled_ = new_output();  // takes everything that is still in memory at finish()
+  LayerOutput unspilled_ = new_output();  // Writes the keys that are still in memory when finish() is called.
   Layout layout_;
   std::map<Key, Version> images_;
 };

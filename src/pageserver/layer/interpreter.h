@@ -21,7 +21,9 @@ class LiveBlocks {
  public:
   void add(const KeyRange& blocks);  // Adds the blocks of one fork or segment. Ranges must be added in ascending order.
 
-  bool contains(const Key& key) const;         // always true for keys other than blocks and zero ranges
+  // Returns true if the key's block exists. Keys that are neither blocks nor ranges of zero pages always count as
+  // existing.
+  bool contains(const Key& key) const;
   uint64_t count(const KeyRange& keys) const;  // returns the number of live blocks in the range
 
  private:
@@ -32,7 +34,8 @@ class Interpreter {
  public:
   virtual ~Interpreter() = default;
 
-  // Returns false while an ancestor has not yet reached the branch point. No job may run in that state.
+  // Returns false while an ancestor timeline has not yet ingested WAL up to the branch point. No compaction job may run
+  // in that state.
   virtual bool is_ready() const = 0;
   // Reconstructs the page of a block at `at`. After an error the store keeps the block's versions unchanged, so a page
   // that fails redo continues to fail.

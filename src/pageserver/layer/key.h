@@ -59,11 +59,13 @@ class Key {
   static Key wal_position();
   static Key control_file();
   static Key checkpoint();
-  static Key twophase(uint64_t xid);  // 64 bits, because PostgreSQL 17 names these files by full xid
+  // The key of a two-phase state file. `xid` has 64 bits, because PostgreSQL 17 names these files by full xid.
+  static Key twophase(uint64_t xid);
   static Key aux_file(uint64_t name_hash, uint8_t slot = 0);  // `slot` distinguishes names with the same hash
   static Key repl_origin(uint16_t id);
   static Key db_dir(uint32_t spcnode, uint32_t dbnode);
-  static Key relmap(uint32_t spcnode, uint32_t dbnode);  // the shared map is (1664, 0)
+  // The key of a database's pg_filenode.map. The map of the shared catalogs has spcnode 1664 (pg_global) and dbnode 0.
+  static Key relmap(uint32_t spcnode, uint32_t dbnode);
   static Key rel_size(const pg::RelTag& rel);
   static Key rel_zero_range(const pg::RelTag& rel, uint32_t first_blkno = 0);
   static Key slru_size(const pg::SlruSegment& segment);
@@ -75,16 +77,19 @@ class Key {
   KeyKind kind() const { return static_cast<KeyKind>(bytes_[0]); }
   bool is_block() const { return kind() == KeyKind::kRelBlock || kind() == KeyKind::kSlruBlock; }
   ByteView view() const { return std::as_bytes(std::span(bytes_)); }
-  // Accessors for the fields. Each is meaningful only for the kinds listed next to it.
-  pg::RelTag rel() const;                // kRelSize, kRelZeroRange, kRelBlock; a forknum above 3 is returned unchanged
-  pg::SlruSegment slru_segment() const;  // kSlruSize, kSlruBlock
-  uint32_t spcnode() const { return field(1); }  // kDbDir, kRelmap, kRel…
-  uint32_t dbnode() const { return field(5); }   // the same kinds as spcnode()
-  uint32_t blkno() const { return field(14); }   // kRelBlock, kSlruBlock (page), kRelZeroRange (first block)
-  uint64_t number() const {
-    return uint64_t{field(1)} << 32 | field(5);
-  }  // kTwophase (xid), kAuxFile (hash), kReplOrigin
-  uint8_t slot() const { return bytes_[13]; }  // kAuxFile
+  // The following accessors return the fields of the key. Each is meaningful only for some kinds of keys. The
+  // relation keys are kRelSize, kRelZeroRange and kRelBlock.
+  pg::RelTag rel() const;                        // For relation keys. The fork number is not checked for validity.
+  pg::SlruSegment slru_segment() const;          // For kSlruSize and kSlruBlock keys.
+  uint32_t spcnode() const { return field(1); }  // For kDbDir, kRelmap and all relation keys.
+  uint32_t dbnode() const { return field(5); }   // For kDbDir, kRelmap and all relation keys.
+  // Returns the block number of a kRelBlock key, the page number of a kSlruBlock key, or the first block of a
+  // kRelZeroRange key.
+  uint32_t blkno() const { return field(14); }
+  // Returns the xid of a kTwophase key, the name hash of a kAuxFile key, or the origin id of a kReplOrigin key.
+  uint64_t number() const { return uint64_t{field(1)} << 32 | field(5); }
+  // For kAuxFile keys: the number that distinguishes file names with the same hash.
+  uint8_t slot() const { return bytes_[13]; }
 
   // Returns the smallest key greater than this one. Precondition: this key is not Key::max().
   Key next() const;
@@ -101,8 +106,8 @@ class Key {
   }
 
  private:
-  // Writes the key in the same machine words in which it is hashed and compared, because a load that spans several
-  // recent stores stalls until they complete.
+  // Writes the key's bytes as the same 8-, 8- and 2-byte words that hashing and comparison later read. This is faster
+  // than writing field by field, because a CPU load that spans several recent stores stalls until they complete.
   Key(KeyKind kind, uint32_t a, uint32_t b, uint32_t c, uint8_t d, uint32_t e) {
     store(&bytes_[0], __builtin_bswap64(static_cast<uint64_t>(kind) << 56 | uint64_t{a} << 24 | b >> 8));
     store(&bytes_[8], __builtin_bswap64(uint64_t{b} << 56 | uint64_t{c} << 24 | uint64_t{d} << 16 | e >> 16));
@@ -133,14 +138,16 @@ struct KeyRange {
   Key end;
 
   static KeyRange all();
-  static KeyRange all_of(KeyKind kind);                          // all db_dirs, all two-phase files, …
-  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode);  // all forks of all relations of a database
-  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode, uint32_t relnode);  // all forks of one relation
-  static KeyRange rel_blocks(const pg::RelTag& rel);                               // one fork
-  static KeyRange rel_blocks(const pg::RelTag& rel, uint32_t from_blkno, uint32_t to_blkno);  // half-open
+  static KeyRange all_of(KeyKind kind);                          // all keys of one kind
+  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode);  // the size keys of all relation forks of a database
+  // the size keys of all forks of one relation
+  static KeyRange rel_sizes(uint32_t spcnode, uint32_t dbnode, uint32_t relnode);
+  static KeyRange rel_blocks(const pg::RelTag& rel);  // all blocks of one fork
+  // The blocks of one fork from `from_blkno` up to, but not including, `to_blkno`.
+  static KeyRange rel_blocks(const pg::RelTag& rel, uint32_t from_blkno, uint32_t to_blkno);
   static KeyRange rel_blocks(uint32_t spcnode, uint32_t dbnode);  // all blocks of a database
-  static KeyRange rel_zero_ranges(const pg::RelTag& rel);         // one fork
-  static KeyRange slru_sizes(pg::SlruKind kind);                  // all segments of a kind
+  static KeyRange rel_zero_ranges(const pg::RelTag& rel);         // all kRelZeroRange keys of one fork
+  static KeyRange slru_sizes(pg::SlruKind kind);                  // the size keys of all segments of one SLRU
   static KeyRange slru_blocks(const pg::SlruSegment& segment);
 
   bool contains(const Key& key) const { return start <= key && key < end; }

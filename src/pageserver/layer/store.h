@@ -64,8 +64,8 @@ struct CreateOptions {
 
 // The sizes of a store in bytes, and its counters since it was opened.
 struct StoreStats {
-  uint64_t open_bytes = 0;    // memory of the open layer
-  uint64_t frozen_bytes = 0;  // memory of frozen layers
+  uint64_t open_bytes = 0;    // memory of the in-memory layer that currently takes writes
+  uint64_t frozen_bytes = 0;  // memory of the in-memory layers that wait to be flushed
   size_t frozen_layers = 0;
   size_t delta_layers = 0;
   size_t image_layers = 0;
@@ -73,12 +73,13 @@ struct StoreStats {
   uint64_t layer_file_bytes = 0;
   uint64_t resident_bytes = 0;      // the part of layer_file_bytes that is on the local disk
   uint64_t not_uploaded_bytes = 0;  // the part of layer_file_bytes that is not known to be in the object store
-  uint64_t history_bytes = 0;       // the estimated part of layer_file_bytes below images, needed only for old LSNs
-  uint64_t flushes = 0;             // delta layers written
-  uint64_t flush_errors = 0;        // attempts that failed and are retried
-  uint64_t hot_images = 0;          // page images created during flushes
-  uint64_t layers_visited = 0;      // layer files that reads searched after the key range and the filter matched
-  uint64_t filter_skips = 0;        // layer files that reads skipped because of the key filter
+  // The estimated part of layer_file_bytes that newer image layers supersede, and that only reads at old LSNs need.
+  uint64_t history_bytes = 0;
+  uint64_t flushes = 0;         // delta layers written
+  uint64_t flush_errors = 0;    // attempts that failed and are retried
+  uint64_t hot_images = 0;      // page images created during flushes
+  uint64_t layers_visited = 0;  // layer files that reads searched, because their key range and Bloom filter matched
+  uint64_t filter_skips = 0;    // layer files that reads skipped because of the key filter
 };
 
 class TimelineStore {
@@ -116,8 +117,9 @@ class TimelineStore {
   // Stops flushes, jobs and uploads. From then on, operations that would write fail with kCanceled. Reads still work.
   void stop();
 
-  // Stops a branch, and returns an index that makes it a root timeline by also listing the ancestors' layers that it
-  // reads. The layers of that index are durable. The store may also be stopped after an error.
+  // Stops this branch's store, and returns an index that would make the branch a root timeline: it also lists the
+  // ancestors' layers that the branch reads. All layers of that index are durable. Even if the call fails, the store
+  // may have been stopped.
   // Errors: kUnavailable if an ancestor is not flushed up to the branch point.
   Result<TimelineIndex> stop_and_build_root_index();
   // Writes the index with `change` applied. The change must affect neither the layers nor the retention.
@@ -127,10 +129,12 @@ class TimelineStore {
 
   const TimelineId& timeline_id() const { return timeline_id_; }
   Lsn start_lsn() const { return start_lsn_; }  // where the timeline's own WAL starts
-  Lsn first_lsn() const { return first_lsn_; }  // where its own history starts; before start_lsn() if it was promoted
-  Lsn branch_point_lsn() const {
-    return branch_point_lsn_;
-  }  // its branch point, also after a promotion; 0 if it never was a branch
+  // Returns where the timeline's own history starts. That is before start_lsn() if the timeline is a branch that was
+  // promoted to a root timeline.
+  Lsn first_lsn() const { return first_lsn_; }
+  // Returns the branch point, even if the branch has since been promoted to a root timeline, or 0 if the timeline never
+  // was a branch.
+  Lsn branch_point_lsn() const { return branch_point_lsn_; }
   std::shared_ptr<TimelineStore> ancestor() const { return ancestor_; }  // null for a root timeline
   Lsn ancestor_lsn() const { return ancestor_ ? start_lsn_ : Lsn(); }
   // Data up to this LSN survives a crash.

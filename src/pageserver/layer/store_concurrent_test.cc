@@ -29,7 +29,7 @@ Bytes value_of(uint64_t record) {
   return out.take();
 }
 
-// The key (n % 7, n % 100) repeats every 700 records.
+// Record number n is written to a key made of n % 7 and n % 100, so each key gets every 700th record.
 constexpr uint64_t kPeriod = 700;
 
 bool is_base(uint64_t record) { return record <= kPeriod || (record / kPeriod) % kBaseEvery == 0; }

@@ -104,7 +104,8 @@ Result<std::shared_ptr<TimelineStore>> no_ancestor_known(const TimelineId&) {
 
 void check_after_crash(const std::filesystem::path& dir, const Announced& announced) {
   StoreOptions options = StoreOptions::defaults();
-  options.disk = std::make_shared<FaultDisk>(0);  // skips real syncs, because this part checks only the content
+  // FaultDisk performs no real syncs. They are not needed here, because this function checks only the stored data.
+  options.disk = std::make_shared<FaultDisk>(0);
   auto opened = TimelineStore::open(dir / "main", no_ancestor_known, options);
   if (!announced.created && !opened) {
     EXPECT_EQ(opened.error().code, ErrorCode::kNotFound) << opened.error().message;
@@ -138,7 +139,8 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
     }
   }
 
-  // The store accepts writes again. Once all WAL has been ingested again, no unreferenced layer is left.
+  // Check that the reopened store accepts writes. Flushing past the end of the script's WAL must also remove every
+  // layer file that the crash left behind and that the index does not list.
   const Put put{Key::checkpoint(), ValueKind::kData, true, as_bytes("on")};
   const Lsn next = kCrashStart + 300;
   ASSERT_TRUE(is_ok(store->writer().write(next, {&put, 1})));
@@ -173,8 +175,8 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) {
 }
 
 // Goal: retrying a flush that failed at any operation damages no file that the index may already reference.
-// Method: like the previous test, with one transient failure during the flushes and a power loss a few operations
-// later.
+// Method: run_script() runs repeatedly. In each run a different disk operation fails once, and the power fails a few
+// operations later. The store is then reopened and checked.
 TEST(StoreCrash, APowerCutDuringAFlushRetryLosesNoDurableData) {
   uint64_t operations = 0;
   {

@@ -238,19 +238,21 @@ TEST_F(StoreJobs, AFailedJobIsRetriedAfterABackoff) {
   options_.remote = nullptr;
   start();
   disk->before_read([] { return fail(ErrorCode::kIo, "a bad cable"); });
-  for (size_t end = 2; end < 20; ++end) write_upto(end);  // more than the limit of level 0, but ingest continues
+  // Write more level 0 files than level0_files_max allows. Flushes must not wait for compaction while it fails.
+  for (size_t end = 2; end < 20; ++end) write_upto(end);
   ASSERT_TRUE(eventually([&] { return store_->stats().level0_layers == 18; }));
   EXPECT_EQ(options_.counters->job_errors, 1u);
   disk->before_read(nullptr);
   *now += 2;
   EXPECT_TRUE(eventually([&] { return store_->stats().level0_layers == 0; }));
-  *now = 500;  // the clock had been wrong from the start
+  // Set the clock back, as if it had been ahead so far. The times saved in the index then lie in the future.
+  *now = 500;
   ASSERT_TRUE(is_ok(store_->history().clamp_future_samples()));
   EXPECT_EQ(store_->index()->samples.back().time, 500);
 }
 
-// Regression found by the model: the layers directory was created only at open, so a power loss during the first flush
-// could leave the index without it.
+// Regression found by the model test: after an index was downloaded, its `layers` directory was created only when the
+// store was opened. A power loss during the first flush could then keep the index but lose that directory.
 TEST_F(StoreJobs, ADownloadedIndexGetsALayersDirectory) {
   options_.scheduler = nullptr;
   start();
@@ -329,8 +331,8 @@ TEST_F(StoreJobs, APromotionLeavesABranchArchivedAndIsRefusedBesideASiblingThatC
   EXPECT_TRUE(tenant_->members().back().store->index()->is_archived());
 }
 
-// Regression found by the long storm test: a promotion attaches the tenant again while other timelines keep removing
-// layers that they no longer reference.
+// Regression: a promotion attaches the tenant again, which lists its layers in the object store. Other timelines keep
+// running, and may remove an unreferenced layer just after it was listed. That must not fail the attach.
 TEST_F(StoreJobs, ALayerRemovedAfterTheListingDoesNotFailTheAttach) {
   options_.scheduler = nullptr;
   start();

@@ -23,16 +23,17 @@ class RemoteTenant;  // pageserver/layer/remote/remote_tenant.h
 class VersionCache;  // pageserver/layer/files/version_cache.h
 struct Scheduler;    // pageserver/layer/compaction/scheduler.h
 
-// Thresholds for compaction jobs. Once jobs have caught up, a read searches at most level0_files - 1 + max_deltas + 1
-// files of a timeline. While they lag, it searches at most level0_files_max + 2 * max_deltas + 1.
+// Thresholds for compaction jobs. Flushes write "level 0" files, and compaction moves their data into key partitions,
+// each of which has delta and image layers. When no compaction is pending, a read searches at most level0_files - 1 +
+// max_deltas + 1 files of a timeline. While compaction lags, it searches at most level0_files_max + 2 * max_deltas + 1.
 struct CompactionLimits {
   size_t level0_files = 4;      // level 0 is compacted into the partitions when it has this many files
   size_t level0_files_max = 9;  // flushes wait while level 0 has this many files
   size_t max_deltas = 4;        // more deltas than this above a partition's newest image are merged
-  // The target size of a partition and of a layer file. An entry of twice this size splits its partition.
-  // HELIUM_LAYER_COLUMN_BYTES overrides the default.
+  // The target size of a key partition and of a layer file. A partition is split when its share of one layer (a
+  // LayoutEntry) reaches twice this size. HELIUM_LAYER_COLUMN_BYTES overrides the default.
   uint64_t partition_bytes = 64 << 20;
-  uint64_t job_bytes = 256 << 20;     // how much of level 0 one job compacts
+  uint64_t job_bytes = 256 << 20;     // the amount of level 0 data that one compaction job takes as input
   uint64_t min_gain_bytes = 1 << 20;  // no job rewrites data to save fewer bytes than this
   uint32_t max_chain_records = 64;    // a block with this many consecutive records in one file gets a page image
   // A read that searches this many ancestor timelines counts as one "deep read", and one that searches twice as many
@@ -47,16 +48,19 @@ struct CompactionLimits {
 struct StoreCounters {
   // Histogram of single-key reads by the number of files searched. The last bucket includes all higher counts.
   std::array<std::atomic<uint64_t>, 33> reads_by_files{};
-  std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};  // file sizes
+  // The total sizes of the layer files that were written by flushes, written by compaction, and uploaded.
+  std::atomic<uint64_t> flushed_bytes{0}, compacted_bytes{0}, uploaded_bytes{0};
   std::atomic<uint64_t> jobs{0}, job_errors{0}, upload_errors{0};
 };
 
 // Stores copy these options, and share the objects that they point to.
 struct StoreOptions {
-  // should_freeze() is true from this size on. HELIUM_LAYER_FREEZE_BYTES overrides the default.
+  // The size of the open in-memory layer at which StoreWriter::should_freeze() becomes true. HELIUM_LAYER_FREEZE_BYTES
+  // overrides the default.
   uint64_t freeze_bytes = 64 << 20;
-  size_t max_frozen_layers = 4;       // freeze() waits while this many layers are not flushed yet
-  uint64_t extent_bytes = 256 << 10;  // the unit of fetches from the object store
+  size_t max_frozen_layers = 4;  // freeze() waits while this many layers are not flushed yet
+  // Layer files are downloaded from the object store in pieces of this size.
+  uint64_t extent_bytes = 256 << 10;
   CompactionLimits limits;
   std::shared_ptr<BlockCache> block_cache;
   std::shared_ptr<VersionCache> version_cache;

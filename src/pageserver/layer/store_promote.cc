@@ -17,8 +17,9 @@ struct AncestorView {
   Layout layout = map->index.layout.visible_at(upto_lsn);
 };
 
-// Gives the branch the ancestor's layers under new ids, and adds them to `files` under those ids. New ids ensure that a
-// delayed removal of an earlier attempt's leftovers cannot delete them.
+// Links or copies the ancestor's layer files into the branch under new layer ids, and adds them to `files`. The ids are
+// new in each attempt, because the files of an earlier, failed promotion may still be removed later, and that removal
+// must not hit these files.
 Status adopt_layers(AncestorView& ancestor, const LayerContext& layer_context, LayerMap::Files& files,
                     const std::atomic<bool>& canceled) {
   std::unordered_map<uint64_t, uint64_t> ids;
@@ -49,7 +50,9 @@ Layout merged_layout(const LayerMap& own, const std::vector<AncestorView>& ances
   return merged;
 }
 
-// A lease that a reader of the branch took before the branch point is stored in an ancestor's index.
+// Returns the leases of the promoted branch: its own, and those of its ancestors at LSNs that the branch inherits. The
+// latter are needed because a lease that a reader of the branch took on an LSN before the branch point is stored in an
+// ancestor's index.
 std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) {
   std::vector<LsnAndTime> merged = lineage.front().map->index.leases;
   for (const AncestorView& view : std::span(lineage).subspan(1)) {
@@ -65,9 +68,9 @@ std::vector<LsnAndTime> merged_leases(const std::vector<AncestorView>& lineage) 
   return merged;
 }
 
-// The promoted branch gets the first GC cutoff that is found going back from the branch through its ancestors, because
-// its history is contiguous only from there. Before that cutoff, the leases and the branch points in the branch's
-// history stay retained.
+// Returns which history the promoted branch retains. Its GC cutoff is that of the nearest timeline that has one,
+// searching from the branch up through its ancestors, because the history has no gaps only from that LSN on. Before the
+// cutoff, the leased LSNs and the branch points in the branch's history stay retained.
 Retention merged_retention(const std::vector<AncestorView>& lineage) {
   Retention merged;
   for (const AncestorView& view : lineage) {
@@ -115,8 +118,8 @@ Result<TimelineIndex> TimelineStore::stop_and_build_root_index() {
   LayerMap::Files files;
   for (AncestorView& view : lineage) HELIUM_TRY(adopt_layers(view, *state_->layer_context(), files, stopping_));
   HELIUM_TRY(options_.disk->sync_dir(state_->layer_context()->dir));
-  // Merge the layouts once and discard the result. This downloads the index pages that the merge reads before stop()
-  // ends the branch's flushes.
+  // Merge the layouts once and discard the result, only to download the parts of the layer files' indexes that the
+  // merge reads. The real merge runs after stop(), when the branch cannot flush, so it should not wait for downloads.
   merged_layout(*state_->map(), lineage, files);
 
   stop();

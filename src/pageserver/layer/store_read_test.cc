@@ -40,7 +40,8 @@ class StoreRead : public ::testing::Test {
   static void flush(TimelineStore& store, uint64_t lsn) {
     ASSERT_TRUE(store.writer().freeze(Lsn(lsn), {}) && store.writer().flush_and_wait());
   }
-  // Writes 30 pages into one file, three per data block.
+  // Writes 30 pages into one layer file, where each of the file's data blocks holds three of them. Returns a query for
+  // each page.
   std::vector<BlockQuery> write_pages() {
     std::vector<BlockQuery> blocks;
     for (uint32_t blkno = 0; blkno < 30; ++blkno) {

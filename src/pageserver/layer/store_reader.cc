@@ -8,8 +8,9 @@
 namespace helium::layer {
 namespace {
 
-// Appends the cached version to the versions that were found. Returns true if the cached version is the whole result.
-// In that case it also extends the LSN range for which the cache entry is known to be valid.
+// Completes a read by appending the key's version from the version cache to the newer versions that were found in the
+// layers. Returns true if the layers had no newer version, so that the cached one is the whole result. In that case it
+// also extends the LSN range for which the cache entry is known to be valid.
 bool finish_from_cache(VersionCache& cache, const CacheTicket& ticket, KeyRead& read) {
   if (!read.cached) return false;
   CachedVersion& cached = *read.cached;
@@ -34,8 +35,9 @@ StoreReader::StoreReader(const StoreState& state, const StoreOptions& options, c
       source_(find_source(ancestor)),
       on_deep_reads_(std::move(on_deep_reads)) {}
 
-// Returns the nearest ancestor that has data at or before our branch point. A branch has its own versions only after
-// its start LSN. At its start LSN it may have images, which save reads from going to older ancestors.
+// Returns the nearest ancestor that has data of its own at or before this timeline's branch point. An ancestor that is
+// itself a branch and starts at or after that point normally has none, and is skipped. The exception is one that has
+// image layers at its start LSN, because they save reads from going to older ancestors.
 const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
   const auto has_data = [&](const StoreReader& store) {
     if (!store.has_ancestor_ || store.start_lsn_ < start_lsn_) return true;
@@ -48,8 +50,9 @@ const StoreReader* StoreReader::find_source(const StoreReader* ancestor) const {
   return source;
 }
 
-// Uses the cache entries of the first store in the ancestry whose own history includes `at`, because that store decides
-// whether `at` is retained.
+// Searches this timeline and then its ancestors for the versions of `keys` at LSN `at`. Version cache entries are per
+// timeline. The read uses those of the nearest timeline whose own history includes `at`, because that timeline decides
+// whether `at` is still retained.
 Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache,
                                       Caching caching) const {
   VectoredRead read(keys, until, caching);
@@ -58,8 +61,8 @@ Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until unt
   for (const StoreReader* store = this;; store = store->source_, ++ancestors) {
     if (store->has_ancestor_ && at < store->start_lsn_) continue;
     const uint64_t cache_id = store->state_.cache_id();
-    const Lsn settled_before =
-        store->state_.settled_lsn();  // loaded before the snapshot, so that the snapshot includes it
+    // Load the settled LSN before taking the snapshot, so that the snapshot has all versions up to that LSN.
+    const Lsn settled_before = store->state_.settled_lsn();
     const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
     if (std::exchange(use_version_cache, false)) {
@@ -69,7 +72,8 @@ Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until unt
         if (key.cached && at < key.cached->from_lsn) key.cached.reset();
       }
     } else if (settled_lsn < at) {
-      ticket = {};  // this ancestor has not reached the branch point yet
+      // This ancestor has not ingested WAL up to the branch point yet, so the result may change and must not be cached.
+      ticket = {};
     }
     HELIUM_TRY(read.search(*snapshot, at));
     at = std::min(at, store->start_lsn_);
@@ -131,7 +135,8 @@ Result<std::optional<Version>> StoreReader::get_latest(const Key& key, Lsn at) c
   HELIUM_TRY(key_read.status);
   const bool may_cache = !finish_from_cache(*options_.version_cache, ticket, key_read) && ticket;
   if (key_read.found.empty()) {
-    // Absence is cached for this LSN only. The key may have existed earlier, because an image keeps no tombstone.
+    // Cache that the key is absent, but for this one LSN only. The key may have existed at an earlier LSN even though
+    // no tombstone was found, because image layers omit deleted keys.
     if (may_cache)
       options_.version_cache->insert(ticket.store_id, key, {ticket.checked_lsn, ticket.checked_lsn, std::nullopt});
     return std::nullopt;

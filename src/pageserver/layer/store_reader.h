@@ -87,7 +87,7 @@ class StoreReader {
   // Counts reads that had to search many ancestor timelines. Each key adds one for every
   // CompactionLimits::deep_ancestors ancestors that were searched.
   uint64_t deep_reads() const { return deep_reads_; }
-  // See StoreStats.
+  // The numbers of layer files that reads have searched, and that they have skipped because of a file's key filter.
   uint64_t layers_visited() const { return layers_visited_; }
   uint64_t filter_skips() const { return filter_skips_; }
 

@@ -110,7 +110,8 @@ struct ScanCursors {
     return {};
   }
 
-  // Adds the entries of one stack. Returns true if they include an image.
+  // Adds a cursor for each layer in `stack` that a scan at `max_lsn` needs. Returns true if one of them is an image
+  // layer, in which case the scan needs no older data for these keys.
   Result<bool> add(const LayerMap& map, const std::vector<LayoutEntry>& stack, const KeyRange& range, Lsn max_lsn) {
     const std::span<const LayoutEntry> entries = entries_for(stack, max_lsn);
     for (const LayoutEntry& entry : entries) {

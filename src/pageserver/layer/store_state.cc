@@ -41,7 +41,8 @@ Result<LayerMap::Files> StoreState::open_files(const TimelineIndex& index) {
   Disk& disk = *layer_context_->disk;
   if (!disk.exists(layer_context_->dir)) HELIUM_TRY(disk.make_dirs(layer_context_->dir));
   HELIUM_ASSIGN(const std::vector<Disk::Entry> entries, disk.list_dir(layer_context_->dir));
-  // Sorted, so that the model test is deterministic. The names of partial files differ between runs.
+  // File sizes by file name. The map is sorted, so that files are processed in a fixed order and the model test is
+  // deterministic. Hash order would vary, because the names of partially written files differ between runs.
   std::map<std::string, uint64_t> sizes;
   for (const Disk::Entry& entry : entries) sizes[entry.name] = entry.size;
 

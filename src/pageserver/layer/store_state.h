@@ -58,9 +58,9 @@ class StoreState {
   void remove_leftovers_before_flush(Lsn upto);  // removes leftover files of an earlier run that hold WAL up to `upto`
   // Removes the layers of a failed publish() once a later index, which does not list them, is durable.
   void remove_after_next_index(const std::vector<LayerDesc>& layers);
-  // Call this once the local index has been compared with the one in the object store. With an object store, the index
-  // version does not advance before that. Otherwise a stale local index could overtake the remote one while the object
-  // store is unavailable.
+  // Lets the index version advance, under the tenant ownership generation `generation`. Call this once the local index
+  // has been compared with the one in the object store. With an object store, the version stays fixed until then.
+  // Otherwise a stale local index could get a higher version than the remote one while the object store is unavailable.
   void begin_generation(uint32_t generation);
   void close();  // Makes publish() fail with kCanceled, because another store may use the directory from now on.
 
@@ -79,11 +79,12 @@ class StoreState {
   std::atomic<Lsn> settled_lsn_{Lsn()};
 
   Mutex publish_mutex_;
-  // Files left by an earlier run.
+  // Layer files that an earlier run of the process left in the directory, and that the index does not list.
   std::vector<LayerDesc> leftovers_ GUARDED_BY(publish_mutex_);
   std::vector<LayerDesc> maybe_referenced_
       GUARDED_BY(publish_mutex_);  // layers that an index whose write failed may reference
-  // A leftover layer that starts at or before this LSN comes from a promotion, whatever its end LSN is.
+  // The timeline's branch point. A file in leftovers_ that starts at or before it was taken from an ancestor by an
+  // interrupted promotion, so it is removed regardless of its end LSN.
   Lsn branch_point_lsn_ GUARDED_BY(publish_mutex_);
   bool is_closed_ GUARDED_BY(publish_mutex_) = false;
   uint32_t generation_ GUARDED_BY(publish_mutex_) = 0;

@@ -104,7 +104,8 @@ TEST(Store, OutOfOrderWritesAndInvalidValuesAreRefused) {
   auto store = *TimelineStore::create(dir.path() / "t", root_options());
   const Key key = Key::checkpoint();
   const auto code = [](const Status& status) { return status ? ErrorCode{} : status.error().code; };
-  EXPECT_EQ(code(write_one(*store, Lsn(100), data(key, {}))), ErrorCode::kInvalid);  // start_lsn itself
+  // A write at exactly the timeline's start_lsn is rejected.
+  EXPECT_EQ(code(write_one(*store, Lsn(100), data(key, {}))), ErrorCode::kInvalid);
   ASSERT_TRUE(is_ok(write_one(*store, Lsn(110), data(key, {}))));
   EXPECT_EQ(code(write_one(*store, Lsn(109), data(key, {}))), ErrorCode::kInvalid);
   EXPECT_EQ(code(store->writer().freeze(Lsn(109), {})), ErrorCode::kInvalid);
@@ -248,7 +249,8 @@ TEST(Store, AnImageIsMadeOfALongChainWhileFlushing) {
   EXPECT_EQ(versions[0].kind, ValueKind::kImage);
   EXPECT_EQ(versions[0].lsn, Lsn(lsn - 2));
   EXPECT_EQ(versions[0].bytes.data()[0], std::byte{12});
-  EXPECT_EQ(store->reader().get_versions(hot, Lsn(lsn - 3))->size(), 11u);  // earlier LSNs still have all records
+  // A read just before the image's LSN still gets all earlier records.
+  EXPECT_EQ(store->reader().get_versions(hot, Lsn(lsn - 3))->size(), 11u);
   EXPECT_EQ(store->reader().get_versions(refused, Lsn::max())->size(), 12u);
   EXPECT_EQ(store->reader().get_versions(cool, Lsn::max())->size(), 2u);
   write_rounds(10);  // 10 records in one layer: the flush creates the image
@@ -465,8 +467,8 @@ TEST(Store, OfUnlistedFilesOnlyCrashLeftoversAreRemoved) {
   };
   const auto unpublished = stray(LayerKind::kDelta, Lsn(119), Lsn(126)),
              not_taken_again = stray(LayerKind::kDelta, Lsn(121), Lsn(130));
-  // The WAL of these layers will not be ingested again. They can exist if an administrator restored an older index or
-  // copied the index of another timeline.
+  // Opening and flushing must keep these unlisted files. No WAL that is ingested again would recreate the two layers.
+  // Such layers can exist if an administrator restored an older index or copied the index of another timeline.
   const auto older = stray(LayerKind::kDelta, Lsn(112), Lsn(121)), image = stray(LayerKind::kImage, Lsn(120), Lsn(121)),
              foreign = dir.path() / "t" / "layers" / "notes";
   std::ofstream(foreign) << "x";

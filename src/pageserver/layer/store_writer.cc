@@ -129,9 +129,10 @@ Status StoreWriter::flush_and_wait() {
   return {};
 }
 
-// Returns true if flushes must wait for compaction. This bounds the cost of reads when WAL arrives faster than jobs
-// run. Flushes do not wait while the level 0 job fails or the timeline is archived, nor for layers of the first
-// release, which kept its whole history in level 0.
+// Returns true if flushes must wait until compaction has reduced the number of level 0 files. This bounds the cost of
+// reads when WAL arrives faster than jobs run. Flushes do not wait if the last level 0 compaction failed or the
+// timeline is archived. Nor do they wait for files written by Helium's first release, which kept all history in level
+// 0.
 bool StoreWriter::is_stalled_by_compaction() const {
   const std::shared_ptr<const LayerMap> map = state_.map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
@@ -206,7 +207,8 @@ Status StoreWriter::set_metadata(Bytes metadata) {
 }
 
 Status StoreWriter::check_importable() const {
-  const bool has_writes = memory_bytes() > 0;  // checked first, because a flush moves writes from memory to the map
+  // Check the in-memory layers before the layer files, or a concurrent flush could hide its data from both checks.
+  const bool has_writes = memory_bytes() > 0;
   const std::shared_ptr<const LayerMap> map = state_.map();
   const TimelineIndex& index = map->index;
   if (!index.ancestor && !has_writes && map->files.empty() && index.disk_consistent_lsn == index.start_lsn) return {};

@@ -72,7 +72,7 @@ class StoreWriter {
   // Starts an import. Fails with kInvalid if the store has an ancestor, layers or writes.
   Result<std::unique_ptr<ImageImport>> begin_import();
 
-  // See StoreStats.
+  // The numbers of delta layers written by flushes, of failed flush attempts, and of page images created in flushes.
   uint64_t flushes() const { return flushes_; }
   uint64_t flush_errors() const { return flush_errors_; }
   uint64_t hot_images() const { return hot_images_; }
@@ -87,7 +87,8 @@ class StoreWriter {
     LsnRange lsns{Lsn(0), Lsn(1)};
     Lsn last_record_lsn;
     Bytes metadata;
-    std::optional<LayoutEntry> written;  // set once the file is complete; a retry must not rewrite it
+    // The flushed layer file, once it is completely written. A retried flush reuses the file and must not rewrite it.
+    std::optional<LayoutEntry> written;
   };
 
   void wake() { flush_task_.wake(); }

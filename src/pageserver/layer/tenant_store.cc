@@ -9,8 +9,8 @@
 namespace helium::layer {
 namespace {
 
-constexpr uint64_t kAwaitedUploadBytesMax = 512
-                                            << 20;  // the most bytes of an ancestor's upload that a creation waits for
+// Creating a branch waits for an ancestor's upload only if at most this many bytes remain to be uploaded.
+constexpr uint64_t kAwaitedUploadBytesMax = 512 << 20;
 
 // Orders the timelines so that each comes after its ancestor, unless they form a cycle.
 std::vector<TimelineId> ancestors_first(std::map<TimelineId, std::optional<TimelineId>> ancestors) {
@@ -104,7 +104,8 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (!index) {
     member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index")
                                                                       : index.error().full_text();
-    // An index of a later release gets the highest generation, so that no index from the object store replaces it.
+    // If a later release of Helium wrote the local index, treat it as having the highest possible generation, so that
+    // no index from the object store counts as newer and replaces it.
     if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;
   }
@@ -119,8 +120,8 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (index->ancestor) member.ancestor_id = index->ancestor->id;
   const auto resolve = [&](const TimelineId& ancestor_id) -> Result<std::shared_ptr<TimelineStore>> {
     const std::optional<Member> ancestor = find(ancestor_id);
-    // Only a broken ancestor leaves the branch point unprotected. A working ancestor retains it in
-    // TimelineStore::open(), and a missing one has no history to protect.
+    // The branch point is at risk from garbage collection only if the ancestor exists but is broken. A working ancestor
+    // is told to retain it in TimelineStore::open(), and a missing one has no history to lose.
     member.may_hide_branch_point = ancestor && !ancestor->store;
     if (ancestor && ancestor->store) return ancestor->store;
     return fail(ErrorCode::kNotFound, "ancestor timeline " + to_string(ancestor_id) + " is missing or broken");
@@ -186,8 +187,8 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     if (create.ancestor) create.ancestor->history().release_branch_point(id);
   } else if (Status stored = retry_while_allowed(should_retry, [&] { return (*store)->remote().upload(); }); !stored) {
     (*store)->stop();
-    // Delete the timeline, because the upload of its index may still complete. If the deletion fails too, a timeline
-    // remains whose creation was never acknowledged.
+    // The upload failed, but the index may still arrive in the object store, so delete the timeline explicitly. If the
+    // deletion fails too, the timeline may continue to exist although the caller got an error.
     (void)mark_deleted(id);
     store = fail(std::move(stored).error());
   }
@@ -196,9 +197,9 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
   return store;
 }
 
-// Ensures that the object store has the ancestors of a new branch. The ancestor that holds the branch point needs an
-// index uploaded by this run, because a delayed index of an earlier run would not know the branch point. Older
-// ancestors only need to have some index there.
+// Ensures that the object store has the ancestors of a new branch. For the ancestor that holds the branch point, this
+// process must have uploaded an index itself. Otherwise an upload that an earlier process left in flight could become
+// the current index, and it would not retain the branch point. For older ancestors any uploaded index is enough.
 Status TenantStore::upload_ancestors(const CreateOptions& create) {
   if (!options_.remote) return {};
   bool may_hold_branch_point = true;
@@ -216,14 +217,16 @@ Status TenantStore::upload_ancestors(const CreateOptions& create) {
     }
     HELIUM_TRY(ancestor->remote().upload());
   }
-  // Fail now if the object store is unavailable, so that the timeline id is not used up.
+  // Contact the object store now, so that an outage fails the creation before it starts. A later failure deletes the
+  // new timeline, and the id of a deleted timeline cannot be used again.
   return options_.remote->confirm_ownership();
 }
 
 Status TenantStore::remove(const TimelineId& id) {
   HELIUM_TRY(check_attached());
   const std::optional<Member> member = find(id);
-  // A broken timeline blocks the promotion, so it may always be deleted.
+  // An unfinished promotion forbids deleting the timelines that it involves. A broken timeline is exempt, because the
+  // promotion cannot finish until that timeline is deleted.
   if (member && member->store) HELIUM_TRY(check_no_promotion(id));
   {
     const MutexLock lock(mutex_);
@@ -321,7 +324,7 @@ Result<Bytes> TenantStore::read_config() const {
     }
   }
   Result<Bytes> config = options_.disk->read_all(dir_ / "config");
-  // Upload settings that exist only on the local disk, because the tenant's object store is new.
+  // If the settings exist only on the local disk, upload them. This happens when a tenant first gets an object store.
   if (config && options_.remote) HELIUM_TRY(options_.remote->put_config(*config));
   return !config && config.error().code == ErrorCode::kNotFound ? Bytes() : config;
 }

@@ -38,8 +38,10 @@ class TenantStore {
     std::shared_ptr<TimelineStore> store;  // null if the timeline is broken
     std::string broken_reason;             // the reason why the timeline is broken, or empty
     IndexVersion loaded_version;           // the version of the index that was loaded from the disk
-    bool may_hide_branch_point = false;    // the timeline is broken, so its branch point might not be retained
-    TimelineId former_ancestor;            // set while the timeline is being promoted
+    // True if this timeline is broken and may be a branch whose ancestor does not know that it must retain the branch
+    // point. No GC cutoff may advance then.
+    bool may_hide_branch_point = false;
+    TimelineId former_ancestor;  // set while the timeline is being promoted
   };
 
   // `owner` identifies this pageserver in the object store's ownership records (Claim). It must stay the same across
@@ -107,12 +109,12 @@ class TenantStore {
   std::map<TimelineId, std::optional<TimelineId>> pending_removals() const;  // returns a copy of removals_
   Status upload_ancestors(const CreateOptions& create);
   Status mark_deleted(const TimelineId& id);
-  // tenant_store_promote.cc
+  // The next four functions are defined in tenant_store_promote.cc.
   std::optional<TimelineId> first_unfinished_promotion() const;
   Status upload_affected_timelines(const Member& branch);
   Status finish_promotion(Member root, const OnReplaced& on_replaced);
   Status reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced);
-  // tenant_store_attach.cc
+  // The next four functions are defined in tenant_store_attach.cc.
   Status claim(AttachMode mode);
   Status record_handover_period(bool with_earlier_owner);
   Status download_newer_indexes(const Listing& listing);
@@ -122,7 +124,8 @@ class TenantStore {
   const StoreOptions options_;
   const std::string owner_;
   std::atomic<bool> is_attached_{false}, was_deleted_{false};
-  // Set while download_newer_indexes() is incomplete. The members may then be stopped, or differ from the disk.
+  // True from the start of download_newer_indexes() until it completes, so it stays true after a failure. The stores in
+  // members_ may then be stopped, or differ from the indexes on the disk.
   bool was_interrupted_ = false;
   UnixSeconds remove_not_before_ = 0;
   std::map<TimelineId, Error> unreadable_;  // newer indexes in the object store that could not be decoded

@@ -48,7 +48,8 @@ Status TenantStore::attach(AttachMode mode) {
     if (remote_objects.newest() != member.loaded_version)
       HELIUM_TRY(make_names_durable(remote, member.id, remote_objects));
     member.store->remote().begin_uploads(remote_objects, remove_not_before_);
-    // Upload an index before the timeline is used, because a tombstone from the earlier owner may still be in flight.
+    // After a takeover, upload an index before the timeline is used. The previous owner may still have a deletion
+    // marker (tombstone) for this timeline in flight, and our index supersedes it because it has a higher generation.
     const Status uploaded =
         remove_not_before_ != 0 && !remote_objects.indexes.empty() ? member.store->remote().upload() : Status();
     if (!uploaded && uploaded.error().code != ErrorCode::kCorrupt) return uploaded;
@@ -109,8 +110,8 @@ Status TenantStore::claim(AttachMode mode) {
   return remote.claim({generation + 1, owner_});
 }
 
-// Compares each remote index with the local index as it was loaded, because anything flushed on top of a stale index is
-// stale too.
+// Replaces each local index for which the object store has a newer one. The comparison uses the version that the local
+// index had when it was loaded, because anything flushed on top of a stale index is stale too.
 Status TenantStore::download_newer_indexes(const Listing& listing) {
   std::vector<TimelineIndex> newer_indexes;
   std::vector<TimelineId> deleted;
@@ -123,7 +124,8 @@ Status TenantStore::download_newer_indexes(const Listing& listing) {
     if (removals.contains(id) || unreadable_.contains(id) || has_own_generation ||
         (local && remote_objects.newest() <= local->loaded_version))
       continue;
-    // This is an unfinished creation, or the interrupted first upload from another disk, which may come back.
+    // The object store has layers of this timeline but no index. Either its creation did not finish, or its first
+    // upload from another disk was interrupted. That upload may still resume, so the layers are kept.
     if (remote_objects.indexes.empty()) {
       const MutexLock lock(mutex_);
       without_index_.insert(id);

@@ -77,13 +77,14 @@ Status TenantStore::promote(const TimelineId& id, const OnReplaced& on_replaced)
 
   const Result<TimelineIndex> root = member->store->stop_and_build_root_index();
   const Status written = root ? put_local_index(*root) : fail(root.error());
-  // This also runs after an error, so that the new store removes the unused links.
+  // Reopen the stopped branch and its descendants even after an error. The reopened store then removes the files that
+  // were linked from the ancestors and that its index does not list.
   HELIUM_TRY(reopen_subtrees({id}, on_replaced));
   return written ? finish_promotions(on_replaced) : written;
 }
 
-// Uploads all timelines that the promotion affects. This gives the branch an index version of this run, and makes a
-// timeline that cannot upload fail the promotion before it starts.
+// Uploads all timelines that the promotion affects. The branch's index in the object store then comes from this
+// process, and a timeline that cannot be uploaded fails the promotion before anything has changed.
 Status TenantStore::upload_affected_timelines(const Member& branch) {
   for (auto ancestor = branch.store->ancestor(); ancestor; ancestor = ancestor->ancestor())
     HELIUM_TRY(ancestor->remote().upload());

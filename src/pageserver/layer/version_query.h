@@ -16,8 +16,8 @@ enum class Until {
 
 struct VersionQuery {
   Key key;
-  Lsn at;     // inclusive
-  Lsn after;  // exclusive
+  Lsn at;     // only versions at or before this LSN are selected
+  Lsn after;  // versions at or before this LSN are ignored
   Until until = Until::kWillInit;
 
   // Returns true if `version` is the last one that the query needs.

@@ -19,7 +19,8 @@ using layer::KeyRange;
 using layer::Version;
 using pg::database_dir;
 
-constexpr size_t kFilesTotalMax = size_t{48} << 20;  // The limit for a client that receives all files in one frame.
+// The maximum total size of two-phase and auxiliary files for a client that receives all of them in one frame.
+constexpr size_t kFilesTotalMax = size_t{48} << 20;
 
 Bytes text_bytes(const std::string& text) {
   const ByteView bytes = as_bytes(text);
@@ -42,7 +43,8 @@ struct BootstrapBuilder {
           const std::string dir = database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
           reply.dirs.push_back(dir);
           if (key.dbnode() == 0) {
-            // A tablespace without a location is in place: it has a directory and no symbolic link.
+            // The value is the tablespace's location. It is empty for an in-place tablespace, which has a directory in
+            // pg_tblspc instead of a symbolic link.
             if (!value.bytes.view().empty())
               reply.files.push_back(
                   {fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});

@@ -9,7 +9,8 @@ ForkCopier::ForkCopier(const PageReader& reader, std::span<const PageReader::Rel
     : reader_(reader), source_lsn_(source_lsn), out_(out) {
   for (const PageReader::RelFork& source : sources) {
     if (!source.size.copied_from) continue;
-    // Earlier releases stored 0 here, for any number of copies of copies. Treat that as the limit.
+    // `copies` counts how many copies of copies led to the source. Earlier releases did not store it, so 0 means
+    // unknown. Assume a long chain in that case, so that this copy shortens it.
     const uint32_t copies = source.size.copied_from->copies;
     copies_ = std::max(copies_, copies == 0 ? kCopiesBetweenShortening : copies + 1);
   }
@@ -25,7 +26,8 @@ RelSizeValue ForkCopier::copy(const PageReader::RelFork& source, const pg::RelTa
   if (!is_due || is_store_unavailable_) return size;
   const Result<CopiedFrom> shortened = shorten(source, target, *size.copied_from);
   if (shortened) size.copied_from = *shortened;
-  // Otherwise every further fork would also wait for the object store.
+  // If the object store is unavailable, do not try to shorten the remaining forks' chains. Each would wait for it
+  // again.
   else
     is_store_unavailable_ = is_retryable(shortened.error());
   return size;
@@ -61,8 +63,8 @@ Result<bool> ForkCopier::add_changed_blocks(const pg::RelTag& fork, const Copied
   const uint32_t inherited = std::min(nblocks, from.nblocks);
   if (nblocks - inherited > images_left_) return false;
   for (uint32_t blkno = inherited; blkno < nblocks; ++blkno) changed.insert(blkno);
-  // A database that is moved back to a tablespace finds its old blocks under the same keys. Those blocks count toward
-  // the limit on visited keys, but not as changed.
+  // When a database is moved back to a tablespace that it used before, its keys still have versions from that earlier
+  // time. Such blocks count toward the limit on visited keys, but not as changed.
   size_t visited = 0;
   const auto fits = [&] { return changed.size() <= images_left_ && visited <= kImagesMax; };
   const auto visit = [&](const layer::Key& key, const layer::Version& version) {

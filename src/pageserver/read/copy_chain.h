@@ -19,11 +19,13 @@ namespace helium::pageserver {
 
 inline constexpr uint32_t kCopiesBetweenShortening = 16;
 
-// Creates the forks of a database that one WAL record copies. When it is time to link to an earlier source, it does so
-// for all forks at once, because garbage collection can drop a database only when no fork links to it.
+// Creates the forks of a database that one WAL record copies. On every kCopiesBetweenShortening-th consecutive copy, it
+// links the forks directly to an earlier source database, to keep reads short. It does so for all forks at once,
+// because garbage collection can drop a database only when no fork links to it.
 class ForkCopier {
  public:
-  // The images of one record stay in memory until it is flushed. This many take 64 MB.
+  // The most page images that are stored for one WAL record. They stay in memory until the next flush, and this many
+  // take 64 MB.
   static constexpr size_t kImagesMax = 8192;
 
   // `sources` are all forks that will be copied, as of `source_lsn`, the end of the previous record. `reader` and `out`
@@ -46,7 +48,8 @@ class ForkCopier {
   const PageReader& reader_;
   const Lsn source_lsn_;
   RecordWriter& out_;
-  uint32_t copies_ = 1;  // The number of consecutive copies, including this one.
+  // The value of CopiedFrom::copies for this copy: 1 for a copy of an original, 2 for a copy of a copy, and so on.
+  uint32_t copies_ = 1;
   size_t images_left_ = kImagesMax;
   bool is_store_unavailable_ = false;
 };

@@ -50,7 +50,8 @@ TEST_F(CopyChain, StaysShortAndRightThroughChangesBranchesAndGarbageCollection) 
     model[number].assign(30, 1);
   }
   for (uint32_t copy = 1; copy <= 300; ++copy) {
-    // Two databases in two tablespaces take turns, so each copy meets old blocks under its own keys.
+    // Move the database among two database OIDs and two tablespaces. Copies thus land on keys that still have the block
+    // versions of an earlier copy.
     move_to(random() % 2 ? Place{place_.spcnode ^ 64, place_.dbnode} : Place{place_.spcnode, place_.dbnode ^ 64});
     const uint32_t number = 1 + random() % 2;  // The first relation never changes.
     std::vector<int>& blocks = model[number];

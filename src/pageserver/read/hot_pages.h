@@ -30,8 +30,8 @@ class HotPages {
     for (const uint64_t hash : key_hashes) layer::touch(&sets_[tag_of(hash) & (sets_.size() - 1)]);
   }
 
-  // Counts the puts. Returns the keys that have had kMaxChainLength records since their last full version, and resets
-  // their counts.
+  // Updates the record count of each page in `puts`. Returns the keys that have had kMaxChainLength records since their
+  // last full version, and resets their counts.
   std::vector<layer::Key> count_puts(std::span<const layer::Put> puts) {
     std::vector<layer::Key> due;
     for (const layer::Put& put : puts) {
@@ -56,7 +56,7 @@ class HotPages {
   Entry& find(uint32_t tag) {
     Set& set = sets_[tag & (sets_.size() - 1)];
     const Set before = set;
-    uint32_t slot = 0;  // The slot number, starting at 1.
+    uint32_t slot = 0;  // The index of the matching entry plus 1, or 0 if there is none.
     for (uint32_t i = 0; i < set.size(); ++i) slot |= before[i] >> 8 == tag ? i + 1 : 0;
     const Entry found = slot > 0 ? before[slot - 1] : tag << 8;
     if (slot == 0) slot = static_cast<uint32_t>(std::ranges::find(before, 0u, chain_length) - before.begin()) + 1;

@@ -9,7 +9,9 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr size_t kCommitsPerStep = 7;  // Each step of the binary search follows the majority of these commits.
+// Each step of the binary search examines this many commits, and goes in the direction that most of their times
+// indicate. A few commits with wrong times therefore do not mislead it.
+constexpr size_t kCommitsPerStep = 7;
 constexpr size_t kCommitsAtBoundary = 2 * kCommitsPerStep;
 
 // Returns the first LSN in (low, high) for which `is_beyond` is true, or `high`. It is assumed to be false at `low`.
@@ -43,7 +45,8 @@ class TimeSearch {
     if (commits.empty()) return search_without_commits(end);
     HELIUM_TRY(check_against_checkpoint(commits.front()));
 
-    // The last commit at or before the start of the retained history is the oldest one that a time can name.
+    // Fail if the requested time is too old. The oldest valid time is that of the last commit at or before the start of
+    // the retained history.
     const size_t count = count_commits_until(commits, time_);
     if (count < commits.size() && commits[count].end_lsn <= oldest_lsn_) {
       const auto inside = std::ranges::upper_bound(commits, oldest_lsn_, {}, &TimedCommit::end_lsn);
@@ -98,7 +101,9 @@ class TimeSearch {
     return Timestamp(std::chrono::seconds(checkpoint.time));
   }
 
-  // The oldest commit has no predecessor that could reveal a slow clock, so compare it with the last checkpoint.
+  // Corrects the time of the oldest commit under consideration if the compute's clock was behind. There is no earlier
+  // commit to compare it with, so it is compared with the last checkpoint before it. If the commit seems to be clearly
+  // older than that checkpoint, its arrival time at the pageserver is used instead.
   Status check_against_checkpoint(TimedCommit& commit) const {
     if (commit.end_lsn < oldest_lsn_) return {};
     HELIUM_ASSIGN(const Timestamp checkpoint, checkpoint_time_at(commit.end_lsn));
@@ -113,7 +118,8 @@ class TimeSearch {
     return lsn >= owner->first_lsn() && owner->index()->retention.retains(layer::KeyRange::all(), lsn);
   }
 
-  // Returns the oldest retained LSN in place of an expired commit, unless it may include WAL from after the time.
+  // Returns the oldest retained LSN, as a substitute for a commit that is no longer retained. Returns kLsnTooOld if the
+  // WAL at that LSN arrived after the requested time.
   Result<Lsn> oldest_retained_lsn() const {
     HELIUM_ASSIGN(const StoredPosition position, position_at(oldest_lsn_));
     const Timestamp arrival = from_pg_time(position.value.arrival);
@@ -139,9 +145,10 @@ class TimeSearch {
     bool is_estimate = false;
   };
 
-  // Returns the highest time of all transaction ends up to `lsn`, which is what earlier releases stored in
-  // WalPosition::time. Values without a time are skipped, down to `floor`. They occur because the first release stored
-  // the time only at transaction ends, and between an upgrade and the next commit.
+  // Returns the highest time of all commits and aborts up to `lsn`, which is what earlier releases stored in
+  // WalPosition::time. If a WalPosition has no time, the search continues with the previous one, down to the LSN
+  // `floor`. The time is missing in values that the first release stored for records other than commits and aborts, and
+  // in values stored between an upgrade and the next commit.
   Result<std::optional<HighestTime>> highest_time_at(Lsn lsn, Lsn floor) const {
     while (true) {
       HELIUM_ASSIGN(const StoredPosition position, position_at(lsn));
@@ -153,16 +160,17 @@ class TimeSearch {
     }
   }
 
-  // Returns when `lsn` was flushed, as an upper bound for its commit time. Earlier releases stored only the highest
-  // time so far, so one commit with a time in the future hides the times of all later ones.
+  // Returns the time at which the store flushed `lsn`, which is an upper bound for the time of a commit there. It
+  // replaces a stored time that lies in the future. Earlier releases stored only the highest time so far, so one commit
+  // with a future time hides the times of all later ones.
   Timestamp flush_time_of(Lsn lsn) const {
     const auto index = store_.index();
     const auto sample = std::ranges::lower_bound(index->samples, lsn, {}, &layer::LsnAndTime::lsn);
     return sample == index->samples.end() ? now_ : Timestamp(std::chrono::seconds(sample->time + 1));
   }
 
-  // Searches the WAL up to `end`, in which no stored WalPosition has a commit_lsn. A transaction ended wherever the
-  // highest time rises.
+  // Searches for the requested time in the WAL up to `end`, whose stored WalPosition values have no commit_lsn. They
+  // hold only the highest commit or abort time so far, so an increase of that time marks the end of a transaction.
   Result<Lsn> search_without_commits(Lsn end) const {
     HELIUM_ASSIGN(const auto time_at_oldest, highest_time_at(oldest_lsn_, oldest_lsn_));
     HELIUM_ASSIGN(const Timestamp oldest_time,

@@ -115,7 +115,8 @@ TEST_F(LsnAtTime, BeforeTheFirstCommitOfABranchItIsTheLastInheritedCommit) {
   EXPECT_EQ(lsn_at(39), start);
 }
 
-// Commit i happens at second 10 * (i + 1). With late ingest all of them arrive after the last one.
+// Commit i happens at second 10 * (i + 1), and one commit carries a wrong time. If the test parameter is true, ingest
+// is late: the pageserver receives all commits only after the last one has happened.
 class OneWrongClock : public LsnAtTime, public testing::WithParamInterface<bool> {};
 
 TEST_P(OneWrongClock, ChangesTheMeaningOfNoOtherCommitsTime) {
@@ -131,10 +132,11 @@ TEST_P(OneWrongClock, ChangesTheMeaningOfNoOtherCommitsTime) {
       for (int i = 0; i < kCommits; ++i) {
         SCOPED_TRACE(testing::Message() << "commit " << problem << " is off by " << error << ", after commit " << i);
         const Lsn found = lsn_at(10 * (i + 1) + 5);
-        // Of the last two commits, ingested late and with plausible times, either may be the wrong one.
+        // Skip an ambiguous case. If the last two commits are ingested late and have plausible times in reverse order,
+        // the search cannot determine which of the two times is wrong.
         if (is_late && error == 35 && problem == kCommits - 2 && i == kCommits - 1) continue;
-        // If the wrong commit is next to the requested time, it may be impossible to determine on which side it
-        // belongs.
+        // If the commit with the wrong time is adjacent to the requested time, the search may be unable to determine
+        // whether it happened before or after that time. Both results are accepted then.
         const bool is_known = !is_late && std::abs(error) > 60;
         if (i == problem && !is_known)
           EXPECT_TRUE(found == ends[i] || found == (i > 0 ? ends[i - 1] : kStart));
@@ -219,7 +221,8 @@ TEST(CommitTimes, ACommitThatWaitedForTheWalBringsNoLaterCommitAlong) {
     EXPECT_EQ(count_until(25, {10, 30, 20, 21, 22, 40}, arrival), 1u);
     EXPECT_EQ(count_until(35, {10, 30, 20, 21, 22, 40}, arrival), 5u);
   }
-  // Two commits waited for half a minute. The arrival shows that the one before them has the right time.
+  // The commits with times 20 and 21 ms waited half a minute before they reached the WAL. The arrival time (30'005)
+  // confirms the time of the commit before them (30'000), so only the first commit counts as before 25'000.
   EXPECT_EQ(count_until(25'000, {10, 30'000, 20, 21, 30'001}, 30'005), 1u);
 }
 

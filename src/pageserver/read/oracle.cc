@@ -23,8 +23,8 @@ std::string compare_vm(ByteView image, ByteView ours) {
   return {};
 }
 
-// Returns true if the map page existed at `first`, or derives from such a page through database file copies up to
-// `now`.
+// Returns true if the visibility map page existed at LSN `first`. Also returns true if its database, as of LSN `now`,
+// is a direct or indirect file copy of a database in which the page existed at `first`.
 bool existed_at(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now) {
   constexpr int kMaxCopiesOfCopies = 100;
   for (int depth = 0; depth < kMaxCopiesOfCopies; ++depth) {

@@ -179,7 +179,9 @@ TEST_F(PageserverOracle, AnOracleThatBeganLaterDoesNotKnowWhatWasCopiedBefore) {
   clear(map_, 3);
   oracle_.emplace();
   set_visible(postgres_map, 1, {0, 1});  // This is the first record that the new oracle sees.
-  set_visible(map_, 4, {0, 3, 4, 9});    // The page predates the oracle, so bit 3 cannot be checked.
+  // The map page existed before the oracle started. The oracle did not see bit 3 being cleared, so it must not report
+  // that only the image has this bit.
+  set_visible(map_, 4, {0, 3, 4, 9});
   EXPECT_EQ(map_differences(), 0u);
   clear(map_, 3);
   set_visible(map_, 5, {3, 4, 5});

@@ -7,8 +7,8 @@ namespace helium::pageserver {
 namespace {
 
 constexpr uint64_t kProgressPages = 64;
-// After the page header, each heap page has two bits. The lower one is all-visible. Source: PostgreSQL 15
-// visibilitymap.c.
+// After its header, a visibility map page has two bits for each heap page. The lower bit means all-visible. Source:
+// PostgreSQL 15 visibilitymap.c.
 constexpr uint32_t kHeapPagesPerMapByte = 4;
 constexpr uint32_t kHeapPagesPerMapPage = (pg::kBlockSize - pg::kPageHeaderSize) * kHeapPagesPerMapByte;
 

@@ -37,7 +37,8 @@ Result<SharedBytes> page_from_version(const Version& version) {
               fmt::format("page image has an invalid size of {} bytes at {}", version.bytes.size(), version.lsn));
 }
 
-// Returns the base page, which is either the oldest version itself or the page to which that version applies.
+// Returns the page on which redo starts. That is the oldest of `versions` if it is a full page, zeros if it is a record
+// that initializes the page, and otherwise the result of `read_base`.
 Result<SharedBytes> base_page(std::span<const Version> versions,
                               const std::function<Result<SharedBytes>()>& read_base) {
   if (!versions.empty() && versions.back().kind != ValueKind::kRecord) return page_from_version(versions.back());
@@ -157,7 +158,8 @@ PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const 
 
 Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,
                                                  ReadOptions options) const {
-  std::vector<layer::BlockHistory> histories;  // The histories of the copies that changed the block, newest first.
+  // The block's versions in each database along the chain of copies that changed it, newest copy first.
+  std::vector<layer::BlockHistory> histories;
   HistoryFloor floor;
   while (true) {
     const pg::RelTag source{from.spcnode, from.dbnode, rel.relnode, rel.forknum};

@@ -89,7 +89,8 @@ class PageReader {
     bool is_scan = false;  // A scan's pages are not cached, because they would evict pages that are read repeatedly.
   };
   // The LSN at which a page's history begins, and the page to which its records are applied if none of them initializes
-  // the page. Forks copied from another database and zero ranges need this.
+  // the page. For a fork that was copied from another database, that is the source's page. For a block in a range that
+  // was stored as all zeros (ZeroRangeValue), it is a zero page.
   struct HistoryFloor {
     Lsn after_lsn;                                     // Versions up to this LSN are ignored.
     std::function<Result<layer::SharedBytes>()> base;  // Returns the base page. Empty if there is none.

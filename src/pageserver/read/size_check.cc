@@ -61,8 +61,8 @@ Status check_slru_segment(const PageReader& reader, const pg::SlruSegment& segme
   HELIUM_ASSIGN(const auto earlier, reader.slru_size(segment, before));
   const uint32_t size_before = earlier.value_or(0);
   std::string problem = find_size_problem(size_before, current.value_or(0), last, "pages");
-  if (problem.empty() && size_before > 0 &&
-      size_before - 1 != last) {  // A record may zero the page that it references.
+  // Check that the previously last page was not zeroed, unless the record refers to that page and so may zero it.
+  if (problem.empty() && size_before > 0 && size_before - 1 != last) {
     HELIUM_ASSIGN(const bool zeroed, is_zeroed_at(reader.store(), Key::slru_block(segment, size_before - 1), end));
     if (zeroed) problem = fmt::format("page {} existed before the record, and is zeroed after it", size_before - 1);
   }
@@ -89,7 +89,8 @@ Result<std::vector<SizeFinding>> check_sizes(const PageReader& reader, const pg:
 
   std::map<pg::SlruSegment, uint32_t> segments;
   HELIUM_TRY(redo::for_each_slru_effect(record, reader.pg_version(), [&](const redo::SlruEffect& effect) {
-    if (effect.segment.kind == pg::SlruKind::kCommitTs) return;  // These segments depend on track_commit_timestamp.
+    // Skip pg_commit_ts, because which of its pages exist depends on when track_commit_timestamp was on.
+    if (effect.segment.kind == pg::SlruKind::kCommitTs) return;
     uint32_t& last = segments[effect.segment];
     last = std::max(last, effect.page_in_segment);
   }));

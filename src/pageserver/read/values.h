@@ -29,7 +29,7 @@ struct RelSizeValue {
     uint32_t dbnode = 0;
     Lsn lsn;
     uint32_t nblocks = 0;
-    // Earlier releases did not store the next two fields. Both are zero in that case.
+    // Earlier releases did not store `copied_lsn` and `copies`. Both are zero in values that they wrote.
 
     // When the copy was made. It normally equals `lsn`. It is later if the source was itself a copy and this fork links
     // directly to an earlier source, to keep reads short (copy_chain.h).
@@ -38,7 +38,8 @@ struct RelSizeValue {
     // restarts at 1 when ingest tries to link directly to an earlier source (copy_chain.h).
     uint32_t copies = 0;
 
-    // Versions of the fork's own blocks up to this LSN belong to an earlier fork with the same name.
+    // Returns the LSN at which the copy was made. Versions under this fork's block keys up to that LSN belong to an
+    // earlier fork with the same name, and must be ignored.
     Lsn floor_lsn() const { return copied_lsn.is_valid() ? copied_lsn : lsn; }
     friend bool operator==(const CopiedFrom&, const CopiedFrom&) = default;
   };
@@ -52,8 +53,9 @@ struct RelSizeValue {
 Bytes encode(const RelSizeValue& value);
 Result<RelSizeValue> decode_rel_size(ByteView bytes);
 
-// The value of a rel_zero_range key, which names the first block. All blocks from there to `end` (exclusive) are zero
-// at the version's LSN, regardless of their earlier versions.
+// The value of a rel_zero_range key, which marks a range of blocks as all zeros. The key has the first block number,
+// and `end` is the block number after the last. The blocks are zero at the LSN at which this value is stored,
+// regardless of their earlier versions.
 struct ZeroRangeValue {
   uint32_t end = 0;
 };
@@ -64,7 +66,8 @@ Result<ZeroRangeValue> decode_zero_range(ByteView bytes);
 // holds a path instead.
 enum class DbDirValue : uint8_t {
   kWholeDatabase,  // Has PG_VERSION and a relation map. Stored as an empty value.
-  kRelationsOnly,  // The database's default tablespace is another one. Stored as the single byte 1.
+  // Has only relation files, because this is not the database's default tablespace. Stored as the single byte 1.
+  kRelationsOnly,
 };
 Bytes encode(DbDirValue value);
 bool is_whole_database(ByteView bytes);
@@ -79,7 +82,8 @@ Result<SlruSizeValue> decode_slru_size(ByteView bytes);
 // The value of a repl_origin key: the progress of a replication origin. A dropped origin has a tombstone.
 struct ReplOriginValue {
   Lsn remote_lsn;  // The applied position in the origin's WAL.
-  // The end of the local record that set it. This repeats the version's LSN, which image layers do not preserve.
+  // The end of the local WAL record that set `remote_lsn`. It equals the LSN at which this value is written, and is
+  // repeated here because image layers do not preserve that LSN.
   Lsn local_lsn;
   friend bool operator==(const ReplOriginValue&, const ReplOriginValue&) = default;
 };
@@ -89,7 +93,8 @@ Result<ReplOriginValue> decode_repl_origin(ByteView bytes);
 // The value of an aux_file key: a data directory file, or a piece of one, from a logical message. A removed file has a
 // tombstone.
 struct AuxFileValue {
-  // The end of the record that carried it. This repeats the version's LSN, which image layers do not preserve.
+  // The end of the WAL record that carried the file. It equals the LSN at which this value is written, and is repeated
+  // here because image layers do not preserve that LSN.
   Lsn local_lsn;
   std::string path;
   Bytes content;
@@ -126,8 +131,10 @@ Result<WalPosition> decode_wal_position(ByteView bytes);
 struct IngestState {
   Lsn last_record_start;
   Lsn last_record_lsn;
-  pg::Checkpoint checkpoint;  // The counters at last_record_lsn.
-  TermHistory history;        // The term history of the WAL up to last_record_lsn (rule 6).
+  pg::Checkpoint checkpoint;  // The checkpoint counters, such as the next XID, at last_record_lsn.
+  // The term history of the WAL up to last_record_lsn. Ingest cannot be undone, so it refuses a WAL stream that
+  // disagrees with this history (rule 6 in docs/internals/invariants.md).
+  TermHistory history;
   friend bool operator==(const IngestState&, const IngestState&) = default;
 };
 

@@ -19,7 +19,8 @@ constexpr std::chrono::seconds kConnectTimeout{3};
 constexpr std::chrono::seconds kReceiveTimeout{10};  // Keepalives arrive every second.
 constexpr std::chrono::milliseconds kPollInterval{500};
 
-// Returns the oldest LSN that can be verified. A promoted branch has history before its start, but no WAL for it.
+// Returns the oldest LSN that can be verified. It is never before the timeline's start. A promoted branch has pages
+// from before its start, taken from its former ancestors, but no WAL to verify them against.
 Lsn first_verifiable_lsn(const Timeline& timeline) { return std::max(timeline.start_lsn(), timeline.oldest_lsn()); }
 
 // Returns a record end at or before `lsn`.

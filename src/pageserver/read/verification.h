@@ -82,7 +82,8 @@ class Verification {
   std::atomic<bool> canceled_{false};
 
   mutable Mutex mutex_;
-  VerifyState state_ GUARDED_BY(mutex_);  // Excludes the results that oracle_ holds.
+  // The progress and findings so far, except for the results of the redo comparison, which oracle_ holds.
+  VerifyState state_ GUARDED_BY(mutex_);
   std::thread thread_;
 };
 

@@ -31,7 +31,8 @@ json to_api_json(const TimelineEntry& entry) {
   info["remote_consistent_lsn"] = to_string(timeline.store()->remote().uploaded_lsn());
   info["oldest_lsn"] = to_string(timeline.oldest_lsn());
   info["known_commit_lsn"] = to_string(timeline.known_commit_lsn());
-  info["term_history"] = json::array();  // Read after last_record_lsn, so that it covers that position.
+  // Read the term history after last_record_lsn, so that the history covers all WAL up to the reported LSN.
+  info["term_history"] = json::array();
   for (const TermSwitch& each : timeline.term_history())
     info["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
   info["latest_term"] = timeline.fence().latest_term();

@@ -42,7 +42,7 @@ Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
 Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
   const auto tenant = tenants.tenant(id.tenant);
-  // A 404 response would mean that the timeline is already deleted.
+  // Report an unknown tenant as unavailable, because the client would take a 404 to mean that the timeline is deleted.
   if (!tenant) return fail(ErrorCode::kUnavailable, tenant.error().message, tenant.error().hint);
   HELIUM_TRY((*tenant)->delete_timeline(id.timeline));
   return json::object();
@@ -102,7 +102,8 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
                   "the pageserver has ingested WAL only up to " + to_string(end) + ", not up to " + text);
     requested_lsn = end;
   }
-  // The GC cutoff stops at a standby's lease, so that lease is always rounded to a record end, even in a renewal.
+  // A renewal uses the requested LSN as it is, and a new lease is rounded down to a record end. A standby's lease is
+  // always rounded, because its LSN can become the GC cutoff, which must be a record end.
   const bool is_exact = body.contains("renewal") && !is_standby;
   HELIUM_ASSIGN(const Lsn lsn, is_exact ? Result<Lsn>(requested_lsn) : durable_position(*timeline, requested_lsn));
   // If the branch was created inside a transaction, rounding down can yield an LSN before the branch point. The
@@ -121,7 +122,8 @@ Result<json> lease(Tenants& tenants, const http::Request& request) {
   json response{{"lsn", to_string(lsn)}, {"valid_until", format_timestamp(Timestamp(std::chrono::seconds(until)))}};
   if (!is_standby) return response;
   response["last_record_lsn"] = to_string(timeline->last_record_lsn());
-  for (const TermSwitch& each : timeline->term_history())  // Read second, so that it covers last_record_lsn.
+  // Read the term history after last_record_lsn, so that the history covers all WAL up to the reported LSN.
+  for (const TermSwitch& each : timeline->term_history())
     response["term_history"].push_back({{"term", each.term}, {"lsn", to_string(each.lsn)}});
   return response;
 }

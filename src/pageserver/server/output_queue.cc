@@ -50,7 +50,7 @@ bool OutputQueue::push_locked(Bytes frame) {
   if (frames_.empty()) last_progress_ = now;
   queued_ += frame.size();
   frames_.push_back(std::move(frame));
-  // If earlier frames are still queued, this one has to wait anyway.
+  // Try to send at once only if this is the only queued frame. Otherwise the socket is already known to be full.
   if (frames_.size() == 1) send_locked(now);
   if (frames_.empty() || watched_) return false;
   return watched_ = true;
@@ -160,7 +160,9 @@ void OutputSender::run() {
     ::eventfd_read(wakeup_fd_.get(), &ignored);
     const auto now = Clock::now();
     for (const auto& queue : queues) {
-      const MutexLock lock(mutex_);  // After a concurrent push(), watch() may add the queue again right away.
+      // Hold the lock across send_more() and erase(). Otherwise a concurrent push() and watch() could register the
+      // queue again in between, and erase() would drop that registration.
+      const MutexLock lock(mutex_);
       if (!queue->send_more(now)) watched_.erase(queue);
     }
     queues.clear();

@@ -55,7 +55,7 @@ Result<GetPagesResult> handle_get_pages(const Timeline& timeline, const wire::Ge
   } else {
     for (const uint32_t blkno : request.blknos) {
       Result<layer::SharedBytes> page = reader.get_slru_page(std::get<pg::SlruSegment>(request.owner), blkno, lsn);
-      // The client retries the whole request.
+      // A retryable error fails the whole request instead of this one page, so that the client retries the request.
       if (!page && is_retryable(page.error())) return fail(std::move(page).error());
       add(blkno, std::move(page));
     }

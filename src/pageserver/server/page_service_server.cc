@@ -29,7 +29,9 @@ struct PageServiceServer::Connection {
   std::thread thread;
   std::atomic<bool> is_established{false};
   std::atomic<bool> ended{false};
-  mutable std::atomic<bool> has_same_history{false};  // Set once the history check is final, so that reads can skip it.
+  // True once the client's term history is known to agree with the timeline's for good. check_history() then returns at
+  // once.
+  mutable std::atomic<bool> has_same_history{false};
   bool is_registered_primary = false;  // True if the connection is registered as a primary in its timeline's Fence.
 
   Mutex in_flight_mutex;
@@ -130,8 +132,8 @@ void PageServiceServer::stop() {
   if (listener_) shutdown_socket(listener_);
   if (acceptor_.joinable()) acceptor_.join();
   if (sweeper_.joinable()) sweeper_.join();
-  // The two threads that change connections_ have ended. The lock must not be held here, because the connections'
-  // threads take it.
+  // The acceptor and sweeper threads, which alone change connections_, have ended, so it can be used without mutex_.
+  // Locking mutex_ here would deadlock, because the connection threads that are joined below take it.
   mutex_.assume_held();
   for (const auto& connection : connections_) connection->close();
   for (TenantThreadPool* pool : {&read_pool_, &list_pool_, &remote_read_pool_, &remote_list_pool_}) pool->stop();
@@ -153,8 +155,10 @@ void PageServiceServer::accept_loop() {
       continue;
     }
     backoff.succeeded("page service");
-    if (connections_.size() >= kMaxConnections) continue;  // This closes the socket.
-    enable_keepalive(*socket);                             // A vanished compute must not count as a primary forever.
+    // At the connection limit, reject the client. Its socket is closed when it goes out of scope.
+    if (connections_.size() >= kMaxConnections) continue;
+    // TCP keepalives detect a compute that has vanished, which would otherwise stay registered as a primary forever.
+    enable_keepalive(*socket);
     auto connection = std::make_shared<Connection>(std::move(*socket), timeout_);
     auto thread = start_thread([this, connection] {
       metrics_->count_connection(1);
@@ -180,7 +184,9 @@ void PageServiceServer::send(const std::shared_ptr<Connection>& connection, Byte
 
 namespace {
 
-constexpr size_t kMaxInlinePages = 16;  // A larger request would delay the ones after it.
+// The most pages of a request that is served on the connection's own thread. A larger request goes to a thread pool,
+// because it would delay the connection's next requests.
+constexpr size_t kMaxInlinePages = 16;
 constexpr size_t kMaxPendingOutputBytes = 192 << 10;
 
 Metrics::Request kind_of(const ClientMessage& message) {
@@ -374,8 +380,8 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
                                                  Lsn oldest_lsn, const layer::ReadTierLimit& limit,
                                                  bool& has_failed_pages) {
   const Timeline& timeline = *connection.timeline;
-  // The GC cutoff may overtake a primary's request. Reading at the cutoff is then correct, because the primary could
-  // have sent the request a moment later with a later LSN.
+  // A primary's read LSN may fall behind the GC cutoff (`oldest_lsn`) while its request is in flight. Reading at the
+  // cutoff is then correct, because the primary could have sent the request a moment later with a later LSN.
   const auto lsn_of = [&](const auto& request) {
     return std::min(std::max(request.at.read_lsn, connection.hello.primary ? oldest_lsn : Lsn()),
                     timeline.readable_lsn());
@@ -427,8 +433,8 @@ std::optional<Bytes> PageServiceServer::build_response(const Connection& connect
   // the client moves to the new owner.
   if (tier == layer::ReadTier::kObjectStore && (frame ? has_failed_pages : !is_retryable(frame.error())))
     if (const auto tenant = tenants_.tenant(connection.hello.timeline.tenant)) (*tenant)->stop_if_lost();
-  // Check again after the read. The result may contain a successor's changes, or layers may have been removed
-  // meanwhile.
+  // Check again that this client may be served. During the read, a newer primary may have taken over and its changes
+  // may be in the result, or layers may have been removed.
   if (Status allowed = connection.check_may_serve(); !allowed) frame = fail(std::move(allowed).error());
   const uint64_t id = request_id_of(request.message);
   if (frame) frame = wire::frames_of_reply(std::move(*frame), id, connection.hello.version);

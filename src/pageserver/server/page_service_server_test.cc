@@ -131,7 +131,8 @@ class PageService : public TestTimeline {
 };
 
 TEST_F(PageService, ATwoPhaseFileLargerThanAFrameComesInParts) {
-  Bytes state(wire::kMaxFrameLength + 8);   // The size for about 17 million subtransactions.
+  // Two-phase state that exceeds one frame, as for a transaction with about 17 million subtransactions.
+  Bytes state(wire::kMaxFrameLength + 8);
   store<uint32_t>(state.data() + 8, 1002);  // The transaction's xid.
   const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kXact, 0x10, 1002).main(state));
   Client client(server_->port(), id_, 0);
@@ -201,7 +202,7 @@ TEST_F(PageService, AClientThatReadsNothingHoldsNobodyUp) {
     other.send(encode(pages(request, Lsn::max(), Lsn(), {0})));
     EXPECT_EQ(other.expect<wire::GetPagesReply>().request_id, request);
   }
-  // The stalled client does not block its successor either.
+  // The stalled client also does not block a new primary with a higher term.
   Client next(server_->port(), id_, 4);
   next.expect<wire::HelloAck>();
   next.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
@@ -233,14 +234,14 @@ TEST_F(PageService, WithoutAThreadAConnectionIsRefusedAndOthersGoOn) {
 TEST_F(PageService, WithoutADescriptorConnectionsWait) {
   Client client(server_->port(), id_, 0);
   client.expect<wire::HelloAck>();
-  // After this, a repeated request needs no new file descriptor.
+  // Read the page once, so that the server has its files open and needs no new descriptor to read it again.
   client.send(encode(pages(1, Lsn::max(), Lsn(), {0})));
   ASSERT_EQ(client.expect<wire::GetPagesReply>().request_id, 1u);
   const Fd waiting(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   rlimit before{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
   rlimit none = before;
-  none.rlim_cur = 3;  // Open descriptors stay open.
+  none.rlim_cur = 3;  // This prevents new file descriptors. Those that are already open keep working.
   ASSERT_EQ(setrlimit(RLIMIT_NOFILE, &none), 0);
   sockaddr_in where{};
   where.sin_family = AF_INET;
@@ -325,7 +326,7 @@ TEST_F(PageService, ASupersededComputeIsNotifiedImmediatelyAndDisconnected) {
 
 TEST_F(PageService, APrimaryGetsNoBootstrapBeforeTheEndOfCommittedWal) {
   const Lsn end = ingest(commit(1002));
-  // The primary has the same term as the WAL after `at_`.
+  // The primary connects with term 1, the same term that wrote the WAL after `at_`. `tool` is not a primary.
   Client primary(server_->port(), id_, 1), tool(server_->port(), id_, 0);
   for (Client* each : {&primary, &tool}) {
     each->expect<wire::HelloAck>();
@@ -524,7 +525,7 @@ TEST_F(SlowPageService, AHangingObjectStoreDelaysOnlyRequestsThatNeedIt) {
 TEST_F(PageService, AConnectionWhoseTimelineWasClosedIsEnded) {
   Client client(server_->port(), id_, 1);
   client.expect<wire::HelloAck>();
-  timeline_->close();  // A rebuild does this.
+  timeline_->close();  // Close the timeline, as a rebuild does.
   const auto error_reply = client.expect<wire::ErrorReply>();
   EXPECT_EQ(error_reply.request_id, 0u);
   EXPECT_EQ(error_reply.error.code, ErrorCode::kUnavailable)

@@ -29,7 +29,8 @@ class RequestReader {
   }
 
  private:
-  static constexpr size_t kMaxPayloadBytes = 64 * 1024;  // Requests are small.
+  // The largest request that is accepted. Valid requests are much smaller.
+  static constexpr size_t kMaxPayloadBytes = 64 * 1024;
 
   Result<wire::FrameHeader> next_header() const {
     HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(unread_.first<wire::kFrameHeaderSize>()));

@@ -11,7 +11,8 @@ namespace {
 TEST(TenantThreadPool, TenantsAreServedRoundRobinRegardlessOfQueueLength) {
   std::string compaction_request;
   std::atomic<int> done{0};
-  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
+  // Each task locks this. The test holds it while submitting, so that no task finishes before all are queued.
+  Mutex gate;
   TenantThreadPool pool(1, 1);
   {
     const MutexLock closed(gate);
@@ -29,7 +30,7 @@ TEST(TenantThreadPool, TenantsAreServedRoundRobinRegardlessOfQueueLength) {
 
 TEST(TenantThreadPool, ATenantWhoseWorkHangsLeavesThreadsToOthers) {
   std::atomic<int> hanging{0}, others{0};
-  Mutex gate;  // Serializes the tasks after the test, which holds it while it submits them.
+  Mutex gate;  // The first tenant's tasks lock this, so they hang for as long as the test holds it.
   TenantThreadPool pool(4, 3);
   MutexLock closed(gate);
   for (int i = 0; i < 20; ++i) {

@@ -13,7 +13,8 @@ namespace {
 constexpr uint64_t kBranchSchedules = kSanitized ? 10 : 60;
 
 constexpr int kSteps = 400;
-// The first seed at which a branch that ran ahead of its ancestor was permanently damaged.
+// The first seed for which the injected bug kChildBeforeParent causes permanent damage. With that bug, a branch ingests
+// WAL before its ancestor has reached the branch point.
 constexpr uint64_t kSeedOfAChildAheadOfItsParent = 23;
 
 struct BranchRun {
@@ -73,7 +74,8 @@ TEST(BranchModel, DISABLED_SchedulesThatFindAChildAheadOfItsParent) {
       std::printf("%llu: %s\n", static_cast<unsigned long long>(seed), run.mismatch.c_str());
 }
 
-// The size checks of `helium verify` find the damage that this bug caused, and a rebuild from WAL repairs it.
+// A branch that ingests WAL before its ancestor has reached the branch point gets damaged. The size checks of `helium
+// verify` find that damage, and a rebuild from WAL repairs it.
 TEST(BranchModel, DamageFromAChildAheadOfItsParentIsFoundByVerifyAndFixedByARebuild) {
   BranchModel model(kSeedOfAChildAheadOfItsParent, BranchModel::InjectedBug::kChildBeforeParent);
   for (int i = 0; i < kSteps; ++i) (void)model.step();

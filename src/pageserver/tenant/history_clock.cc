@@ -18,7 +18,9 @@ layer::UnixSeconds HistoryClock::read(layer::UnixSeconds system_time, TimeSource
     if (last_ < system_time) {
       log::info("the system clock jumped forward since the last run, history will expire gradually",
                 {{"seconds", system_time - last_}});
-      saved_ = last_;  // Do not save the jump immediately, or the jumps of repeated restarts would add up.
+      // Treat the advanced time as already saved, which postpones the next write of the file. Otherwise each of several
+      // quick restarts would advance the clock by another day.
+      saved_ = last_;
     }
   }
   const auto elapsed = std::chrono::floor<std::chrono::seconds>(now - last_at_);

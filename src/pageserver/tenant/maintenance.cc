@@ -63,7 +63,9 @@ void Maintenance::maintain_tenants() {
   if (now - last_gc_ >= tenants_.options().gc_period) {
     history_now = clock_.read(tenants_.options().store.clock(), now);
     last_gc_ = now;
-    malloc_trim(0);  // Memory that ingest has freed is scattered between long-lived allocations.
+    // Return free memory to the kernel. free() does not do that for the memory that ingest has released, because it
+    // lies between long-lived allocations.
+    malloc_trim(0);
     layer::Arena::release_spare_pages();
   }
   log_if_changed(TenantId(), tenants_.discover());
@@ -86,7 +88,7 @@ Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSec
   }
   if (tenant.was_deleted()) return tenants_.delete_tenant(tenant.id());
   if (status.error().code == ErrorCode::kFenced) tenant.stop_if_lost_for(layer::kHandoverPeriod);
-  // A tenant that is broken, closed or owned by another pageserver has already been logged.
+  // Do not report the error if the tenant is broken, closed or owned by another pageserver. That is already logged.
   return tenant.is_broken() || tenant.is_closed() || status.error().code == ErrorCode::kFenced ? Status() : status;
 }
 

@@ -21,8 +21,8 @@ inline wire::ProgressReply handle_progress(const Tenants& tenants, Timeline& tim
   if (const auto source = parse_host_port(request.safekeeper);
       source && auth::is_safekeeper_address(request.safekeeper))
     tenants.hint_source(timeline.id(), *source, request.commit_lsn);
-  // A request without commit_lsn comes from the compute's cache, whose evictions wait for ingest. Fetch the newest WAL
-  // at once in that case.
+  // A request without commit_lsn comes from the compute's cache, which is waiting for the pageserver to ingest WAL
+  // before it can evict data. Fetch the newest WAL at once in that case.
   if (!request.commit_lsn.is_valid()) timeline.signal_demand();
   return reply;
 }

@@ -62,7 +62,8 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
   HELIUM_ASSIGN(const auto exclusive_lock, lock_tree());
   HELIUM_ASSIGN(const std::vector<TimelineEntry> entries, subtree(id));
   HELIUM_TRY(check_wal_not_expired(options_.object_store.get(), entries));
-  // WAL that was ingested after the check came from a safekeeper, which still has it.
+  // Refuse if a timeline was not covered by the WAL check above, or has a primary. A timeline that only ingested more
+  // WAL since that check is fine, because the safekeeper that just sent this WAL still has it.
   for (const TimelineEntry& entry : entries)
     if (std::ranges::count(checked, entry.timeline, &TimelineEntry::timeline) == 0 ||
         entry.timeline->fence().has_primary())
@@ -85,7 +86,8 @@ Result<std::vector<TimelineId>> Tenant::rebuild(const TimelineId& id, const std:
                 {{"timeline", to_string(entry.id)}, {"before", entry.timeline->last_record_lsn()}});
     ids.push_back(entry.id.timeline);
   }
-  (void)stores_.attach(AttachMode::kOnlyIfOwner);  // If this fails, the next run_pending_work() attaches them.
+  // Attach the reopened stores to the object store again. If this fails, the next run_pending_work() retries.
+  (void)stores_.attach(AttachMode::kOnlyIfOwner);
   sync_timelines_with_stores();
   for (const TimelineEntry& entry : entries)  // Fetch the WAL even if the broker sends no updates.
     if (has_own_wal(*entry.timeline))

@@ -25,7 +25,8 @@ using namespace std::chrono_literals;
 
 class Rebuild : public TestTimeline {
  protected:
-  // Creates a root where Tenants loads it, and a branch 'kid' at its end. The safekeeper has WAL for that branch.
+  // Creates a root timeline in the directory from which Tenants loads it, and a branch 'kid' at the root's last LSN.
+  // The safekeeper has WAL for that branch.
   void SetUp() override {
     TestTimeline::SetUp();
     ASSERT_TRUE(timeline_->announce_history({{1, kStart}}).has_value());
@@ -46,7 +47,7 @@ class Rebuild : public TestTimeline {
 
     wal_ = {branch_lsn_, last_start_};
     wal_.add(commit(1002));
-    // Ingest stores no WalPosition here by default.
+    // Ingest stores no WalPosition at the end of this record unless one is requested, because it is not a commit.
     middle_ = wal_.add(smgr_create({1663, 5, 20000, pg::Fork::kMain}));
     end_ = wal_.add(commit(1003));
     safekeeper_.set_wal(branch_lsn_, wal_.bytes);

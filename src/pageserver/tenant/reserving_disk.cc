@@ -5,7 +5,8 @@
 namespace helium::pageserver {
 namespace {
 
-constexpr uint64_t kUncheckedBytes = 256 << 10;  // A file grows by this much between two checks.
+// The free disk space is checked each time a file has grown by this many bytes.
+constexpr uint64_t kUncheckedBytes = 256 << 10;
 
 class ReservingFile : public WritableFile {
  public:

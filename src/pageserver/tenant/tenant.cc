@@ -167,7 +167,9 @@ Status Tenant::run_pending_work() {
 }
 
 Status Tenant::check_primary_may_start() const {
-  const bool has_tried = first_attach_ended_;  // read first, because a successful attach sets it last
+  // Read first_attach_ended_ before is_compared_with_store(). An attach sets them in the opposite order, so a
+  // successful attach cannot be mistaken for a failed one.
+  const bool has_tried = first_attach_ended_;
   if (is_compared_with_store()) return {};
   const bool is_late = Clock::now() - constructed_at_ > kFirstAttachTimeout;
   const std::filesystem::path directory = dir(options_, id_);
@@ -226,7 +228,7 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
   if (!index) {
     const ErrorCode code = index.error().code;
     const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
-    // The next owner will report a broken index.
+    // An undecodable index does not fail this check. The tenant's next owner reports that timeline as broken.
     return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message, index.error().hint);
   }
   for (const layer::LayerDesc& desc : index->layout.layers()) {
@@ -317,7 +319,7 @@ Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
   const MutexLock lock(mutex_);
   if (const auto found = timelines_.find(id); found != timelines_.end()) return found->second;
   if (!broken_reason_.empty()) HELIUM_TRY(check_active());
-  // The settings are read last, so without them the attach is not finished.
+  // Attaching loads the tenant's settings last. While they are missing, the attach may still find this timeline.
   if (!config_ && config_.error().code == ErrorCode::kUnavailable)
     return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id_));
   return fail(ErrorCode::kNotFound, fmt::format("tenant {} has no timeline {}", id_, id));
@@ -340,8 +342,9 @@ std::vector<TimelineEntry> Tenant::timelines() const {
   return entries;
 }
 
-// Also passes the hint to lagging ancestors. They must catch up first, the broker may send no updates, and the same
-// safekeeper may have their WAL.
+// Passes the hint that `safekeeper` has WAL up to `upto` to the timeline's WAL receiver, and also to those of ancestors
+// that have not reached the branch point. These ancestors must catch up first. The same safekeeper may have their WAL,
+// and they might not learn that from the broker.
 void Tenant::hint_source(const TimelineId& id, const HostPort& safekeeper, Lsn upto) const {
   for (auto entry = find_entry(id); entry && entry->timeline; entry = find_entry(*entry->ancestor_id)) {
     entry->receiver->on_hint(safekeeper, upto);
@@ -416,7 +419,8 @@ Status Tenant::expire_history(layer::UnixSeconds now, std::optional<TimelineId> 
       HELIUM_ASSIGN(entries.emplace_back(), find_entry(*only_timeline));
     }
   }
-  // No lease expires shortly after loading, because holders could not renew it while the tenant was unavailable.
+  // Let no lease expire during the first kHandoverPeriod after the tenant was loaded, because lease holders could not
+  // renew while it was unavailable. Passing 0 as the current time achieves that.
   const layer::UnixSeconds leases_now = options_.store.clock() - loaded_at_ < layer::kHandoverPeriod ? 0 : now;
   Status first_error;
   for (const TimelineEntry& entry : entries) {

@@ -55,11 +55,14 @@ struct ImageProgress;
 
 struct NewTimeline {
   TimelineId id;
-  std::optional<int> pg_version;          // For a root, and 15 by default. A branch has its ancestor's version.
-  std::optional<bool> data_checksums;     // For a root. The default is that of the version's initdb.
+  // The PostgreSQL major version of a root timeline, 15 by default. A branch has its ancestor's version.
+  std::optional<int> pg_version;
+  // Whether a root timeline uses data checksums. The default is that of initdb in its PostgreSQL version.
+  std::optional<bool> data_checksums;
   std::optional<TimelineId> ancestor_id;  // If set, the timeline is a branch.
   std::optional<Lsn> ancestor_start_lsn;  // The default is the end of the ancestor's ingested WAL.
-  // If true, the LSN is not rounded down, and may be a record end that is not ingested yet (record_end.h).
+  // If true, `ancestor_start_lsn` is not rounded down to a stored WalPosition. It may then also be a record end that
+  // the ancestor has not ingested yet (record_end.h).
   bool exact = false;
   // Safekeepers with the ancestor's WAL, in addition to those known from the broker.
   std::vector<HostPort> safekeepers;
@@ -200,7 +203,9 @@ class Tenant {
   std::shared_mutex tree_mutex_;
   layer::TenantStore stores_;
   WalExpiry wal_expiry_;
-  std::map<TimelineId, Lsn> offloaded_wal_ends_;  // Read at attach time. Guarded by tree_mutex_.
+  // For each timeline, the LSN up to which the object store had its committed WAL when the tenant was attached. Guarded
+  // by tree_mutex_.
+  std::map<TimelineId, Lsn> offloaded_wal_ends_;
 
   mutable Mutex mutex_;  // Only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);

@@ -153,7 +153,8 @@ Status Tenants::delete_tenant(const TenantId& id) {
     HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
     HELIUM_TRY(layer::remove_objects(*options_.object_store, wal_prefix(id)));
   }
-  return remove(id);  // This comes last, because the directory shows the next startup that the deletion is unfinished.
+  // Remove the local directory last. After a crash, it makes the next startup load the tenant and finish the deletion.
+  return remove(id);
 }
 
 Status Tenants::discover() {

@@ -74,8 +74,8 @@ bool Timeline::is_archived() const { return store_->index()->archived_lsn == las
 Result<bool> Timeline::data_checksums() const {
   int known = data_checksums_.load(std::memory_order_relaxed);
   if (known < 0) {
-    // Read the root's control file. The setting never changes, and a read on a branch would search the files of all
-    // ancestors.
+    // Read the root timeline's control file. Whether data checksums are enabled never changes, and a read on a branch
+    // would search the files of all ancestors.
     const Timeline* root = this;
     while (root->ancestor_) root = root->ancestor_.get();
     HELIUM_ASSIGN(const pg::ControlFile control, root->reader_.control_file(root->start_lsn()));
@@ -188,8 +188,8 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
       if (rounding == Rounding::kExact && last_start_point_ && last_start_point_->lsn == lsn)
         return BranchPoint{lsn, last_start_point_};
     }
-    // Finding the start state at any other ingested LSN needs the ancestor's data. Requesting a WalPosition there would
-    // not help, because ingest has already passed that LSN.
+    // An ancestor still lags, and finding the StartPoint of an ingested LSN other than the last one needs its data.
+    // Requesting a WalPosition at that LSN would not help, because ingest has already passed it.
     if (rounding == Rounding::kDown || (lsn > start_lsn() && lsn <= last_record_lsn()))
       return fail(ancestor_lag_error());
   }
@@ -197,7 +197,9 @@ Result<Timeline::BranchPoint> Timeline::branch_point(Lsn lsn, Rounding rounding)
     if (rounding == Rounding::kDown)
       return fail(ErrorCode::kLsnInFuture, fmt::format("LSN {} is beyond the end of timeline {}, which ends at {}", lsn,
                                                        id_.timeline, readable_lsn()));
-    request_position(lsn);  // This precedes the second check, because ingest may pass the LSN meanwhile.
+    // Make the request before checking readable_lsn() again. In the opposite order, ingest could pass `lsn` between the
+    // check and the request, and store no WalPosition there.
+    request_position(lsn);
     if (lsn > readable_lsn()) return BranchPoint{lsn, std::nullopt};
   }
   Result<StartPoint> exact_start = start_point(lsn);
@@ -241,8 +243,8 @@ Status Timeline::advance_gc_cutoff(Lsn cutoff_lsn, layer::UnixSeconds now) {
 }
 
 Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTime lease) {
-  // GC holds the lock while it waits for a step of a job. Lease requests that waited as long would occupy all API
-  // threads.
+  // Wait at most 50 ms for gc_mutex_. Garbage collection may hold it while it waits for a step of a compaction job, and
+  // lease requests that waited that long would occupy all API threads.
   MutexLock lock(gc_mutex_, std::defer_lock);
   for (int waited_ms = 0; !lock.try_lock(); ++waited_ms) {
     if (waited_ms == 50)
@@ -267,8 +269,8 @@ Result<bool> Timeline::lease_to_standby(const std::string& name, layer::LsnAndTi
   if (!is_unprotected && std::abs(lease.time - saved->second.time) < kStandbyLeaseSaveInterval) return false;
   const Status status = store_->update_index([&](layer::TimelineIndex& next)
                                                  REQUIRES(gc_mutex_) { next.standby_leases = standby_leases_; });
-  // On a full disk the lease still holds in memory, and the next renewal saves it. If the timeline is closed, the
-  // client must retry with its successor.
+  // Most errors are ignored: on a full disk the lease still holds in memory, and the next renewal saves it. But if this
+  // Timeline is closed, the client must retry, so that the lease reaches the Timeline that replaces it.
   if (!status && status.error().code == ErrorCode::kCanceled)
     return fail(ErrorCode::kUnavailable, "the timeline is being closed", "Try again.");
   return status && is_unprotected;
@@ -304,8 +306,8 @@ Result<Lsn> Timeline::start_ingest() {
       MutexLock progress_lock(progress_mutex_);
       last_start_point_ = *start;
     } else if (start.error().code == ErrorCode::kInvalid) {
-      // The branch was created at an LSN at which the ancestor stored no WalPosition, and was rebuilt since. Its first
-      // record provides the full state.
+      // The branch was created at an LSN at which the ancestor stored no WalPosition, and was rebuilt since. Start with
+      // the counters of the last earlier WalPosition. The branch's first WAL record then provides the exact state.
       HELIUM_ASSIGN(const auto stored, store_->reader().get_latest(Key::wal_position(), start_lsn()));
       if (!stored) return fail(Error(start.error()));
       HELIUM_ASSIGN(const WalPosition before, decode_wal_position(stored->bytes));
@@ -349,7 +351,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wa
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
       HELIUM_TRY(ingest_locked(*record, first_requested_lsn));
-      // The record was decoded, so these header bytes exist.
+      // Read xl_info and xl_rmid, at offset 16 of the record header. They exist, because the record was decoded.
       types[ingested.size()] = load<Metrics::RecordType>(&record->bytes[16]);
       ingested.emplace_back(record->end_lsn, ingest_->position());
       bytes += record->end_lsn - record->start_lsn;
@@ -538,7 +540,7 @@ Status Timeline::checkpoint() {
 
 void Timeline::run_maintenance(Clock::time_point now) {
   waiters_.expire(now, ingest_error());
-  // Skip this while ingest is running, because ingest freezes the layer itself.
+  // Freeze the open layer if that is due. Skip this while ingest holds the lock, because ingest then freezes it.
   MutexLock lock(ingest_mutex_, std::try_to_lock);
   if (lock.owns_lock() && freeze_is_due_locked(now) && !store_->writer().freeze_would_wait()) {
     if (auto frozen = freeze_locked(); !frozen && frozen.error().code != ErrorCode::kCanceled)

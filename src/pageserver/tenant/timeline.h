@@ -138,13 +138,13 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Result<Lsn> start_ingest();
   // Ingests one record and makes it visible to readers. start_ingest() must have succeeded.
   Status ingest(const pg::WalRecordView& record);
-  // Ingests all records that the decoder has, in batches. Each batch becomes visible to readers at once and is followed
-  // by freeze_if_due(). After an error, the earlier records remain ingested.
+  // Ingests all records that the decoder has, in batches. The records of a batch become visible to readers together,
+  // and freeze_if_due() runs after each batch. After an error, the earlier records remain ingested.
   Status ingest_all(pg::WalStreamDecoder& decoder);
-  // Checks a WAL stream's term history against the ingested WAL, and adopts it if they agree. Returns kCorrupt if they
-  // disagree (rule 6). Returns false if the safekeeper only lags behind the ingested WAL. Its WAL must then not be
-  // ingested until it sends a history that agrees.
-  // `commit_lsn` is the safekeeper's commit LSN. By default, the whole history counts as committed.
+  // Checks the term history that a safekeeper announced against the ingested WAL. If they agree, it adopts the history
+  // and returns true. If they differ before `commit_lsn`, the safekeeper's commit LSN, it returns kCorrupt (rule 6 in
+  // docs/internals/invariants.md). If they differ only later, the safekeeper merely lags and the result is false. Its
+  // WAL must then not be ingested until a later call returns true. By default, the whole history counts as committed.
   Result<bool> announce_history(const TermHistory& history, Lsn commit_lsn = Lsn::max());
   // Checks that stored WAL with this term history matches the ingested WAL before `upto`. Returns kCorrupt if not.
   // Thread safe.
@@ -220,7 +220,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   Status ingest_locked(const pg::WalRecordView& record, Lsn first_requested_lsn) REQUIRES(ingest_mutex_);
   void publish_locked(std::span<const std::pair<Lsn, WalPosition>> records) REQUIRES(ingest_mutex_);
   bool freeze_is_due_locked(Clock::time_point now) REQUIRES(ingest_mutex_);
-  // Requires that the store's freeze would not wait. That stays true, because only the holder of ingest_mutex_ freezes.
+  // Freezes the open layer. The caller must have checked that StoreWriter::freeze_would_wait() is false. It cannot
+  // become true in between, because only the holder of ingest_mutex_ freezes.
   Status freeze_locked() REQUIRES(ingest_mutex_);
   bool is_flush_pending();
   // Returns history_ without progress_mutex_. That is safe, because writers hold both locks.
@@ -229,7 +230,8 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
   }
 
   const TenantTimelineId id_;
-  // Constant except for `state`, which ingest_mutex_ guards. While ingest_ exists, it has the current state.
+  // Constant except for `state`, which ingest_mutex_ guards. While ingest_ exists, `state` may be out of date, and
+  // ingest_->state() is the current one.
   TimelineMetadata metadata_;
   const TimelineOptions options_;
   const std::shared_ptr<layer::TimelineStore> store_;

@@ -103,7 +103,7 @@ TEST_F(Branches, ARequestedPositionIsStoredAcrossRestarts) {
   const auto child = branch(timeline_, *timeline_->branch_point(middle, Timeline::Rounding::kExact), "child");
   ingest(next);
   for (int i = 0; i < 20; ++i) ingest(full_page(kRel, 0, 9));
-  // The position is in the store, not only in memory.
+  // The ancestor must have written the WalPosition at the branch point to its store, not only kept it in memory.
   const auto stored = timeline_->store()->reader().get_latest(layer::Key::wal_position(), middle);
   ASSERT_TRUE(stored.has_value() && stored->has_value());
   EXPECT_EQ((*stored)->lsn, middle);
@@ -411,7 +411,7 @@ TEST_F(Batches, ARequestedPositionIsStoredAndRecordsBeforeAnErrorRemain) {
   std::vector<Lsn> ends;
   for (uint32_t i = 0; i < 100; ++i) ends.push_back(wal.add(smgr_create({1663, 5, 20'000 + i, pg::Fork::kMain})));
   wal.last_record_start = kStart;
-  wal.add(commit(1001));  // Its prev link is wrong.
+  wal.add(commit(1001));  // This record's xl_prev is wrong, so decoding fails here.
   timeline_->request_position(ends[70]);
   bool was_woken = false;
   timeline_->when_readable(ends.back(), Clock::time_point::max(),

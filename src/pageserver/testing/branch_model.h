@@ -129,7 +129,7 @@ class BranchModel {
   static constexpr size_t kMaxBranches = 7;
   static constexpr uint32_t kRels = 4;
   static constexpr uint32_t kXidsPerClogPage = 32768;
-  static constexpr uint32_t kClogPages = 40;  // More than one segment.
+  static constexpr uint32_t kClogPages = 40;  // More than the 32 pages of one SLRU segment.
 
   // The state that PostgreSQL would have.
   struct State {
@@ -346,7 +346,7 @@ class BranchModel {
           store_options());
       if (!store) return describe(*branch) + " could not be opened: " + store.error().message;
       std::shared_ptr<Timeline> ancestor = branch->ancestor != nullptr ? branch->ancestor->live : nullptr;
-      // A timeline that is attached without its ancestor does not wait for it.
+      // Inject the bug by attaching the branch without its ancestor, so that it does not wait for the ancestor's WAL.
       if (bug_ == InjectedBug::kChildBeforeParent && decode_timeline_metadata((*store)->metadata())->state)
         ancestor = nullptr;
       branch->live = *Timeline::attach(branch->id, std::move(*store), std::move(ancestor), {});

@@ -101,7 +101,7 @@ class Imported {
   // Simulates a killed process. Only what is on disk now survives.
   void reopen_a_copy_of_the_disk() {
     const fs::path copy = data_dir_.string() + ".copy";
-    // Otherwise jobs would change files during the copy.
+    // Stop the stores, so that background jobs do not change files while they are copied.
     for (const TimelineEntry& entry : tenants_->all_timelines()) entry.timeline->store()->stop();
     fs::remove_all(copy);
     fs::copy(data_dir_, copy, fs::copy_options::recursive);
@@ -313,7 +313,8 @@ class StockClusterTest : public testing::Test {
       if (isdigit(entry.path().filename().string()[0])) names.push_back(entry.path().filename().string());
     return names;
   }
-  // Returns true for a page that extension alone creates, which is all zeros or a map page with only a header.
+  // Returns true for a page as PostgreSQL creates it, without WAL, when it extends a fork: all zeros, or a visibility
+  // map page with only a header.
   static bool is_unlogged_page(const pg::RelTag& rel, ByteView page) {
     page = page.first(pg::kBlockSize);
     if (rel.forknum != pg::Fork::kVm) return pg::page_all_zero(page);

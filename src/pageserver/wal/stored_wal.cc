@@ -12,8 +12,8 @@ namespace {
 using walclient::WalFeed;
 
 constexpr std::chrono::seconds kStoredWalConnectTimeout{3};
-constexpr std::chrono::seconds kStoredWalReceiveTimeout{
-    30};  // The WAL may have to be downloaded from the object store.
+// The timeout is long because the safekeeper may first have to download the WAL from the object store.
+constexpr std::chrono::seconds kStoredWalReceiveTimeout{30};
 constexpr std::chrono::milliseconds kStoredWalPollInterval{500};
 
 Status read_all_wal(const HostPort& safekeeper, const Timeline& timeline, Lsn end, const std::atomic<bool>& canceled) {

@@ -25,14 +25,16 @@ Status apply_slot_requirement(const Timeline& timeline, Lsn compute_start_lsn, B
     return fail(Error(slot.error())
                     .context(fmt::format("keep all WAL of timeline {}: could not decode '{}'", timeline.id().timeline,
                                          file.path)));
-  // A slot that is still being created becomes persistent later, unless its compute stops first.
+  // A slot that is not persistent counts only if it was logged since the current compute started. It may then still be
+  // in creation and become persistent later. A non-persistent slot of an earlier compute is gone.
   const bool is_live = slot->persistent || file.local_lsn > compute_start_lsn;
   if (is_live && slot->restart_lsn.is_valid() && slot->restart_lsn < requirement.from_lsn)
     requirement = {slot->restart_lsn, "slot " + slot->name};
   return {};
 }
 
-// Returns the oldest WAL that the retention period, or a slot or the archiver as of `at`, needs.
+// Returns the oldest LSN whose WAL is still needed, and what needs it. That is `cutoff_lsn`, the start of the retained
+// history, unless a replication slot or the archiver needs older WAL according to its state at LSN `at`.
 Result<WalRequirement> requirement_of_consumers(const Timeline& timeline, Lsn cutoff_lsn, Lsn at) {
   const TermHistory history = cut_history(timeline.term_history(), at);
   const std::optional<std::string> standby = timeline.standby_at_cutoff();
@@ -48,7 +50,8 @@ Result<WalRequirement> requirement_of_consumers(const Timeline& timeline, Lsn cu
   return requirement;
 }
 
-// Returns the boundary before the segment's first record, if that record lies entirely in the segment.
+// Returns the LSN at which the first record that begins in this WAL segment starts, expressed as the end of the
+// previous record. `start` is the segment's first LSN. Returns nothing unless that record also ends in the segment.
 std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
   const Result<Lsn> first = pg::find_first_record(segment, start);
   if (!first) return std::nullopt;
@@ -58,8 +61,9 @@ std::optional<Lsn> first_record_boundary(ByteView segment, Lsn start) {
   return record && *record ? std::optional(pg::as_record_end(*first)) : std::nullopt;
 }
 
-// Returns a record boundary in the last stored segment up to `segno` in which a log can begin. Returns an invalid LSN
-// if no segment is stored before that one.
+// Returns the LSN from which WAL will be retained. It is the first record boundary of the latest stored segment, up to
+// `segno`, in which a whole record begins and ends. Returns an invalid LSN if no older segment is stored, so that there
+// is nothing to remove.
 Result<Lsn> find_horizon(ObjectStore& store, const WalDir& dir, const std::set<uint64_t>& stored, uint64_t segno) {
   for (auto candidate = stored.upper_bound(segno); candidate != stored.begin() && --candidate != stored.begin();) {
     HELIUM_ASSIGN(const Bytes segment, store.get(dir.segment_key(*candidate)));
@@ -83,8 +87,8 @@ Result<bool> expire_before(const Timeline& timeline, layer::RemoteTenant& remote
     const WalHorizon horizon{lsn, witness_term(history, lsn)};
     HELIUM_TRY(timeline.store()->remote().upload());
     if (timeline.store()->remote().remote_consistent_lsn() < horizon.retained_from_lsn()) return false;
-    // Confirm ownership of the tenant before the put, so that a former owner writes nothing. Confirm it again after the
-    // put, so that a successor has seen the horizon before any WAL is removed.
+    // Confirm ownership of the tenant before writing the horizon, so that a former owner writes nothing. Confirm it
+    // again afterwards, so that WAL is removed only if any later owner is certain to see the horizon.
     HELIUM_TRY(remote.confirm_ownership());
     HELIUM_TRY(dir.put_horizon(horizon));
     HELIUM_TRY(remote.confirm_ownership());

@@ -55,7 +55,8 @@ void WalReceiver::wake_locked() {
                     choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn()))) {
     const bool has_slot = within_thread_limit_locked(kUnattendedMax / 2) ||
                           (within_thread_limit_locked(kUnattendedMax) && timeline_->has_inherited_data());
-    if (!has_slot) return set_unattended_locked(false);  // The next poll() retries.
+    // Too many receivers without a primary or a waiting reader have a thread already. The next poll() tries again.
+    if (!has_slot) return set_unattended_locked(false);
     if (thread_.joinable()) thread_.join();
     auto thread = start_thread([this] { run(); });
     if (!thread) {
@@ -202,7 +203,7 @@ Status WalReceiver::stream(const HostPort& source) {
     if (event) {
       last_event = now;
       if (const auto* history = std::get_if<WalFeed::History>(&*event)) {
-        // The commit_lsn that belongs to this history comes with the next message.
+        // The safekeeper's commit_lsn arrives only with the next message, so treat none of its WAL as committed yet.
         announced = history->entries;
         HELIUM_ASSIGN(history_agrees, timeline_->announce_history(*announced, Lsn()));
       } else if (const auto* keepalive = std::get_if<WalFeed::Keepalive>(&*event)) {

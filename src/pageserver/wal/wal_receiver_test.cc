@@ -99,8 +99,9 @@ TEST_F(Receiving, AWrongHintIsDiscarded) {
   EXPECT_TRUE(comes_to(all)) << "the receiver did not get the WAL and is still using " << receiver_->source();
 }
 
-// The safekeeper announces only term 1, and only once. Its commit_lsn determines whether that contradicts the
-// pageserver's term 3.
+// The pageserver has WAL of term 3 from the LSN `fork` on. The safekeeper announces a history with only term 1, and
+// does so only once. It merely lags while its commit_lsn is at most `fork`, and must be refused once that passes
+// `fork`.
 TEST_F(Receiving, ASafekeeperOfAnOlderTermIsRefusedOnceItsCommitLsnPassesTheFork) {
   const Lsn fork = wal_.add(commit(1001));
   first_->set_wal(wal_.start, wal_.bytes);

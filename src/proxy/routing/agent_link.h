@@ -23,8 +23,9 @@ class AgentLink {
   Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
 
-  // Returns whether clients' messages may be sent to PostgreSQL. After checking this, the caller must hold a BusyGuard
-  // for as long as it sends, because the guard makes the worker refuse a suspend of the endpoint.
+  // Returns whether the worker may send clients' messages to PostgreSQL, which it must not do after it has agreed to a
+  // suspend of the endpoint. After this check, the caller must hold a BusyGuard for as long as it sends. While a
+  // BusyGuard exists, the worker refuses the agent's requests to suspend.
   bool is_open() const { return gate_.is_open(); }
   // wait_until_open() waits until is_open() is true. It returns false at the deadline, or if the link has ended. For an
   // authenticated client, it also asks the agent to cancel a pending suspend. An unauthenticated client cannot keep the
@@ -45,8 +46,9 @@ class AgentLink {
   const wire::LinkOpen& postgres() const { return postgres_; }
   const std::string& dir() const { return dir_; }
   Result<Fd> connect_to_postgres() const;
-  // Returns the role as read from pg_authid after this call began. Returns nullopt if the agent gives no result, or if
-  // too many requests are waiting.
+  // Requests a role from the agent, which reads it from pg_authid after this call began, so the result is never stale.
+  // `hex_name` is the role's name in hexadecimal. Returns nullopt if the agent gives no result, or if too many requests
+  // are waiting.
   Task<std::optional<wire::LinkRole>> fetch_role(const std::string& hex_name, Clock::time_point deadline);
 
   // Waits until this client may start its login to PostgreSQL. Only a few clients log in at a time, in arrival order,

@@ -165,7 +165,8 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
     reason = link.error().full_text();
     break;
   }
-  // The reason is only logged, because it may quote PostgreSQL's log and this client is not authenticated.
+  // Log why the endpoint did not start, but do not send that reason to the client. It may quote PostgreSQL's log, and
+  // the client is not authenticated yet.
   [&] { log::info("could not read the roles of an endpoint", {{"endpoint", target.id}, {"why", reason}}); }();
   co_return refuse(kCannotConnectNow, fmt::format("{} did not start", target.id),
                    "The server's operator can find the reason in the logs of the proxy and the control plane.");

@@ -15,8 +15,9 @@
 
 namespace helium::proxy {
 
-// Returns the error message for a disabled route. A branch's route, which serves point-in-time connections, is disabled
-// when the branch's primary endpoint is, so the message then names that endpoint.
+// Returns the error message for a client whose target (an endpoint or a branch) is marked as disabled in its route
+// file. Clients target a branch to read its past state. A branch is disabled whenever its primary endpoint is, so the
+// message for a branch names that endpoint.
 std::string disabled_message(const Target& target, const wire::Route& route);
 
 class Endpoints {
@@ -27,12 +28,12 @@ class Endpoints {
   // Returns an open link to the agent of the target's compute. The compute must run the timeline that the target's
   // route currently names. Wakes the endpoint if necessary.
   Task<ClientResult<Link>> connect(const Target& target, Clock::time_point deadline);
-  // Looks up a role at the running agent, or else in the copy of the roles that the agent saved. The endpoint is woken
-  // only if neither is available.
+  // Looks up a role by querying the endpoint's agent if it is running, or else in the file of roles that the agent
+  // saved when the endpoint suspended. The endpoint is woken only if neither source is available.
   Task<ClientResult<wire::LinkRole>> fetch_role(const Target& target, const std::string& name,
                                                 Clock::time_point deadline);
-  // Returns when no operation of the control plane is creating or changing the role or the database of that name.
-  // `list` is Route::pending_roles or Route::pending_databases.
+  // wait_while_pending() waits until no operation of the control plane is creating or changing the role or database
+  // `name`. `list` is Route::pending_roles for a role, or Route::pending_databases for a database.
   using PendingList = std::vector<std::string> wire::Route::*;
   Task<ClientResult<void>> wait_while_pending(const Target& target, PendingList list, const std::string& name,
                                               Clock::time_point deadline);
@@ -42,7 +43,8 @@ class Endpoints {
     std::string id;
     Signal done;
     size_t waiters = 0;
-    // The directory of the endpoint that was woken, or the error. kInvalid means that a retry is pointless.
+    // The result of the wake request: the directory of the woken endpoint, or an error. The error code kInvalid means
+    // that repeating the request would fail again.
     Result<std::string> dir = fail(ErrorCode::kTimeout, "timed out waiting for it to start");
   };
 

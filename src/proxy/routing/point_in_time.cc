@@ -25,9 +25,9 @@ constexpr const char* kReadAccess = R"(
          EXISTS (SELECT FROM pg_stat_get_wal_senders() WHERE pid = pg_backend_pid())
   FROM pg_database WHERE datname = current_database())";
 
-// Returns the startup parameters for the session that runs kReadAccess. They override the settings of the role and the
-// database, which could otherwise change the result of that query.
-// The client's own settings are left out for the same reason.
+// Returns the startup parameters for the proxy's own session that queries the role's privileges (kReadAccess). They
+// override the default settings of the role and the database, and omit the client's settings, because any of those
+// could change the result of the query.
 StartupParameters parameters_for_check(const Greeting& greeting) {
   StartupParameters parameters{{"user", greeting.role},
                                {"database", greeting.database},
@@ -76,7 +76,8 @@ Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client
   Target primary;
   primary.id = client.route.roles_from;
   HELIUM_CO_ASSIGN(const Access current, co_await read_access(worker, client, primary));
-  // A replication connection accepts BASE_BACKUP, which would also expose the past state of other owners' databases.
+  // Refuse replication connections. They accept BASE_BACKUP, which copies all databases, so the client could read the
+  // past state of databases that it does not own.
   if (current.is_replication) {
     co_return refuse(kFeatureNotSupported, "replication connections to a point in time are not supported",
                      "Create a branch at that point in time, and connect to its endpoint.");

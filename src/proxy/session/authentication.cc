@@ -47,7 +47,8 @@ class Authentication {
     }
     shared_.password_throttle.record_success(Clock::now(), attempt());
     if (client_.role_oid != 0) co_return ClientResult<void>();
-    // PostgreSQL would return the same error, but a role that cannot log in must not wake the endpoint.
+    // The password is correct, but the role may not log in. Send the same messages as PostgreSQL would, so that such a
+    // role cannot wake the endpoint.
     co_await send_auth_message(kAuthOk, "");
     co_return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
   }
@@ -57,8 +58,9 @@ class Authentication {
     stream_.set_deadline(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds));
   }
 
-  // Returns the endpoint's PostgreSQL major version. Returns 0 if the client requested protocol 3.0, the endpoint is
-  // unknown, or only the password will name it.
+  // Returns the endpoint's PostgreSQL major version, for negotiating the protocol version. Returns 0 if the client
+  // requested protocol 3.0, which needs no negotiation, if the endpoint does not exist, or if the client has not named
+  // its endpoint yet (it may do so in its password).
   int pg_version() const {
     if (client_.greeting.minor_version == 0 || target_.id.empty()) return 0;
     return shared_.directory.route(target_.id).value_or(wire::Route()).pg_version;
@@ -113,8 +115,9 @@ class Authentication {
   Task<ClientResult<void>> find_verifier() {
     HELIUM_CO_TRY(check_not_locked_out());
     Result<wire::Route> route = shared_.directory.route(target_.id);
-    // A real role has the same salt at the endpoints and branches that share it, so the mock salt of an unknown role is
-    // derived per project. Otherwise a client could compare salts to learn which roles exist.
+    // A role that does not exist gets a fake SCRAM verifier, so that it cannot be told from a real role. A real role
+    // has the same salt at all endpoints and branches that share it, so the fake salt is derived from the project and
+    // not from the endpoint. Otherwise a client could compare the salts of two endpoints to learn which roles exist.
     const std::string scope = route ? route->project : target_.id;
     client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
     if (!route && route.error().code == ErrorCode::kNotFound) co_return ClientResult<void>();
@@ -144,8 +147,8 @@ class Authentication {
     HELIUM_CO_ASSIGN(const wire::LinkRole role,
                      co_await worker_.endpoints.fetch_role(target_, client_.greeting.role, deadline));
     restart_login_timeout();
-    // For a superuser, keep the mock verifier, so that every password fails and the real one cannot be guessed from the
-    // network.
+    // If superusers may not log in through the proxy, keep the fake SCRAM verifier that nonexistent roles get. Every
+    // password then fails, so the superuser's password cannot be guessed over the network.
     if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
     client_.role_is_from_copy = role.is_from_copy;
     const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
@@ -227,9 +230,9 @@ class Authentication {
     if (!shared_.password_throttle.is_locked_out(Clock::now(), attempt())) return {};
     return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
   }
-  // Applies the limits on password guessing. Call it just before the client learns whether its password is correct,
-  // because many connections may have come this far concurrently. A correct password waits too, since otherwise the
-  // delay alone would reveal that a guess was wrong.
+  // Delays the client as required by the rate limits on password guessing. Call it just before the client learns
+  // whether its password is correct. An earlier check would let many concurrent connections pass before the first
+  // failure is counted. A correct password waits too, since otherwise the delay alone would reveal a wrong guess.
   Task<ClientResult<void>> wait_for_throttle() {
     stream_.set_deadline(kNever);
     for (const Clock::time_point since = Clock::now(), deadline = since + shared_.wait_timeout(); !is_evicted_;) {

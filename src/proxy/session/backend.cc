@@ -18,7 +18,8 @@ constexpr std::chrono::seconds kSlowLogin{1};
 // the walsenders, because the waiting client would delay clients that this limit does not affect.
 bool is_retryable(const Refusal& refusal) {
   constexpr const char* kShuttingDown = "57P01";
-  // The error's routine field identifies the role and database limits, even if lc_messages translates the message.
+  // Recognize the connection limits of a role and of a database by the name of the PostgreSQL function that raised the
+  // error. Unlike the message, that name is never translated.
   const bool is_specific_limit = refusal.routine == "InitializeSessionUserId" || refusal.routine == "CheckMyDatabase" ||
                                  refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||

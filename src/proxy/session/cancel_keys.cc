@@ -13,7 +13,9 @@ std::string short_cancel_key(const std::string& key) {
   if (key.size() <= kCancelKeyBytes) return key;
   const Sha256::Digest digest = Sha256().add(as_bytes(key)).finish();
   std::string hashed(reinterpret_cast<const char*>(digest.data()), kCancelKeyBytes);
-  hashed[0] &= 0x7f;  // A first byte of 0xff is reserved for the messages in handover.h.
+  // Make sure that the key does not start with 0xff. A new proxy forwards cancel keys to the proxy that it replaced,
+  // and on that socket a first byte of 0xff marks a control message (handover.h).
+  hashed[0] &= 0x7f;
   return hashed;
 }
 

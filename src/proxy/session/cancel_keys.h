@@ -17,8 +17,9 @@ namespace helium::proxy {
 inline constexpr size_t kCancelKeyBytes = 8;            // protocol 3.0: the process id and four bytes
 inline constexpr size_t kLongCancelKeyBytes = 4 + 256;  // the maximum in protocol 3.2
 
-// Returns the form in which a key is looked up and passed to the proxy that this one replaced (see handover.h). A key
-// longer than kCancelKeyBytes is hashed.
+// Returns a cancel key in a form of at most kCancelKeyBytes, by hashing it if it is longer. This form is used for
+// lookups, and to forward a cancel request to the previous proxy process, which may still serve the session (see
+// handover.h).
 std::string short_cancel_key(const std::string& key);
 
 class CancelKeys {

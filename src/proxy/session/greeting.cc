@@ -42,7 +42,8 @@ ClientResult<void> set_target_id(Target& target, std::string_view id) {
   return {};
 }
 
-// Applies one word of the options to `target`. Returns false if it is not one of the proxy's own options.
+// Parses one word of the startup parameter "options". If it is an option for the proxy, such as endpoint=ID, stores its
+// value in `target` and returns true. Otherwise returns false.
 ClientResult<bool> read_option(std::string_view word, Target& target) {
   if (consume_prefix(word, "endpoint=") || consume_prefix(word, "project=")) {
     HELIUM_TRY(set_target_id(target, word));
@@ -123,7 +124,8 @@ ClientResult<Greeting> read_greeting(std::string_view server_name, uint16_t mino
     role.erase(at);
   }
   if (role.empty()) return refuse(kNotAuthorized, "no PostgreSQL user name specified in startup packet");
-  // PostgreSQL gets the truncated name that the proxy has checked, so that both refer to the same role.
+  // Truncate the role name to PostgreSQL's maximum length before checking it. Otherwise the proxy could check one name
+  // while PostgreSQL truncates it and logs in another role.
   greeting.role = role.substr(0, wire::kSqlNameBytes);
   if (wire::is_reserved_role(greeting.role)) {
     return refuse(kNotAuthorized,

@@ -13,7 +13,8 @@ namespace {
 using namespace helium;
 using namespace helium::proxy;
 
-// These fields are inserted into a file path and into JSON without escaping.
+// Checks that the target's id, LSN and timestamp contain no special characters, because the proxy inserts them into
+// JSON, and the id into a file path, without escaping.
 void check_needs_no_escaping(const Target& target) {
   CHECK(target.id.find_first_of(std::string_view("./\0", 3)) == std::string::npos);
   CHECK((target.id + target.lsn + target.timestamp).find_first_of("\"\\\r\n") == std::string::npos);

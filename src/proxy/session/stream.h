@@ -16,7 +16,7 @@
 #include "proxy/async.h"
 #include "proxy/session/refusal.h"
 #include "proxy/session/tls.h"
-// This must be included after async.h.
+// Include this Boost header after async.h, which includes the <utility> header that Boost needs.
 #include <boost/asio/posix/stream_descriptor.hpp>
 
 struct ssl_st;
@@ -60,7 +60,8 @@ class Stream {
   using Readiness = asio::posix::descriptor_base::wait_type;
   struct Progress {
     size_t bytes = 0;
-    std::optional<Readiness> waits_for;  // no bytes and nothing to wait for means that the stream has ended
+    // The socket event to wait for before retrying. If it is unset and `bytes` is 0, the stream has ended.
+    std::optional<Readiness> waits_for;
   };
   Progress progress_of(ssize_t result, Readiness direction) const;
   Progress try_read(char* to, size_t size);

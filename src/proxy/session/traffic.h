@@ -42,9 +42,13 @@ class Traffic {
   void pop(size_t count = 1);
 
   Scanner client_, server_;
-  std::string requests_;  // from head_ on: the types of the requests to which no response has begun, oldest first
+  // A queue of the message types of the client's requests that PostgreSQL has not begun to respond to, oldest first.
+  // The queue starts at index head_.
+  std::string requests_;
   size_t head_ = 0;
-  char current_ = 'Q';             // the request whose response has begun, or 0; the login ends like a Query
+  // The message type of the request that PostgreSQL is responding to, or 0 if there is none. It starts as 'Q', because
+  // the login ends with ReadyForQuery just as a Query does.
+  char current_ = 'Q';
   bool in_copy_ = false;           // PostgreSQL reads the data of COPY FROM STDIN
   bool is_discarding_ = false;     // PostgreSQL discards requests up to the next Sync
   bool may_repeat_ready_ = false;  // a COPY has failed, and PostgreSQL may still respond to Syncs sent during it

@@ -39,7 +39,8 @@ TEST(Traffic, RequestsAfterAnErrorAreDiscardedUpToSync) {
   EXPECT_EQ(states_of("PBEQFS E."), "#_");
   EXPECT_EQ(states_of("PH E Q  S ."), "#####_");
   EXPECT_EQ(states_of("PQSQ E.  C."), "###_");
-  EXPECT_EQ(states_of("PBESQS 12CE.  C.  ."), "#####_");  // the commit fails, which discards nothing
+  // The error comes from the commit at the first Sync, so PostgreSQL does not discard the Query that follows it.
+  EXPECT_EQ(states_of("PBESQS 12CE.  C.  ."), "#####_");
 }
 
 TEST(Traffic, ASyncInsideACopyGetsNoResponse) {

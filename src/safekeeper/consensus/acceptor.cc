@@ -13,8 +13,9 @@
 namespace helium::safekeeper {
 namespace {
 
-// Limits how far one message may raise the promised term, because a promise cannot be taken back. A filling member may
-// jump to any term, because no quorum relies on it.
+// Rejects a message that would raise this safekeeper's promised term by more than `step`. The promised term can never
+// be lowered, so one bad message could otherwise use up all terms. A filling member (a new one that is still fetching
+// WAL) may jump to any term, because no quorum relies on it.
 Status check_term_step(const AcceptorState& state, uint64_t step, uint64_t term) {
   if (term <= state.term || term - state.term <= step || state.filling) return {};
   return fail(
@@ -74,8 +75,9 @@ Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& requ
   const wire::Membership& next = request.membership;
   const bool is_outdated =
       next.generation <= state_.membership.generation || next.generation < state_.promised_generation;
-  // Refuses the request if this generation was promised to another changer. A majority promises a generation to only
-  // one changer, so only that changer can send an accept for it.
+  // Refuse the request if this safekeeper has promised its generation number to another changer (a run of a membership
+  // change). A majority promises each generation to at most one changer, and only that changer may propose a membership
+  // for it.
   const bool is_promised_to_other_changer =
       next.generation == state_.promised_generation && request.changer.is_valid() && state_.changer != request.changer;
   if (is_outdated || is_promised_to_other_changer || !wire::is_valid_membership(next)) {
@@ -89,7 +91,8 @@ Acceptor::MembershipDecision Acceptor::on_accept(const wire::AcceptRequest& requ
   // The earlier vote for `term` becomes void. The term may already have a winner in the old generation, so granting it
   // again in the new generation could give it a second one.
   new_state.voted_for = {};
-  // A new member may have missed generations in which WAL was committed without it.
+  // If the change adds this safekeeper, it must fetch WAL (the filling state) before it counts toward a quorum. That
+  // holds even if it was a member earlier, because WAL may have been committed without it since.
   if (next.is_joint() && !wire::is_in(next.members, safekeeper_id_)) {
     new_state.filling = !planted(Bug::kNewMemberVotesEmpty);
   }
@@ -107,7 +110,8 @@ Acceptor::MembershipDecision Acceptor::on_fill(const wire::FillRequest& request)
   MembershipDecision decision{.persist = state_, .reply = {}};
   decision.persist->filling = false;
   if (request.term > state_.term) {
-    // No proposer gets this term, so this member votes in no election up to and including it.
+    // Raise the promised term without recording a vote for any proposer. This member then refuses to vote in every term
+    // up to and including request.term.
     decision.persist->term = request.term;
     decision.persist->voted_for = {};
   }
@@ -190,8 +194,9 @@ Result<Acceptor::ElectedDecision> Acceptor::decide_adoption(const wire::Elected&
             message.term, to_string(message.history), to_string(state_.history), to_string(flush_lsn_)));
   }
   ElectedDecision decision;
-  // Only a filling member gets here without a fork point, the LSN at which the two logs diverge. It keeps its committed
-  // WAL and fetches the rest again, which is safe because no quorum relies on it.
+  // `fork` is the LSN at which the local log diverges from the proposer's. It can be unknown here only for a filling
+  // member (a new one that is still fetching WAL). That member keeps its committed WAL and fetches the rest again,
+  // which is safe because no quorum relies on it.
   decision.truncate_to = fork.value_or(state_.commit_lsn);
   if (decision.truncate_to < state_.commit_lsn) {
     return fail(
@@ -223,7 +228,7 @@ Result<Acceptor::ElectedDecision> Acceptor::on_catch_up(uint32_t generation, uin
     return fail(ErrorCode::kFenced,
                 fmt::format("term {} is outdated: this safekeeper has promised term {}", log_term, state_.term));
   }
-  // Drop the later terms that the peer has adopted but has no WAL of.
+  // The peer's term history may end with terms in which the peer has no WAL yet. Remove those terms from our copy.
   TermHistory log_history = history;
   while (!log_history.empty() && log_history.back().term > log_term) log_history.pop_back();
   auto decision =
@@ -297,7 +302,8 @@ Result<Acceptor::AppendDecision> Acceptor::on_append(const wire::Append& append,
     return fail(ErrorCode::kInvalid, fmt::format("append at {} leaves a gap after {}", to_string(append.start_lsn),
                                                  to_string(end_of_bytes)));
   }
-  // A term has only one log, so the bytes already stored are identical.
+  // Skip the part of the append that is already stored. All WAL of a term comes from one proposer, so the stored bytes
+  // are the same as the resent ones.
   return AppendDecision{.bytes_to_skip = std::min<uint64_t>(end_of_bytes - append.start_lsn, append.wal.size())};
 }
 
@@ -324,7 +330,8 @@ bool Acceptor::on_commit(uint64_t term, Lsn commit_lsn) {
 
 bool Acceptor::on_peer_progress(std::span<const MemberProgress> peers) {
   const uint64_t own_log_term = log_term();
-  if (own_log_term == 0) return false;  // Nothing was ever written, and the start LSN is always committed.
+  // Log term 0 means that this member has no WAL of any known term, so there is nothing to commit.
+  if (own_log_term == 0) return false;
   std::map<uint64_t, Lsn> flush_lsn_by_member;
   const wire::Membership& membership = state_.membership;
   if (!state_.filling && counts_without_proposer(state_.term, own_log_term))

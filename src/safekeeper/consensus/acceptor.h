@@ -154,10 +154,11 @@ class Acceptor {
   };
   Result<AppendDecision> on_append(const wire::Append& append, Lsn end_of_bytes) const;
 
-  // Returns true if this member may continue at `lsn` without receiving the WAL before it, which is committed but has
-  // expired from the object store (common/object_store/wal_dir.h). That is safe only if the adopted term history proves
-  // that its log contains that WAL. `witness_term` is the term that was stored with `lsn` for this proof. The member
-  // then continues as if the WAL had been appended, with flush_lsn and commit_lsn at `lsn`.
+  // Returns true if this member may move the end of its log forward to `lsn` without receiving the WAL before it. That
+  // WAL is committed, but was deleted from the object store after the retention period. Skipping it is safe only if it
+  // belongs to the log that this member follows. `witness_term` is a term whose log is known to contain the record at
+  // `lsn` (WalHorizon in common/object_store/wal_dir.h), and the member's term history is checked against it. After the
+  // skip, flush_lsn and commit_lsn are `lsn`.
   bool may_skip_to(Lsn lsn, uint64_t witness_term) const;
 
   // Records that complete records up to record_end are written, but not necessarily synced.
@@ -169,9 +170,9 @@ class Acceptor {
 
   // Applies a commit_lsn received from the proposer of `term`.
   bool on_commit(uint64_t term, Lsn commit_lsn);
-  // Computes commit_lsn from the progress that members report. `peers` holds at most one entry for each other member. A
-  // member does not count toward the quorum if it has another generation, is filling, or has promised a later term than
-  // its log term.
+  // Advances commit_lsn without a proposer, from the LSNs that the members report. `peers` holds at most one entry for
+  // each other member. A member does not count toward the quorum if it has another membership generation, is filling
+  // (new and still fetching WAL), or has promised a later term than the term at the end of its WAL (its log term).
   bool on_peer_progress(std::span<const MemberProgress> peers);
 
  private:

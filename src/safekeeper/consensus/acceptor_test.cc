@@ -275,7 +275,8 @@ TEST(AcceptorMembership, ReplyReportsTheWalPosition) {
 }
 
 TEST(AcceptorMembership, AVoteDoesNotOutliveItsGeneration) {
-  // Term 3 may have a winner in the old generation that the new generation's quorum does not know about.
+  // After a membership change, the acceptor must not grant term 3 again, even to the same proposer. That term may
+  // already have a winner in the old membership generation, and the new quorum could elect a second one.
   Acceptor acceptor(1, initial_state(), kBase);
   apply(acceptor, {acceptor.on_vote_request({.generation = 1, .term = 3, .proposer = kA})->persist, {}});
   ASSERT_TRUE(accepts(acceptor, kJoint));
@@ -321,7 +322,8 @@ TEST(AcceptorRule8, MemberThatMissedAGenerationIsFilledAgain) {
   ASSERT_TRUE(accepts(newcomer, kJoint));
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 1, .log_term = 0, .flush_lsn = kBase}));
   ASSERT_FALSE(newcomer.state().filling);
-  // The change was undone without the new member's knowledge, and 1, 2 and 3 committed WAL. This is the next attempt.
+  // Assume that the change that added member 4 was undone without its knowledge, and that members 1, 2 and 3 then
+  // committed more WAL. When a later change adds member 4 again, it must fetch WAL again before it counts.
   ASSERT_TRUE(accepts(newcomer, {8, list({1, 2, 3}), list({1, 2, 4}), {}}));
   EXPECT_TRUE(newcomer.state().filling);
 }
@@ -352,7 +354,8 @@ TEST(AcceptorRule8, NewMemberTakesTheExistingLogWhateverTermItAdopted) {
   dead.term = 5;
   EXPECT_EQ(newcomer.on_elected(dead).error().code, ErrorCode::kFenced) << "a proposer of an earlier term is fenced";
 
-  // Once it is filled, it behaves like any other acceptor.
+  // After the new member has left the filling state, it refuses WAL of terms below its promised term, like any other
+  // acceptor.
   apply(newcomer, newcomer.on_fill({.generation = 4, .term = 5, .log_term = 5, .flush_lsn = Lsn(1600)}));
   ASSERT_FALSE(newcomer.state().filling);
   EXPECT_EQ(newcomer.state().term, 6u);
@@ -360,9 +363,10 @@ TEST(AcceptorRule8, NewMemberTakesTheExistingLogWhateverTermItAdopted) {
   EXPECT_EQ(newcomer.on_catch_up(4, 5, {{5, kBase}}).error().code, ErrorCode::kFenced);
 }
 
-// Members 2 and 3 elected term 6 without member 1's WAL of term 5, and only 2 adopted it. Then 4 replaced 3, taking
-// over 3's promise and all of 1's WAL. Two of {1, 2, 4} now hold that WAL, but the next election may still choose
-// member 2's log.
+// WAL must not count as committed from the report of a member that has promised a later term. Example: members 2 and 3
+// elected a proposer for term 6 without member 1's WAL of term 5, and only member 2 adopted term 6. Then member 4
+// replaced 3, taking over 3's promise of term 6 and all of 1's WAL. A majority of {1, 2, 4} now holds that WAL, but the
+// next election may still choose member 2's log, which lacks it.
 TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
   const auto member = [](uint64_t id, uint64_t term) {
     AcceptorState state = initial_state();
@@ -384,9 +388,10 @@ TEST(AcceptorRule7, APromiseEndsTheCountingOfEarlierTerms) {
       << "the reports must count if no member has promised a later term";
 }
 
-// Member 2 voted for term 3, whose winner chose 1's shorter log of term 2. Then 1 and 3 elected term 4 with 3's log,
-// which is still of term 2, and 1 receives more of it. Term 3 may still reach member 2, and an election by 1 and 2
-// would then choose term 3's log.
+// WAL of an old term is not committed just because a later proposer has copied it to a majority. Example: member 2
+// voted in term 3, whose winner continues member 1's short log of term 2. Then members 1 and 3 elect a proposer for
+// term 4, which copies member 3's longer log of term 2 to member 1. Member 2 may still adopt term 3, and an election by
+// members 1 and 2 would then choose the log of term 3 and discard the copied WAL.
 TEST(AcceptorRule7, WalOfAnOlderTermThatALaterWinnerSendsIsNotCounted) {
   Acceptor one = acceptor_with(3, {{2, kBase}}, Lsn(1400));
   AcceptorState four = one.state();
@@ -469,7 +474,8 @@ TEST_F(AcceptorHistoryTrimming, HistoryWithoutOverlapIsRefused) {
   EXPECT_EQ(proven->truncate_to, Lsn(1250));
 }
 
-// No quorum relies on a filling member's WAL, so its history need not match the proposer's.
+// A filling member (a new one that is still fetching WAL) accepts a proposer even if their term histories have no term
+// in common. No quorum relies on its WAL, so it discards the uncommitted part and fetches it again.
 TEST_F(AcceptorHistoryTrimming, FillingMemberRefetchesWalIfHistoriesDoNotOverlap) {
   AcceptorState state = initial_state();
   state.filling = true;
@@ -479,7 +485,8 @@ TEST_F(AcceptorHistoryTrimming, FillingMemberRefetchesWalIfHistoriesDoNotOverlap
   const auto decision = Acceptor(1, state, Lsn(1300)).on_elected(elected(7, {{5, Lsn(1400)}, {7, Lsn(1700)}}));
   ASSERT_TRUE(decision.has_value()) << decision.error().message;
   EXPECT_EQ(decision->truncate_to, Lsn(1100));
-  // From here on it holds only WAL that all logs share, however far the histories are trimmed meanwhile.
+  // After the truncation, the member's WAL ends before the first term of its new history. Such WAL is part of every
+  // log, so a later proposer with an even more trimmed history causes no further truncation.
   Acceptor filling(1, state, Lsn(1300));
   filling.install(decision->persist, decision->truncate_to);
   filling.on_written(Lsn(1350));

@@ -130,7 +130,8 @@ class World {
     return change.state();
   }
 
-  // Checks that each membership that was ever in force shares a member list with its predecessor.
+  // Checks the sequence of memberships that ever took effect: each must have a member list (`members` or `new_members`)
+  // in common with the one before it, so that their quorums overlap.
   void check_chain() const {
     const wire::Membership* before = nullptr;
     for (const auto& [generation, now] : in_force_) {
@@ -260,8 +261,9 @@ TEST(MembershipChange, AnotherChangerResumesFromEveryState) {
   }
 }
 
-// Regression test from the simulation. A response came from another change's new member, the only one with a joint
-// membership. The changer then sent its accepts without creating its own new member.
+// Regression test for a bug that the simulation found. Two membership changes ran at once, each adding a different
+// safekeeper. One change got a response from the safekeeper that the other had added, the only one with a joint (old
+// plus new) membership. It then proposed its membership without creating the timeline on its own new safekeeper.
 TEST(MembershipChange, CreatesItsNewMemberEvenIfAnotherChangesNewMemberResponds) {
   World world;
   MembershipChange competitor(replace(1, 1, 5)), change(replace(2, 3, 4));
@@ -295,8 +297,9 @@ TEST(MembershipChange, RemovedMemberIsDeletedOnlyWhenAllMembersKnow) {
   world.check_chain();
 }
 
-// A changer that died made the new member promise a generation above the joint membership's. The next changer must
-// propose a higher one.
+// An interrupted membership change made the new member promise a higher generation than that of the current joint (old
+// plus new) membership. The next run of the change must propose an even higher generation, or the new member would
+// refuse it.
 TEST(MembershipChange, NewMemberWithAHigherPromiseIsStillFilled) {
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
@@ -318,7 +321,8 @@ TEST(MembershipChange, NewMemberWithAHigherPromiseIsStillFilled) {
   world.check_chain();
 }
 
-// Two commands run at once. At one member, the second one's prepare arrives before the first one's final accept.
+// Two membership changes run at once. Member 2 promises a higher generation to the second change just before the first
+// change sends it the final membership. Member 2 must still end up with that membership.
 TEST(MembershipChange, MemberWithAHigherPromiseStillGetsTheFinalMembership) {
   World world;
   MembershipChange change(replace(1, 3, 4));
@@ -429,7 +433,8 @@ TEST(MembershipChange, InvalidRequestIsExplained) {
 }
 
 TEST(MembershipChange, StableMembershipOnAMinorityIsBroughtIntoForceFirst) {
-  // Only member 4 has accepted the final membership. The next changer must neither miss nor contradict it.
+  // A membership change is interrupted when only member 4 has accepted its final membership. Later changes must neither
+  // overlook that membership nor put a conflicting one into effect.
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -447,7 +452,9 @@ TEST(MembershipChange, StableMembershipOnAMinorityIsBroughtIntoForceFirst) {
   auto config = replace(2, 0, 0);
   config.add = {};
   config.abort = true;
-  MembershipChange back(config);  // Does not reach member 4 and aborts. Only one of the two outcomes may take effect.
+  // This run cannot reach member 4, and aborts the change that member 4 has seen completed. Only one of the two
+  // outcomes, completed or aborted, may take effect.
+  MembershipChange back(config);
   EXPECT_EQ(world.run(back), State::kDone);
   world.down = {};
   MembershipChange third(replace(3, 1, 5));
@@ -456,9 +463,9 @@ TEST(MembershipChange, StableMembershipOnAMinorityIsBroughtIntoForceFirst) {
 }
 
 TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
-  // One changer tried to complete the change and was outbid by one that aborted it. Each reached one acceptor and died.
-  // A changer that finds one of the two memberships, and a majority of its members, must also query its `previous`
-  // members.
+  // One run of a membership change tried to complete it, and another run, with a higher generation, tried to abort it.
+  // Each stored its resulting membership at one acceptor and died. A later run that finds one of these memberships must
+  // also query the safekeepers in its `previous` list, which may hold the other one.
   World world;
   for (const uint64_t id : {1, 2, 3}) world.write(id, 5, Lsn(2000));
   MembershipChange first(replace(1, 3, 4));
@@ -487,9 +494,10 @@ TEST(MembershipChange, TwoOutcomesOfOneJointMembershipCannotBothComeIntoForce) {
   world.check_chain();
 }
 
-// Goal: the memberships in force form one chain in which neighbours share a member list, whatever messages are lost,
-// delayed or duplicated and however many changers run and die. When the faults stop, a change completes.
-// Method: up to three changers run with conflicting requests. Each message arrives now, later, twice or never.
+// Goal: each membership that takes effect has a member list in common with the one before it, whatever messages are
+// lost, delayed or duplicated, and however many membership changes run and die. When the faults stop, a change
+// completes.
+// Method: up to three conflicting changes run at once. Each message arrives now, later, twice or never.
 TEST(MembershipChange, CompetingChangersFormOneChain) {
   for (uint32_t seed = 1; seed <= 400; ++seed) {
     SCOPED_TRACE(testing::Message() << "seed " << seed);

@@ -74,9 +74,9 @@ class FeedSession {
       if (kind_ == FeedKind::kFeed) timeline_.advance_remote_consistent_lsn(status->flushed);
       if (!status->reply_requested) continue;
       batch_until_ = {};
-      // A pageserver checks the commit_lsn in a keepalive against the last term history that it received. So send it
-      // the commit_lsn that belongs to that history, because the current one may lie in a term that it does not know
-      // yet.
+      // A pageserver validates the commit_lsn in a keepalive against the last term history that it received. So send a
+      // pageserver the commit_lsn that was read together with that history. The timeline's current commit_lsn may lie
+      // in a term that the pageserver does not know yet.
       HELIUM_TRY(send_keepalive(kind_ == FeedKind::kFeed ? commit_lsn_ : timeline_.view().commit_lsn));
     }
   }

@@ -38,7 +38,8 @@ TEST(Metrics, OnlyRecentlyWrittenTimelinesAreExported) {
   EXPECT_EQ(scrape(metrics)["safekeeper_flush_lsn"].count, Metrics::kMaxExportedTimelines);
   EXPECT_EQ(scrape(metrics)["safekeeper_timelines_not_shown"].last, 50);
 
-  all.back().flush_lsn = Lsn(7'000'000);  // This timeline was not exported so far.
+  // The last timeline was left out of the metrics so far. Advancing its flush_lsn must get it exported.
+  all.back().flush_lsn = Lsn(7'000'000);
   bool shown = false;
   for (const prometheus::MetricFamily& family : metrics.registry()->Collect()) {
     if (family.name != "safekeeper_flush_lsn") continue;

@@ -85,7 +85,9 @@ class PushSession {
   }
   Status on(const wire::MembershipUpdate& message) {
     if (!greeted_) return refuse({ErrorCode::kInvalid, "received a membership before the greeting"});
-    generation_ = 0;  // The generation is about to change, which must not end this session as stale.
+    // This message may raise the timeline's membership generation. Reset generation_ first, so that is_stale() does not
+    // end the session because of the proposer's own update.
+    generation_ = 0;
     const bool is_trusted = owned_terms_.is_all();  // True if authentication is off.
     if (!is_trusted) inquiry_.emplace(timeline_, message.membership);
     const auto reply = is_trusted ? timeline_.acceptor().accept({.membership = message.membership, .changer = {}})

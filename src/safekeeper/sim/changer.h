@@ -16,7 +16,8 @@ class Changer {
   Address address() const { return address_; }
   const walclient::MembershipChange& change() const { return change_; }
   const walclient::MembershipChange::Config& config() const { return config_; }
-  // Sends the round's requests, or ends the round after waiting a few steps.
+  // Advances the membership change by one simulation step. It sends the next round of requests to the safekeepers or,
+  // if they are already sent, waits a few steps for responses and then ends the round.
   void step();
 
  private:

@@ -87,7 +87,8 @@ void Compute::send_wal(Node& node, Lsn from) {
   Bytes wal;
   if (!is_caught_up && from >= proposer_->start_lsn() && from < world_.oracle.horizon().retained_from_lsn() &&
       world_.random.chance(50)) {
-    // Leave a gap, as a proposer does if neither it nor any safekeeper still has the missing WAL.
+    // The WAL that the safekeeper needs has expired. Send an append that starts after the safekeeper's end of WAL,
+    // which is how a real proposer signals that the missing WAL no longer exists anywhere.
     append.start_lsn = writer_.end();
   } else if (!is_caught_up && from < proposer_->start_lsn()) {
     // This WAL precedes our term, so fetch it from a member that has it.
@@ -104,7 +105,9 @@ void Compute::send_wal(Node& node, Lsn from) {
                                                        return {};
                                                      });
     if (!read && read.error().code != ErrorCode::kLsnTooOld) return;
-    if (!read) append.start_lsn = proposer_->start_lsn();  // The gap makes the safekeeper skip expired WAL.
+    // If the WAL has expired, send an append that starts after the safekeeper's end of WAL. That gap tells the
+    // safekeeper to skip the expired WAL.
+    if (!read) append.start_lsn = proposer_->start_lsn();
     append.commit_lsn = Lsn();
   } else if (!is_caught_up) {
     const size_t size = std::min<uint64_t>(writer_.end() - from, world_.send_size());
@@ -146,7 +149,8 @@ void Compute::receive(Node& from, const Bytes& message) {
 void Compute::check_fenced_by_winner() {
   const uint64_t term = *proposer_->fenced_by();
   world_.trace("compute {} is fenced by term {}", address_, term);
-  // With tokens, a compute that started later fences this one even without winning an election.
+  // With authentication, each compute's token allows a range of terms. A term from the range of a compute that started
+  // later may fence this compute even if nobody has won that term.
   if (term >= world_.terms_of(address_).end && world_.is_term_issued(term)) return;
   if (term > last_won_term_ && world_.oracle.has_term(term)) return;
   world_.oracle.report_violation(
@@ -223,8 +227,8 @@ void Compute::write(size_t size) {
   Bytes wal;
   if (!wrote_checkpoint_) {
     wrote_checkpoint_ = true;
-    // Checkpoints always have the same length and sometimes the same bytes, so only the term history distinguishes
-    // them.
+    // Each term starts with a checkpoint record of the same length, and sometimes with the same bytes. Diverging logs
+    // can therefore look alike, so that only their term histories tell them apart.
     wal = writer_.checkpoint(world_.random.chance(50) ? address_ : 1);
   } else {
     if (size == 0) size = world_.random.between(1, world_.random.one_in(20) ? world_.max_record_bytes : 300);

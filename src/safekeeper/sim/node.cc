@@ -156,7 +156,9 @@ void Node::lose_disk() {
   safekeeper_.reset();
   pending_acks_.clear();
   lost_ = has_blank_disk_ = true;
-  deleted_ = false;  // The tombstone is lost too, so it may join as a new member.
+  // The tombstone file of a deleted timeline is lost with the disk, so the node may get the timeline again as a new
+  // member.
+  deleted_ = false;
 }
 
 // -- the checkers -----------------------------------------------------------------------------------------------------
@@ -178,8 +180,9 @@ void Node::check_recovered(const Status& opened) {
   if (planted(Bug::kRejoinsAfterDiskLoss) && lost_) lost_ = false;
   if (!created_ || planted(Bug::kRejoinsAfterDiskLoss)) return;
   if (has_blank_disk_) {
-    // The power failed while it was being created as a new member. It lost what it had reported before, so the checks
-    // below do not apply. Instead it must still be filling, which keeps it out of every quorum.
+    // This node lost its disk, and the power failed while the timeline was being recreated on it as a new member. The
+    // checks below compare with its state on the lost disk, so they do not apply. Instead the node must still be in the
+    // filling state, which keeps it out of every quorum.
     if (!view.filling)
       world_.oracle.report_violation(
           fmt::format("node {} lost its disk, but counts toward the quorum without fetching the WAL", id_));
@@ -200,7 +203,8 @@ void Node::check_recovered(const Status& opened) {
   check_served(*timeline());
 }
 
-// Checks that expired WAL is served either correctly or not at all.
+// Reads the WAL that has passed its retention period from this node. The read may fail, but if it succeeds, it must
+// return the committed bytes.
 void Node::check_served(Timeline& timeline) {
   const Lsn start = World::start_of(world_), first_retained_lsn = world_.oracle.horizon().retained_from_lsn();
   if (!first_retained_lsn.is_valid() || timeline.view().commit_lsn < first_retained_lsn) return;
@@ -305,11 +309,11 @@ void Node::reply(int to, const wire::AcceptorMessage& message) {
 }
 
 void Node::check_refusal_is_allowed(const Error& error) {
-  // Allowed: a member that was replaced while offline, and does not know it yet, may find that the others have trimmed
-  // its terms from their histories.
+  // The refusal is legitimate if this node has an outdated membership. It may have been replaced while offline, and the
+  // other members may since have trimmed all of its terms from their term histories.
   if (world_.newest_membership()->generation > last_reported_.membership.generation) return;
-  // Allowed: a member that skipped expired WAL knows of a commit without having promised its term. A deposed proposer
-  // may still offer a log that lacks that commit.
+  // The refusal is also legitimate if this node has skipped expired WAL. It then knows of a commit in a term that it
+  // never promised, so a proposer of an older term may still offer it a log that lacks that commit.
   if (last_reported_.commit_lsn == world_.oracle.horizon().lsn && last_reported_.term < world_.oracle.newest_term())
     return;
   world_.oracle.report_violation(fmt::format("node {} refused a valid message: {}", id_, error.message));
@@ -433,7 +437,7 @@ void Node::housekeep() {
     const auto local = timeline();
     if (!local) return;
     local->wal().run_housekeeping();
-    // Trim as the offloader does.
+    // Remove the expired WAL from the node's disk, as Offloader does in production.
     const Lsn first_retained_lsn = world_.oracle.horizon().retained_from_lsn();
     if (!first_retained_lsn.is_valid() || local->view().commit_lsn < first_retained_lsn) return;
     local->advance_backup_lsn(first_retained_lsn);
@@ -455,7 +459,7 @@ void Node::catch_up(Node& peer) {
   });
 }
 
-// Simulates PeerFollower.
+// Fetches missed WAL from the most advanced peer, as PeerFollower does in production.
 void Node::follow() {
   run_checked([&] {
     const auto local = timeline();

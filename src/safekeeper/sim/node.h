@@ -33,9 +33,9 @@ class Node {
   uint64_t run_number() const { return run_number_; }  // Incremented at each start.
   // Returns null if the node is down, does not have the timeline, or refuses to open it.
   std::shared_ptr<safekeeper::Timeline> timeline();
-  // Like timeline(), for callers that read its WAL. A timeline that has just skipped expired WAL has no segment file,
-  // and a read would recreate one. This call does that first, so that a simulated power failure during those writes
-  // crashes this node and not the caller.
+  // Like timeline(), but for callers that will read the timeline's WAL. After skipping expired WAL, a timeline may have
+  // no segment file, and the first read would write one. This call writes that file first, so that a simulated power
+  // failure during the write crashes this node and not the caller.
   std::shared_ptr<safekeeper::Timeline> restored_timeline();
   // Returns true if the node's stored state is damaged or gone, so that it must never count toward a quorum again.
   bool is_lost() const { return lost_; }
@@ -66,7 +66,7 @@ class Node {
   void housekeep();
   void catch_up(Node& peer);
   void follow();  // Catches up from the most advanced known peer.
-  // on_change() handles a changer's request, and calls `respond` if there is a response.
+  // on_change() handles one request of a membership change, and calls `respond` if the node sends a response.
   using Response = std::function<void(walclient::MembershipChange& changer)>;
   void on_change(const walclient::MembershipChange::Message& message, const std::function<void(Response)>& respond);
 
@@ -77,8 +77,8 @@ class Node {
   void on_power_cut();
   void check_recovered(const Status& opened);
   void check_reported();
-  // Returns the node's WAL up to `end`, including unsynced bytes. Expired WAL that the node lacks is filled in from the
-  // committed WAL.
+  // Returns the node's WAL up to `end`, including unsynced bytes. Expired WAL that the node no longer has is taken from
+  // the Oracle's copy of all committed WAL.
   Bytes wal(Lsn end) const;
   void check_served(safekeeper::Timeline& timeline);
   Result<TermHistory> read_history(const HostPort& from);

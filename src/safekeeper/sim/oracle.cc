@@ -44,8 +44,8 @@ void Oracle::on_record_written(uint64_t term, ByteView record) {
 
 void Oracle::on_committed(const std::string& reporter, uint64_t term, Lsn end) {
   if (end <= start_) return;
-  // A member that skipped expired WAL knows that WAL up to the expiry horizon is committed, but not in which term.
-  // check_log() checks its log.
+  // A member that skipped expired WAL reports the WAL up to the end of the skip (horizon_.lsn) as committed, with term
+  // 0 because it does not know the term. There is nothing to check here. check_log() verifies that member's WAL.
   if (end == horizon_.lsn && term == 0) return;
   const auto found = logs_.find(term);
   if (found == logs_.end())

@@ -47,7 +47,7 @@ class Oracle {
   void check_read(const std::string& reporter, Lsn at, ByteView wal);
 
   // -- WAL expiry -----------------------------------------------------------------------------------------------------
-  ByteView committed_wal() const { return committed_; }  // Begins at the timeline's start.
+  ByteView committed_wal() const { return committed_; }  // All committed WAL, from the timeline's first LSN on.
   void set_horizon(const WalHorizon& horizon) { horizon_ = horizon; }
   const WalHorizon& horizon() const { return horizon_; }
 
@@ -63,8 +63,8 @@ class Oracle {
 
  private:
   struct Log {
-    Bytes bytes;         // Begins at start_.
-    std::set<Lsn> ends;  // The ends of its records.
+    Bytes bytes;         // One term's whole log, from the timeline's first LSN on.
+    std::set<Lsn> ends;  // The end LSNs of the records in `bytes`.
     size_t committed_bytes = 0;
   };
   bool is_range_equal(const Bytes& a, const Bytes& b, size_t from, size_t to) const;

@@ -339,7 +339,9 @@ TEST_F(PowerCutTest, AfterAKillAndRestartLosesNothing) {
         EXPECT_EQ(now.generation, reported.generation);
         EXPECT_EQ(now.term, reported.term);
         EXPECT_EQ(now.log_term, reported.log_term);
-        EXPECT_GE(now.flush_lsn, reported.flush_lsn);  // Truncated WAL may return if nothing was promised since.
+        // flush_lsn may be higher than reported before the power failure. WAL whose truncation was not durable yet may
+        // reappear, which is harmless if the safekeeper has promised nothing since.
+        EXPECT_GE(now.flush_lsn, reported.flush_lsn);
         if (HasFailure()) return;
       }
     }
@@ -347,8 +349,9 @@ TEST_F(PowerCutTest, AfterAKillAndRestartLosesNothing) {
 }
 
 TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
-  // Segments are created zeroed, so a record that ends in zeros is complete on disk before all of its bytes have
-  // arrived. The vote did not report that record, so it must not appear after a crash.
+  // Segment files start out as zeros, so a record that ends in zero bytes looks complete on disk before those bytes
+  // have arrived. If the safekeeper votes at that moment, it reports a log without that record. Recovery after a crash
+  // must then not find the record either.
   for (const bool flushed : {false, true}) {
     Machine machine(1);
     run_before(machine, 3);
@@ -374,7 +377,8 @@ TEST_F(PowerCutTest, LogDoesNotGrowPastThePositionInAVote) {
   }
 }
 
-// The member is at first_short of term 1. That term's log continues to an expiry horizon in a later segment.
+// Tests power failures while a lagging member skips expired WAL. The member's WAL ends at Logs::first_short in term 1.
+// It skips to the expiry horizon, the LSN in a later segment at which the retained WAL of that term begins.
 class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<std::pair<uint64_t, uint32_t>> {
  protected:
   void make_member_lag(Machine& machine) const {
@@ -393,7 +397,8 @@ class PowerCutInASkip : public PowerCutTest, public testing::WithParamInterface<
          .commit_lsn = Lsn(),
          .wal = ByteView(retained_wal_).subspan(horizon_ - first_retained_lsn_)});
   }
-  // Checks that the member is durably at its old position or at the horizon, and can continue from there.
+  // Checks that the member's WAL durably ends either where it did before the skip or at the skip's target (horizon_),
+  // and that the member can receive more WAL from there.
   void check_and_continue(Machine& machine) const {
     const Lsn reported = state_of(machine).flush_lsn;
     ASSERT_TRUE(reported == logs().first_short || reported == horizon_) << to_string(reported);
@@ -452,7 +457,8 @@ TEST_P(PowerCutInASkip, OrAKillOrAFullDiskAtEveryOperation) {
     }
   }
 }
-// Each parameter is the horizon's segment and the size of the record that precedes the horizon in it.
+// Each parameter pair places the expiry horizon, the LSN that the member skips to. It holds the number of the horizon's
+// segment, and the data size in bytes of the record before the horizon in that segment (0 for no record).
 INSTANTIATE_TEST_SUITE_P(Horizons, PowerCutInASkip,
                          testing::ValuesIn(std::vector<std::pair<uint64_t, uint32_t>>{{2, 9000}, {2, 0}, {7, 100}}));
 

@@ -62,8 +62,8 @@ bool Reader::consume(const safekeeper::FeedCursor::Item& item) {
           reporter, to_string(announced_), to_string(item.commit_lsn), to_string(history_), to_string(position())));
       return false;
     }
-    // The checker's own test, which does not depend on compare_histories(): WAL that both sides have committed has the
-    // same terms.
+    // Verify the result of the production function compare_histories() independently: the reader's and the safekeeper's
+    // term histories must agree on all WAL that both know to be committed.
     const Lsn common = std::min(position(), item.commit_lsn);
     if (fork_point(history_, common, announced_).value_or(common) != common) {
       world_.oracle.report_violation(fmt::format("{}: its history {} disagrees with {}, before {}", reporter,

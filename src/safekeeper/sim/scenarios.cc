@@ -88,8 +88,9 @@ void World::continue_scenario() {
   scenario_end_step_ = step_ + static_cast<int>(random.between(60, 250));
 }
 
-// Expires the first segment once, as the pageserver would. The store gets only the beginning of the next segment,
-// because no schedule fills it.
+// Marks the timeline's first WAL segment as expired, as the pageserver does after the retention period. This happens at
+// most once per schedule. Only the beginning of the second segment is put into the object store, because no schedule
+// writes enough WAL to fill it.
 void World::expire_wal() {
   const Lsn first_retained_lsn = pg::wal_segment_start(pg::wal_segment_number(start_) + 1);
   if (!store || oracle.horizon().lsn.is_valid()) return;
@@ -114,8 +115,9 @@ void World::expire_wal() {
   for (auto& [id, node] : nodes_) node->housekeep();
 }
 
-// Keeps one member away from the next compute until WAL has expired. Then the deposed compute reaches that member
-// first, and the power fails while the member catches up.
+// Runs a scenario in which one member is cut off while a new compute writes WAL, until some of that WAL has expired.
+// Then the previous compute, which has been replaced, sends the member its own WAL. Finally the power fails while the
+// member catches up with the new compute.
 void World::run_lagging_member_scenario() {
   std::set<uint64_t> members;
   for (uint64_t id = 1; id <= member_count_; ++id) members.insert(id);

@@ -148,7 +148,9 @@ void SimDisk::choose_surviving_content(Inode& inode, int mode) {
 }
 
 void SimDisk::choose_surviving_entries() {
-  size_t prefix = pending_.size();  // A journal preserves the order, but not every file system has one.
+  // Only the first `prefix` unsynced directory changes can survive the power failure. A journaling file system keeps
+  // them in order. Mode 2 simulates one without a journal, which keeps a random subset.
+  size_t prefix = pending_.size();
   const uint64_t mode = random_.below(4);
   if (mode == 0) prefix = 0;
   if (mode == 1) prefix = random_.below(pending_.size() + 1);

@@ -103,7 +103,8 @@ int main(int argc, char** argv) {
   CLI11_PARSE(app, argc, argv);
   if (arguments.first_seed == 0) arguments.first_seed = std::random_device()() * uint64_t{1'000'000} + 1;
   if (arguments.count == 0 && arguments.hours == 0) arguments.count = 100;
-  log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // Errors are expected.
+  // Turn logging off, because the injected faults cause many expected errors.
+  log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));
   throw_on_failed_check();
   std::printf("first seed %llu\n", static_cast<unsigned long long>(arguments.first_seed));
   return sim::Campaign(arguments).run();

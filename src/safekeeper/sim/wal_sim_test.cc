@@ -32,7 +32,8 @@ class WalSim : public testing::Test {
  protected:
   void SetUp() override {
     throw_on_failed_check();
-    log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));  // Errors are expected.
+    // Turn logging off, because the injected faults cause many expected errors.
+    log::set_level(static_cast<log::Level>(static_cast<int>(log::Level::kError) + 1));
   }
   void TearDown() override { log::set_level(log::Level::kInfo); }
 

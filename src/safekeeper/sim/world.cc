@@ -184,7 +184,7 @@ void World::run_event() {
     Compute& deposed = *computes_[random.below(computes_.size() - 1)];
     deposed.forge(any_node(), newest_compute());
   }
-  // Changers keep sending to all nodes, so deliver extra messages.
+  // Membership changes keep sending requests to all nodes, so deliver extra messages to keep the queue short.
   for (int i = 0; profile_ == Profile::kChanges && i < 3; ++i) deliver_one();
   if (profile_ == Profile::kChanges && random.one_in(4)) {
     continue_scenario();
@@ -363,7 +363,7 @@ void World::drop_changer(Changer* changer) {
 
 void World::inject_fault() {
   if (has_few_faults_) {
-    // Most faults come from the scenarios.
+    // Inject only a few random faults. In this schedule, most faults come from the scripts in scenarios.cc.
     if (random.one_in(6)) new_compute();
     if (random.one_in(8)) any_live_compute().restart();
     if (random.one_in(8)) crash_a_node();
@@ -373,7 +373,7 @@ void World::inject_fault() {
     return;
   }
   if (profile_ != Profile::kGeneral) {
-    // Inject fewer faults than kGeneral, so that more work happens between them.
+    // Inject fewer faults than in the kGeneral profile, so that the system makes more progress between them.
     if (random.chance(50)) return;
     if (random.one_in(6)) return partition_network();
     if (random.one_in(6)) return network.heal();
@@ -454,7 +454,7 @@ void World::resume_change() {
     if (is_quorum(*newest, up_to_date)) return;
     config = changers_.back()->config();
     config.known.clear();
-    config.abort = true;  // Only bring the newest membership into force.
+    config.abort = true;  // No change is half done, so an abort only makes a quorum accept the newest membership.
     return add_changer(std::move(config));
   }
   for (const wire::Member& member : newest->members) {
@@ -463,7 +463,9 @@ void World::resume_change() {
   for (const wire::Member& member : newest->new_members) {
     if (!wire::is_in(newest->members, member.id)) config.add = member;
   }
-  config.abort = nodes_.at(config.add.id)->timeline() == nullptr;  // The command's error advises --abort in this case.
+  // Abort the change if the new member does not have the timeline, as the real command's error message tells the
+  // operator to do.
+  config.abort = nodes_.at(config.add.id)->timeline() == nullptr;
   add_changer(std::move(config));
 }
 
@@ -546,7 +548,8 @@ void World::check_peer_catch_up() {
     if (nodes_.at(member.id)->timeline() && nodes_.at(member.id)->is_healthy())
       members.push_back(nodes_.at(member.id).get());
   }
-  if (members.size() <= majority(newest->members.size())) return;  // The quorum needs all of them.
+  // This check takes one member down, so skip it if the remaining healthy members would not form a majority.
+  if (members.size() <= majority(newest->members.size())) return;
   Node& lagging = *members[random.below(members.size())];
   // A member with an outdated membership cannot catch up by itself, because only a proposer or changer can update its
   // membership.
@@ -596,8 +599,8 @@ void World::check_peer_catch_up() {
       lagging.last_reported().term, lagging.last_reported().log_term));
 }
 
-// A member votes for a compute that dies, and then so many other members die that the quorum needs it. Checks that the
-// running compute regains that member and is not fenced.
+// Makes one member promise a later term to a compute that then dies, and stops so many other members that the quorum
+// needs this one. Checks that the running compute gets that member to accept its WAL again and is not fenced.
 void World::check_abandoned_vote() {
   Compute& compute = newest_compute();
   if (oracle.violation() || !compute.is_running() || compute.proposer().newest()->is_joint()) return;
@@ -612,8 +615,9 @@ void World::check_abandoned_vote() {
   const wire::VoteRequest request{.generation = membership.generation,
                                   .term = members.front()->last_reported().term + random.between(1, 3),
                                   .proposer = ProposerId{{1, 2, 3}}};
-  // With tokens, the request must come from an earlier run of the same compute. A member that has promised a term to a
-  // compute that started later refuses all terms that this compute's token allows.
+  // With authentication, send the vote request in the name of the running compute, as if from an earlier run of it. If
+  // the member promised a term to a compute that started later, it would rightly refuse every term that the running
+  // compute's token allows.
   members.front()->on_push(has_tokens_ ? compute.address() : kDeadCompute,
                            wire::encode(wire::ProposerMessage(request)));
   for (; members.size() > majority(membership.members.size()); members.pop_back()) members.back()->power_off();

@@ -34,9 +34,10 @@ struct Stats {
   uint64_t schedules = 0, events = 0, elections = 0, records = 0, commits = 0, records_read = 0;
   uint64_t crashes = 0, truncations = 0, catch_ups = 0, full_disks = 0, lost_disks = 0, damaged = 0;
   uint64_t lost_pages = 0, torn_pages = 0, lost_dir_entries = 0;
-  uint64_t history_trims = 0;      // Times that the start of a term history was trimmed.
-  uint64_t skips = 0;              // Times that a member skipped expired WAL.
-  uint64_t lagging_histories = 0;  // Histories sent to a reader that differ from its own only after commit_lsn.
+  uint64_t history_trims = 0;  // Times that the start of a term history was trimmed.
+  uint64_t skips = 0;          // Times that a member skipped expired WAL.
+  // Times that a reader received a term history that did not match its own yet, but differed only in uncommitted WAL.
+  uint64_t lagging_histories = 0;
   uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
   void add(const Stats& other);
 };
@@ -60,8 +61,8 @@ enum class Profile {
   kDisks,  // Partitions that make logs diverge, kills, and power failures in truncations, always near a segment's end.
 };
 Profile profile_of(uint64_t seed);
-// Authentication is on in every other block of a million seeds. There, each compute owns a range of terms, and deposed
-// computes forge messages.
+// Seeds alternate in blocks of this size between schedules without and with authentication. With authentication, each
+// compute's token allows a range of terms, and replaced computes forge messages with terms outside their range.
 inline constexpr uint64_t kSeedsWithTokens = 1'000'000;
 
 // Runs the schedule of `seed` with `steps` events, and with `bug` enabled.
@@ -115,9 +116,8 @@ class World {
   ManualTime time;
   Network network;
   const wire::Membership* newest_membership() const;  // Null if no node has reported one yet.
-  uint64_t send_size() {
-    return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes);
-  }  // The number of WAL bytes to send in one append.
+  // Returns the number of WAL bytes to send in one append.
+  uint64_t send_size() { return faults_stopped_ ? wire::kMaxAppendBytes : random.between(1, max_send_bytes); }
   uint64_t max_record_bytes = 0;  // Maximum size of a long record.
 
  private:
@@ -149,7 +149,7 @@ class World {
   void drop_changer(Changer* changer);
   Changer* live_changer();  // A random running changer, or null.
   void partition_network();
-  // -- scenarios.cc
+  // -- scripted sequences of faults, defined in scenarios.cc
   void hold_links_between(Address one, Address other);
   void begin_scenario();
   void continue_scenario();
@@ -177,8 +177,9 @@ class World {
   // scenario_stage_ is 0 if no partition scenario runs, 1 during its membership change, and 2 after that change.
   int scenario_stage_ = 0, scenario_end_step_ = 0;
   Address scenario_compute_ = 0;  // The compute that ran when the scenario began.
-  std::set<uint64_t> new_compute_side_,
-      old_compute_side_;  // The members that only the new compute, or only the old ones, reach.
+  // The two sides of a partition scenario: the members that only the new compute can reach, and the members that only
+  // the older computes can reach.
+  std::set<uint64_t> new_compute_side_, old_compute_side_;
   std::map<uint64_t, std::unique_ptr<Node>> nodes_;
   std::deque<std::unique_ptr<Compute>> computes_;  // Only the last kMaxRunningComputes are running.
   std::deque<std::unique_ptr<Changer>> changers_;

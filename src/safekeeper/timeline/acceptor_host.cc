@@ -212,10 +212,11 @@ Status AcceptorHost::catch_up(const HostPort& peer, uint32_t generation, uint64_
 Status AcceptorHost::catch_up_with(const MemberProgress& donor, const HostPort& peer) {
   const TimelineView view = state_.view();
   TermHistory history = view.history;
-  // A term has only one history, so the peer's is needed only if the log terms differ.
+  // Two members whose WAL ends in the same term have the same term history, so fetch the peer's history only if its WAL
+  // ends in another term than ours.
   if (donor.log_term != view.log_term) {
-    // The history arrives at the start of a WAL feed. Open that feed at the donor's flush_lsn, because the WAL at ours
-    // may have expired.
+    // The peer sends its term history as the first message of a WAL stream. Start that stream at the peer's flush_lsn,
+    // because the WAL at our own flush_lsn may have expired.
     HELIUM_ASSIGN(history, context_.environment.read_peer_history(peer, context_.id(), donor.flush_lsn));
     if (log_term_at(history, donor.flush_lsn) != donor.log_term) {
       return fail(ErrorCode::kUnavailable,

@@ -35,9 +35,9 @@ class AcceptorHost {
   Result<wire::VoteReply> on_vote_request(const wire::VoteRequest& request);
   // Truncates the WAL where it diverges from the winner's log, and durably adopts the winner's term history.
   Result<wire::AppendReply> on_elected(const wire::Elected& message);
-  // Writes WAL without syncing it. Returns kUnavailable if the append leaves a gap that reaches into a later segment.
-  // If the WAL in the gap has expired, this call has then moved the end of the log past it, so the proposer must query
-  // that end again before it continues.
+  // Writes WAL without syncing it. Returns kUnavailable if the append starts after the end of our log, in a later
+  // segment. A proposer sends such an append when it cannot find the WAL in between. If that WAL has expired, this call
+  // moves the end of the log past it, so the proposer must query the end of the log again before it continues.
   Status append(const wire::Append& append);
   // Syncs the appended WAL and returns its acknowledgement, whose flush_lsn is the end of the durable WAL.
   wire::AppendReply flush();
@@ -54,9 +54,10 @@ class AcceptorHost {
   // `term` is the acceptor's term or log term, and kLsnInFuture if `end` is after flush_lsn.
   Status check_uncommitted_read(uint64_t term, Lsn end) const;
 
-  // -- membership changes, sent by a changer or forwarded by a proposer -----------------------------------------------
-  // The reply shows whether the request took effect. After an error, such as a full disk, the outcome is unknown and
-  // the caller should retry.
+  // -- membership changes ---------------------------------------------------------------------------------------------
+  // These calls handle the requests of a membership change, which may also be forwarded by a proposer. The reply shows
+  // whether the request took effect. After an error, such as a full disk, the outcome is unknown and the caller should
+  // retry.
   Result<wire::MembershipReply> prepare(const wire::PrepareRequest& request);
   Result<wire::MembershipReply> accept(const wire::AcceptRequest& request);
   Result<wire::MembershipReply> fill(const wire::FillRequest& request);

@@ -35,8 +35,9 @@ void ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
                        current.location.backup_lsn != saved_.backup_lsn ||
                        current.location.remote_consistent_lsn != saved_.remote_consistent_lsn;
   if (!changed) return;
-  // The file requires verify_lsn <= flush_lsn, but more WAL may have been written since flush_lsn was read above, so
-  // cap verify_lsn. A closed timeline keeps its saved value.
+  // verify_lsn, the LSN at which crash recovery starts reading, must not exceed the flush_lsn saved with it. More WAL
+  // may have been written since flush_lsn was read above, so cap verify_lsn. A timeline whose WAL files are closed
+  // keeps the verify_lsn that is already in the control file.
   const Lsn verify_lsn =
       saved_.clean_close || !storage ? saved_.verify_lsn : std::min(storage->verify_lsn(), current.flush_lsn);
   if (Status written = save(current.acceptor, current.flush_lsn, verify_lsn); !written) {

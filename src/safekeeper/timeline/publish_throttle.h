@@ -1,9 +1,9 @@
 // PublishThrottle decides which changed timelines are published to the broker in each round. It does no I/O.
 //
-// A change is normally published at once. A timeline that changes in every round has a compute writing to it. Its
-// pageserver is streaming and its members get updates from the compute, so neither waits for the broker. Its updates
-// are therefore held back until it is unchanged for one round. Meanwhile it is still published once per second, like
-// every open timeline.
+// A change is normally published at once. But if a timeline changes in every round, a compute is writing to it. The
+// pageserver is then already streaming its WAL, and the safekeepers get updates from the compute, so nobody is waiting
+// for the broker. The changes of such a timeline are therefore held back until it stays unchanged for one round.
+// Meanwhile it is still published once per second, like every open timeline.
 
 #pragma once
 

@@ -224,7 +224,8 @@ TEST(TimelineResidency, FinishedSegmentsAreOffloadedAndTrimmedAndReadBackFromThe
   EXPECT_EQ(view.backup_lsn, pg::wal_segment_start(pg::wal_segment_number(fixture.acknowledged)));
   EXPECT_EQ(fixture.store->list("")->size(),
             pg::wal_segment_number(fixture.acknowledged) - pg::wal_segment_number(kStart));
-  // The segment in which recovery starts stays. According to the control file on disk, that may not be the last one.
+  // More than one segment may remain on disk. The segment in which crash recovery would start is never removed, and the
+  // control file may still name an older segment for that.
   EXPECT_LT(fixture.segments_on_disk(), 5u);
   fixture.check_nothing_is_lost();
   // Restart cleanly and then after a crash. The updated control file lets trimming continue.
@@ -280,7 +281,9 @@ TEST(TimelineResidency, DamageInARecordThatBeganInAnEarlierRoundIsNotOffloaded) 
   ASSERT_TRUE(file->write_at(0, head));
   offloader.run_round(*fixture.timeline, {});
   EXPECT_EQ(fixture.timeline->view().backup_lsn, offloaded);
-  fixture.run_offloader();  // A new offloader, which has to read the previous segment.
+  // A new Offloader must refuse the damaged segment too. It has to reread the previous segment to check the record that
+  // spans both.
+  fixture.run_offloader();
   EXPECT_EQ(fixture.timeline->view().backup_lsn, offloaded);
 }
 
@@ -355,7 +358,7 @@ TEST(TimelineResidency, IdleTimelineIsEvictedAndRestoredOnUse) {
       EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted);
     }
     if (restart == 2) {
-      fixture.check_nothing_is_lost();  // A reader restores it.
+      fixture.check_nothing_is_lost();  // Reading the WAL restores the evicted timeline to the local disk.
       EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen);
     }
     size_t partials = 0;
@@ -385,7 +388,7 @@ TEST(TimelineResidency, CleanlyClosedWalIsNotReadBeforeItsFirstUse) {
   ASSERT_TRUE(fixture.open());
   ASSERT_TRUE(fixture.elect());
   ASSERT_TRUE(fixture.write(100'000));
-  ASSERT_TRUE(fixture.open());  // The destructor closed it cleanly.
+  ASSERT_TRUE(fixture.open());  // Reopen the timeline. Destroying the previous object closes it cleanly.
   EXPECT_EQ(fixture.timeline->view().residency, Residency::kClosed);
   fixture.check_nothing_is_lost();
   ASSERT_TRUE(fixture.elect());
@@ -508,14 +511,15 @@ TEST(TimelineResidency, ReaderContinuesWhileWalIsTrimmed) {
   fixture.check_nothing_is_lost();
 }
 
-// Takes a timeline through all residency transitions. Returns at the first error.
+// Writes WAL to a timeline, uploads it, evicts the timeline from the local disk, restores it, and evicts it again.
+// Returns at the first error.
 void run_lifecycle(TestTimeline& fixture, const std::shared_ptr<Disk>& disk) {
   if (!fixture.open(disk)) return;
   if (!fixture.elect()) return;
   if (!fixture.write(kSegment + 500'000)) return;
-  fixture.run_offloader();          // offload
-  fixture.run_offloader(Age(0));    // trim, evict
-  fixture.check_nothing_is_lost();  // wake
+  fixture.run_offloader();          // Uploads the finished segment.
+  fixture.run_offloader(Age(0));    // Removes the uploaded WAL from the disk and evicts the timeline.
+  fixture.check_nothing_is_lost();  // Reads the WAL, which restores the timeline.
   if (!fixture.elect()) return;
   if (!fixture.write(100'000)) return;
   fixture.run_offloader(Age(0));

@@ -9,7 +9,8 @@ Status Timeline::create(const Environment& environment, const std::filesystem::p
   HELIUM_TRY(disk.make_dirs(dir));
   ControlFile control = initial;
   if (control.flushed_lsn == control.acceptor.start_lsn) {
-    // An empty timeline starts as evicted. Its first segment is created on first use.
+    // Mark a timeline without WAL as evicted, which means that it has no local segment files. Its first segment is then
+    // created on first use.
     control.evicted = true;
     control.clean_close = true;
     control.local_start_lsn = control.acceptor.start_lsn;
@@ -27,7 +28,8 @@ Result<std::shared_ptr<Timeline>> Timeline::load(const Environment& environment,
                 fmt::format("timeline '{}' belongs to safekeeper {} and cannot be used by safekeeper {}", dir.string(),
                             control->safekeeper_id, safekeeper_id));
   }
-  // If the process was killed while skipping expired WAL, the rename of the control file may not be durable yet.
+  // A partial segment file in the timeline's directory means that the previous process died while skipping expired WAL.
+  // It may have replaced the control file without syncing the directory, so sync it now.
   if (!control->partial_object.empty() && environment.disk->exists(dir / control->partial_object)) {
     HELIUM_TRY(environment.disk->sync_dir(dir));
   }

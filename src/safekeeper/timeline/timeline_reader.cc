@@ -47,7 +47,8 @@ Status TimelineReader::read_in_segment(Lsn start, MutableByteView bytes) {
   if (status || status.error().code != ErrorCode::kLsnTooOld) return status;
   const Lsn segment_end = pg::wal_segment_start(pg::wal_segment_number(start) + 1);
   if (segment_end <= timeline_.retention_inputs().backup_lsn) return read_from_store(start, bytes);
-  // The timeline is evicted, or the segment was removed between the local read and the check of backup_lsn.
+  // The segment is neither on the local disk nor among the finished segments in the object store, so the timeline may
+  // be evicted. Restore it, and try both places again, since the segment may be uploaded and removed meanwhile.
   HELIUM_TRY(timeline_.wal().ensure_open());
   status = read_local(start, bytes);
   if (status || status.error().code != ErrorCode::kLsnTooOld) return status;

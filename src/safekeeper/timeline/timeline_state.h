@@ -50,10 +50,11 @@ struct TimelineView {
 struct RetentionInputs {
   Residency residency = Residency::kOpen;
   Lsn start_lsn, local_start_lsn, backup_lsn, remote_consistent_lsn;
-  Lsn verify_lsn;  // The value in the control file.
+  Lsn verify_lsn;  // Where crash recovery starts reading WAL, according to the control file.
   Lsn flush_lsn, commit_lsn;
-  std::vector<UploaderCandidate> peers;  // silent_for is not filled in.
-  std::vector<Lsn> needed_lsns;          // Positions of readers, other members and the pageserver's durable state.
+  std::vector<UploaderCandidate> peers;  // The other members. The caller must fill in their silent_for field.
+  // LSNs from which readers, other members or a restarted pageserver may still request WAL.
+  std::vector<Lsn> needed_lsns;
   bool has_writers = false;
   bool is_filling = false;
   Age idle_for{0};
@@ -71,7 +72,8 @@ class TimelineState {
 
   // -- reading --------------------------------------------------------------------------------------------------------
   TimelineView view() const;
-  // Fills in all fields except those that depend on the timeline's readers and writers.
+  // Returns the inputs for WAL retention decisions. The caller must add the values that depend on the timeline's
+  // readers and writers.
   RetentionInputs retention_inputs() const;
   // These two values are read without the lock, so a listener may call them.
   uint64_t current_term() const { return current_term_; }
@@ -89,7 +91,8 @@ class TimelineState {
   // Where the WAL is stored.
   struct WalLocation {
     Residency residency = Residency::kOpen;
-    Lsn local_start_lsn, verify_lsn;  // The values in the control file.
+    // The start of local WAL and the start of crash recovery, as saved in the control file.
+    Lsn local_start_lsn, verify_lsn;
     Lsn backup_lsn, remote_consistent_lsn;
   };
   WalLocation wal_location() const;
@@ -146,7 +149,9 @@ class TimelineState {
   std::vector<PeerStatus> peers() const;
   // Calls Acceptor::choose_donor() with the reports of all peers except `excluded`.
   std::optional<MemberProgress> choose_donor(const std::set<uint64_t>& excluded) const;
-  // These values only increase, and are capped at commit_lsn. The calls return true if the value increased.
+  // These calls record how much WAL is in the object store (backup_lsn) or durable at a pageserver
+  // (remote_consistent_lsn). Both LSNs only increase, and are capped at commit_lsn. Each call returns true if its LSN
+  // increased.
   bool advance_backup_lsn(Lsn lsn);
   bool advance_remote_consistent_lsn(Lsn lsn);
 

@@ -136,8 +136,9 @@ Status TimelineWal::open_locked() {
   const MutexLock control_lock(control_file_.mutex);
   const AcceptorState acceptor =
       recovered_ ? state_.acceptor_state() : state_.on_recovered(control_file_.saved().acceptor, storage->record_end());
-  // A failed write may have left a complete record after the recorded end. It belongs to this log, but may be reported
-  // only once the control file no longer records an exact end. Otherwise the next start would lose it again.
+  // A failed write may have left a complete record after the end of WAL that the control file records. That record is
+  // valid, but it may be reported as flushed only after the control file has stopped claiming an exact end of WAL.
+  // Otherwise a restart would trust the control file and lose the record.
   const Lsn flush_lsn = std::max(storage->record_end(), state_.flush_lsn());
   if (control.evicted || control.clean_close) {
     HELIUM_TRY(control_file_.save(acceptor, flush_lsn, storage->verify_lsn(), [&](ControlFile& next) {
@@ -222,8 +223,8 @@ Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) cons
   return fail(std::move(error).context(fmt::format("restore evicted timeline {}", to_string(context_.id()))));
 }
 
-// Removes the partial segment files that WalEvictor::skip_expired() left. Call it once the control file names none. A
-// file that cannot be removed is retried on the next call.
+// Removes the partial segment files that WalEvictor::skip_expired() wrote to the timeline's directory. Call it only
+// when the control file no longer refers to such a file. A file that cannot be removed is retried on the next call.
 void TimelineWal::remove_local_partial_segments() {
   Disk& disk = context_.disk();
   for (const Disk::Entry& file : disk.list_dir(context_.dir).value_or(std::vector<Disk::Entry>())) {

@@ -95,8 +95,9 @@ Status WalEvictor::evict() {
       HELIUM_TRY(finish_eviction(object));
     }
   }
-  // If the timeline was used meanwhile, the new object is useless, but it is kept. The next eviction may upload the
-  // same name, and a delete request delayed in the network would remove that object.
+  // Remove this safekeeper's older partial segments from the object store. Keep the one just uploaded, even if the
+  // eviction was abandoned because the timeline was used meanwhile. The next eviction may upload an object with the
+  // same name, and a delete request that was delayed in the network would remove that one.
   return context_.archive->remove_partials(safekeeper_id, object);
 }
 
@@ -142,7 +143,7 @@ Status WalEvictor::trim(Lsn to) {
     CHECK(to <= current.acceptor.commit_lsn);
     const Lsn verify_lsn = control_file_.saved().verify_lsn;
     if (verify_lsn < to) return {};  // WAL was truncated meanwhile. The next round decides again.
-    // skip_expired() has already moved it past `to`.
+    // There is nothing to do if skip_expired() has meanwhile moved the start of the local WAL to `to` or beyond.
     if (control_file_.saved().local_start_lsn >= to) return {};
     HELIUM_TRY(control_file_.save(current.acceptor, current.flush_lsn, verify_lsn,
                                   [&](ControlFile& next) { next.local_start_lsn = to; }));
@@ -171,8 +172,9 @@ Result<bool> WalEvictor::skip_expired() {
     return acceptor.flush_lsn() < horizon.retained_from_lsn() && acceptor.may_skip_to(horizon.lsn, horizon.term);
   });
   if (!may_skip) return false;
-  // Truncating at the current end removes no record, but it cancels the background creation of the next segment. That
-  // empty segment could otherwise replace the one that is restored for the horizon.
+  // Truncating at the current end of WAL removes no record, but it cancels the background creation of the next segment.
+  // That empty file could otherwise overwrite the segment that is restored below, in which the log continues after the
+  // skip.
   HELIUM_TRY(wal_.storage()->truncate(wal_.storage()->record_end()));
   HELIUM_TRY(wal_.close_locked());
   HELIUM_TRY(mark_evicted_at(horizon, partial_segment));
@@ -194,7 +196,7 @@ Status WalEvictor::mark_evicted_at(const WalHorizon& horizon, ByteView partial_s
                                                         .crc = crc32c(partial_segment),
                                                         .safekeeper_id = safekeeper_id});
   HELIUM_TRY(context_.disk().replace_file(context_.dir / name, partial_segment));
-  // Step 2: record its name in the control file.
+  // Step 2: record in the control file that the timeline is evicted, with that partial segment as its last one.
   HELIUM_TRY(control_file_.save(state, horizon.lsn, horizon.lsn, [&](ControlFile& next) {
     next.evicted = true;
     next.partial_object = name;

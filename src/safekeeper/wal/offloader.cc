@@ -76,7 +76,7 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
   Lsn backup_lsn = std::max(inputs.backup_lsn, horizon.retained_from_lsn());
   if (backup_lsn > std::max(backup_start(inputs.start_lsn), horizon.retained_from_lsn()) &&
       !verifier.is_positioned_at(pg::wal_segment_number(backup_lsn))) {
-    // Feed the previous segment first, so that a record that spans the boundary is checked as a whole.
+    // Pass the previous segment to the verifier first, so that a record that spans both segments is checked as a whole.
     const uint64_t previous_segno = pg::wal_segment_number(backup_lsn) - 1;
     Status status = local_reader.read(pg::wal_segment_start(previous_segno), segment);
     if (!status && status.error().code == ErrorCode::kLsnTooOld)
@@ -102,8 +102,9 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
     const TimePoint begin = time_.now();
     HELIUM_TRY(local_reader.read(start, segment));
     HELIUM_TRY(verifier.check(*segno, segment));
-    // Do not hard-link a filling member's file. After a crash that member may have to truncate committed WAL, which
-    // would also change the object.
+    // The object store may hard-link the local segment file instead of copying it. Do not allow that on a filling
+    // member (a new one that is still fetching WAL). After a crash it may have to truncate committed WAL, which would
+    // also change the linked object.
     HELIUM_TRY(
         archive.put_segment(*segno, segment, inputs.is_filling ? "" : segment_path(timeline.dir(), *segno).string()));
     metrics_.observe_offload(time_.now() - begin, segment.size());

@@ -43,7 +43,7 @@ class Offloader {
     // When a segment became ready for upload, or backup_lsn last advanced, whichever is later. Zero if no segment is
     // ready.
     TimePoint waiting_since{};
-    Lsn backup_lsn;  // The value at waiting_since.
+    Lsn backup_lsn;  // The timeline's backup_lsn at the time waiting_since.
     TimePoint retry_at{};
     Age backoff{0};
     std::string last_error;                   // The error that was last logged.

@@ -68,19 +68,16 @@ Lsn trim_to(const TrimInputs& wal) {
   return std::max(wal.local_start_lsn, std::min(safe_limit, std::max(oldest_needed, keep_limit)));
 }
 
-// The first matching row applies:
-//   1 in use now or recently                   nothing
-//   2 already evicted                          nothing
-//   3 all finished segments are in the store   evict
-//   4 open                                     unload
-//   5 otherwise                                nothing
+// A timeline that is in use, was used recently, or is already evicted stays as it is. Any other timeline is evicted
+// (its local WAL is removed) if all its finished segments are in the object store. Otherwise it is only unloaded (its
+// WAL files are closed), if it is still open.
 IdleAction idle_action(const IdleInputs& inputs) {
   const bool in_use = inputs.has_writers || inputs.has_readers || inputs.idle_for < inputs.idle_timeout;
-  if (in_use) return IdleAction::kNone;             // 1
-  if (inputs.is_evicted) return IdleAction::kNone;  // 2
+  if (in_use) return IdleAction::kNone;
+  if (inputs.is_evicted) return IdleAction::kNone;
   const Lsn in_store = std::max(inputs.backup_lsn, backup_start(inputs.start_lsn));
-  if (inputs.has_store && segment_floor(inputs.flush_lsn) <= in_store) return IdleAction::kEvict;  // 3
-  return inputs.is_open ? IdleAction::kUnload : IdleAction::kNone;                                 // 4, 5
+  if (inputs.has_store && segment_floor(inputs.flush_lsn) <= in_store) return IdleAction::kEvict;
+  return inputs.is_open ? IdleAction::kUnload : IdleAction::kNone;
 }
 
 }  // namespace helium::safekeeper

@@ -28,7 +28,8 @@ class Checker {
   }
 
  private:
-  // Returns false if the check is already finished, with or without damage.
+  // Checks the first segment's header and finds the first record. Returns false if there are no records to check,
+  // because of damage or because the WAL is empty.
   bool check_start() {
     if (!check_segment_header(pg::wal_segment_start(pg::wal_segment_number(wal_.start_lsn)))) return false;
     if (pg::wal_segment_offset(wal_.start_lsn) != 0) return true;
@@ -167,7 +168,8 @@ WalCheckResult check_wal(const WalToCheck& wal, const ReadWal& read,
 }
 
 std::optional<Lsn> find_wal_after(Lsn record_end, const ReadWal& read) {
-  // A long record may be torn although most of it was synced, so search only after its claimed end.
+  // A torn record can be longer than kMaxUnsyncedBytes, and its own synced pages do not prove damage. So measure that
+  // distance from where the record should end according to its length field.
   const uint64_t first = claimed_end(record_end, read).bytes() + kMaxUnsyncedBytes + pg::kWalPageSize - 1;
   std::array<std::byte, 16> header;
   for (Lsn page(first - first % pg::kWalPageSize); read(page, header); page = page + pg::kWalPageSize) {

@@ -223,9 +223,9 @@ void WalStorage::preallocate(uint64_t end) {
   if (end <= allocated_end_) return;
   const uint64_t step = is_bulk() ? 0 : std::clamp<uint64_t>(written_bytes_, kMinPreallocateBytes, kChunk);
   allocated_end_ = std::min<uint64_t>(pg::kWalSegmentSize, end + step);
-  // Errors are ignored. On a full disk, the WAL write fails when it reaches this position.
-  for (uint64_t at = end; at < allocated_end_;
-       at += kMinPreallocateBytes) {  // Small writes, for the reason given in common/io/disk.cc.
+  // Write the zeros in small chunks. The kernel caches each write as one unit (a folio), and large units slow down
+  // later small writes and syncs. Errors are ignored, because on a full disk the WAL write itself will fail here.
+  for (uint64_t at = end; at < allocated_end_; at += kMinPreallocateBytes) {
     if (!segment_->write_at(at, ByteView(zero_chunk()).first(std::min(kMinPreallocateBytes, allocated_end_ - at))))
       return;
   }
@@ -318,8 +318,9 @@ Status WalStorage::remove_segments_after(uint64_t segno) {
   return {};
 }
 
-// Zeroes the segment backwards from the end, with frequent syncs. A power failure then leaves old WAL, a torn range too
-// short for recovery to treat as damage, and zeros.
+// Zeroes the WAL after `to` in its segment, working backwards from the end and syncing often. After a power failure,
+// the segment then holds intact old WAL, followed by a short partly zeroed range, followed by zeros. Recovery treats a
+// range that short as a torn write and not as damage.
 Status WalStorage::zero_after(Lsn to, std::optional<Lsn> dirty_end) {
   const uint64_t segno = pg::wal_segment_number(to);
   if (!disk_->exists(segment_path(dir_, segno))) return {};

@@ -48,10 +48,11 @@ class WalStorage {
                                std::span<const Disk::Piece> pieces, uint64_t preallocate_bytes = 0);
 
   struct Recovery {
-    Lsn verify_lsn;         // The record end at which reading starts.
-    Lsn flushed_lsn;        // WAL up to here is known to be synced.
-    bool is_exact = false;  // No complete record follows flushed_lsn, so nothing is read.
-    int pg_version = 0;     // WAL of another major version is refused. 0 accepts the first version seen.
+    Lsn verify_lsn;   // The record end at which reading starts.
+    Lsn flushed_lsn;  // WAL up to here is known to be synced.
+    // True if WAL is known to end exactly at flushed_lsn, so that recovery need not read it.
+    bool is_exact = false;
+    int pg_version = 0;  // WAL of another major version is refused. 0 accepts the first version seen.
   };
   // Finds the end of the last complete record, and syncs all WAL up to it.
   static Result<std::unique_ptr<WalStorage>> open(std::shared_ptr<Disk> disk, const std::filesystem::path& dir,
@@ -84,8 +85,9 @@ class WalStorage {
   // Discards the bytes after the last complete record, in memory only. The disk can stay as it is, because the same
   // bytes will be sent again.
   void drop_tail();
-  // Durably zeroes everything after record_end(). Call it before promising a later term. Otherwise zeros on disk could
-  // complete a partial record that ends in zeros, and the log would grow past the position reported in the vote.
+  // Durably zeroes the incomplete record after record_end(), if any. Call it before voting in a later term. If the
+  // missing bytes of that record are all zeros, it already looks complete in the zero-filled file. Crash recovery would
+  // then find a longer log than the vote reported.
   Status erase_tail();
   // Durably zeroes everything ever written after `to` (rule 4). `to` must be a record end and at most record_end().
   // After an error, record_end() is `to` but old bytes may remain, so retry before writing anything.

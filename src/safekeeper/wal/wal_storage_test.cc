@@ -55,7 +55,7 @@ TEST(WalStorage, FindsTheLastCompleteRecordWhereverTheWritingStopped) {
     auto storage = open(dir);
     EXPECT_EQ(storage->record_end(), expected) << "cut at " << cut;
     EXPECT_EQ(storage->end_of_bytes(), expected);
-    // Writing continues from there.
+    // Writing can continue from the end of the last complete record that recovery found.
     ASSERT_TRUE(storage->write(ByteView(wal).subspan(expected - kStart)));
     EXPECT_EQ(storage->record_end(), maker.end());
   }
@@ -128,7 +128,7 @@ TEST(WalStorage, RecoverySyncsWalFoundAfterFlushedLsn) {
   const auto disk = std::make_shared<CountingDisk>();
   {
     auto storage = open(dir);
-    // Spans two segments. The switch syncs the first.
+    // This WAL spans two segments. Moving on to the second segment syncs the first.
     ASSERT_TRUE(storage->write(maker.records(20'000'000, 1'000'000)));
   }
   auto storage = WalStorage::open(disk, dir.path(), {kStart, kStart});
@@ -186,7 +186,8 @@ TEST(WalStorage, TruncationLeavesZerosUpToTheEndOfAllThatWasWrittenAlsoInLaterSe
     EXPECT_TRUE(behind == std::string(behind.size(), '\0'));
     EXPECT_FALSE(std::filesystem::exists(segment_path(dir.path(), 2)));
     EXPECT_FALSE(std::filesystem::exists(segment_path(dir.path(), 3)));
-    // After an equally long record of the new term, recovery must not find any old record.
+    // Overwrite the first truncated record with a new one of the same length. Recovery must end after the new record,
+    // and not continue into the old records that used to follow.
     WalGenerator fresh = maker.fork('n');
     ASSERT_TRUE(storage->write(fresh.record(1'000'000)));
     storage->sync();
@@ -213,7 +214,7 @@ TEST(WalStorage, DamageInSyncedWalIsReportedWithSegmentAndOffset) {
                 fmt::format("segment 000000010000000000000001 offset {}", pg::wal_segment_offset(broken))),
             std::string::npos)
       << opened.error().message;
-  // After the position known to be synced, the same damage counts as a torn tail.
+  // If the damaged record is not known to have been synced, recovery treats it as a torn write and ends the WAL there.
   EXPECT_EQ(open(dir, kStart, broken)->record_end(), broken);
 }
 
@@ -379,7 +380,8 @@ uint64_t bytes_on_disk(const std::filesystem::path& dir) {
   return 512 * blocks;
 }
 
-// Branches start anywhere in a segment. Some of these cross into the next segment.
+// A branch's WAL can start at any offset in a segment. Some of the tested offsets are so close to the end of the
+// segment that the WAL continues in the next one.
 TEST(WalStorage, SevenBranchesWithAFewKilobytesTakeLittleOfTheDisk) {
   uint64_t all = 0;
   for (const uint64_t begin : {0x28ull, 0x1000ull, 0x7ff000ull, 0x900000ull, 0xf00000ull, 0xffe000ull, 0xffff00ull}) {

@@ -1,5 +1,5 @@
-// Lets the simulation turn a failed CHECK into an exception, so that one failing schedule does not abort the process
-// that runs all the other schedules.
+// Lets a simulation test turn a failed CHECK into an exception. One process runs many simulated schedules (sequences of
+// events and faults), and a failure in one of them must not abort the others.
 
 #pragma once
 

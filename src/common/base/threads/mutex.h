@@ -18,7 +18,8 @@
 #define HELIUM_THREAD_ANNOTATION(x)
 #endif
 
-// Abseil, which gRPC's headers include, defines these three with the same meaning.
+// Abseil, which gRPC's headers include, defines the following three macros with the same meaning as this header does.
+// Undefine them to avoid a redefinition.
 #undef GUARDED_BY
 #undef PT_GUARDED_BY
 #undef NO_THREAD_SAFETY_ANALYSIS
@@ -59,7 +60,8 @@ class HELIUM_THREAD_ANNOTATION(capability("mutex")) Mutex {
 class HELIUM_THREAD_ANNOTATION(scoped_lockable) MutexLock {
  public:
   explicit MutexLock(Mutex& mutex) ACQUIRE(mutex) : lock_(mutex.mutex_) {}
-  // Does not wait. The caller must check owns_lock(), because the analysis assumes that the attempt succeeded.
+  // Tries to lock the mutex without waiting. The caller must check owns_lock(), because clang's thread-safety analysis
+  // assumes that the attempt succeeded.
   MutexLock(Mutex& mutex, std::try_to_lock_t) ACQUIRE(mutex) : lock_(mutex.mutex_, std::try_to_lock) {}
   // Does not lock the mutex yet.
   MutexLock(Mutex& mutex, std::defer_lock_t) EXCLUDES(mutex) : lock_(mutex.mutex_, std::defer_lock) {}

@@ -8,7 +8,8 @@
 namespace helium {
 
 bool sleep_unless_stopped(const std::stop_token& stop, std::chrono::milliseconds duration) {
-  Mutex mutex;  // Serializes nothing. The condition variable requires a lock.
+  // This mutex protects no data. It exists only because waiting on a condition variable requires a lock.
+  Mutex mutex;
   MutexLock lock(mutex);
   std::condition_variable_any().wait_for(lock, stop, duration, [] { return false; });
   return !stop.stop_requested();

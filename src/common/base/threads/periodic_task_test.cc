@@ -1,4 +1,5 @@
-// A task with an interval of one hour hangs its test if the sleep is not interrupted.
+// Tests PeriodicTask. Some tests use an interval of one hour, so they hang if stopping the task fails to interrupt its
+// sleep.
 
 #include "common/base/threads/periodic_task.h"
 

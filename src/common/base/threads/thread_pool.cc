@@ -32,7 +32,9 @@ struct ThreadPool::State : std::enable_shared_from_this<State> {
       ++busy_threads;
       lock.unlock();
       task();
-      task = nullptr;  // The destructors of its captures may use the pool, so they must run without the lock.
+      // Destroy the task before locking the mutex again, because the destructors of its captures may call into the
+      // pool.
+      task = nullptr;
       lock.lock();
       --busy_threads;
     }
@@ -55,7 +57,9 @@ ThreadPool::ThreadPool(size_t max_threads, size_t max_idle_threads)
     : state_(std::make_shared<State>(max_threads, max_idle_threads)) {}
 
 ThreadPool::~ThreadPool() {
-  std::deque<std::function<void()>> discarded;  // Declared first, so that it is destroyed without the lock.
+  // Receives the tasks that are still queued. It is declared before `lock`, so that the tasks are destroyed after the
+  // mutex is unlocked.
+  std::deque<std::function<void()>> discarded;
   MutexLock lock(state_->mutex);
   state_->stopping = true;
   state_->task_queued.notify_all();

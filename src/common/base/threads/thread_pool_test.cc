@@ -93,7 +93,8 @@ TEST(ThreadPool, TheDestructorWaitsForRunningTasksAndDiscardsQueuedOnes) {
     ThreadPool pool(1);
     pool.submit([&] {
       started.count_down();
-      // A pool that is being destroyed drops a new task at once, and with it the task's copy of the pointer.
+      // Wait until the pool's destructor has begun. From then on submit() discards a task instead of queuing it, which
+      // destroys the task's copy of `probe` and leaves a use count of 1.
       for (bool is_stopping = false; !is_stopping; std::this_thread::sleep_for(std::chrono::milliseconds(1))) {
         const auto probe = std::make_shared<int>();
         pool.submit([probe] {});

@@ -45,7 +45,8 @@ Result<Response> Client::send(Request request, const Accept& accept, std::option
     return response;
   };
   const Clock::time_point end = Clock::now() + deadline.value_or(limits_.deadline);
-  const Backoff<Duration> backoff(limits_.first_pause, std::chrono::hours(24));  // The deadline is the real limit.
+  // The maximum pause of 24 hours is never reached, because the request's deadline ends the retries first.
+  const Backoff<Duration> backoff(limits_.first_pause, std::chrono::hours(24));
   Duration pause = backoff.first;
   for (int attempts = 1;; ++attempts, pause = backoff.next(pause)) {
     Result<Response> response = try_once(end);

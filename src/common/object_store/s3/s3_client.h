@@ -38,7 +38,7 @@ struct Limits {
   Duration deadline{30'000};
   uint64_t slowest_bytes_per_s = 128 << 10;
   uint64_t multipart_from_bytes = 64 << 20;
-  uint64_t part_bytes = 16 << 20;  // S3 requires at least 5 MiB.
+  uint64_t part_bytes = 16 << 20;  // The size of each part of a multipart upload. S3 requires at least 5 MiB.
   size_t keys_per_request = 1000;  // The batch size for listing and removing, at most 1000.
 };
 

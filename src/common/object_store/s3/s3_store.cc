@@ -13,11 +13,13 @@
 namespace helium {
 namespace {
 
-// Metadata that is stored with the objects.
+// The headers for the metadata that is stored with an object: a unique id of the put that wrote it, by which a retried
+// put recognizes its own object, and the CRC-32C of its content.
 constexpr const char* kPutIdHeader = "x-amz-meta-helium-put";
 constexpr const char* kCrcHeader = "x-amz-meta-helium-crc32c";
 
-constexpr uint64_t kPartsMax = 10'000;         // S3's limit. Larger objects use larger parts.
+// S3's limit on the number of parts in a multipart upload. To stay within it, very large objects use larger parts.
+constexpr uint64_t kPartsMax = 10'000;
 constexpr uint64_t kMaxGetBytes = 5ull << 30;  // Larger objects can be read only by range.
 constexpr int kEmptyPagesMax = 1000;           // A listing fails after this many consecutive empty pages.
 constexpr s3::Duration kAbortTimeout{2000};
@@ -161,8 +163,8 @@ Status S3Store::send_parts(std::string_view key, const s3::Body& body, const std
   complete.body = s3::Body::of(as_bytes(xml));
   const auto completed = client_.send_checked(
       std::move(complete), [](const s3::Response& response) { return s3::parse_completion(as_text(response.body)); });
-  // If the response to a successful completion was lost, the retry fails because the upload no longer exists. The put
-  // id of the object then shows that this upload did complete.
+  // If the server completed the multipart upload but its response was lost, the retried request fails because the
+  // upload no longer exists. The put has still succeeded if the object's metadata contains this put's unique id.
   if (completed || was_put_by(key, put_id).value_or(false)) return {};
   return fail(completed.error());
 }
@@ -193,7 +195,8 @@ Result<s3::Response> S3Store::head(std::string_view key) {
   first_byte.headers["range"] = "bytes=0-0";
   HELIUM_ASSIGN(const s3::Response reason, client_.send(std::move(first_byte)));
   if (!reason.ok() && reason.status != 416) return fail(client_.error_of(reason));
-  return client_.send_checked(request("HEAD", key), has_etag);  // The object was created in the meantime.
+  // The GET found the object, so it was created after the first HEAD request. Repeat that request.
+  return client_.send_checked(request("HEAD", key), has_etag);
 }
 
 Result<uint64_t> S3Store::size(std::string_view key) {
@@ -222,7 +225,9 @@ Result<Bytes> S3Store::get(std::string_view key) {
 Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView to) {
   HELIUM_TRY(check_object_key(key));
   const auto past_end = [] { return fail(ErrorCode::kTruncated, "the range extends past the end of the object"); };
-  if (to.empty() || offset > INT64_MAX - to.size()) {  // An HTTP range cannot be empty or end this far out.
+  // An HTTP Range header cannot express an empty range or one that ends beyond INT64_MAX. In those cases, only compare
+  // `offset` with the object's size.
+  if (to.empty() || offset > INT64_MAX - to.size()) {
     HELIUM_ASSIGN(const uint64_t object_size, size(key));
     return offset <= object_size ? Status() : past_end();
   }

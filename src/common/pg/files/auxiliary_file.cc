@@ -30,7 +30,8 @@ bool consume_prefix(std::string_view& text, std::string_view word) {
   return true;
 }
 
-// Matches map-DB-REL-HI_LO-XID-XID.
+// Returns whether `name` has the form of a file name in pg_logical/mappings: map-DB-REL-HI_LO-XID-XID, where HI_LO is
+// an LSN and all numbers are in hex.
 bool is_mapping_name(std::string_view name) {
   return consume_prefix(name, "map-") && consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") &&
          consume_prefix(name, is_lower_hex, 8) && consume_prefix(name, "-") && consume_prefix(name, is_upper_hex, 8) &&
@@ -39,7 +40,8 @@ bool is_mapping_name(std::string_view name) {
          name.empty();
 }
 
-// Checks that the piece has an offset and a size that visit_auxiliary_messages() could have produced.
+// A large file is split into pieces, one per message. Returns whether this message's offset and size are those of a
+// piece that visit_auxiliary_messages() could have produced.
 bool is_valid_piece(const AuxiliaryMessage& message) {
   return message.file_size > kAuxiliaryPieceMax && message.file_size <= INT64_MAX &&
          message.offset < message.file_size && message.offset % kAuxiliaryPieceMax == 0 &&
@@ -147,7 +149,8 @@ AuxiliaryDecodeStatus decode_auxiliary_message(ByteView payload, const Auxiliary
 }
 
 std::array<std::byte, kLogicalMessageHeaderSize> logical_message_header(size_t prefix_size, size_t payload_size) {
-  std::array<std::byte, kLogicalMessageHeaderSize> header{};  // Zeros mean database 0 and not transactional.
+  // The fields dbId and transactional of xl_logical_message stay zero: no database, and not transactional.
+  std::array<std::byte, kLogicalMessageHeaderSize> header{};
   store<uint64_t>(header.data() + 8, prefix_size);
   store<uint64_t>(header.data() + 16, payload_size);
   return header;

@@ -63,7 +63,8 @@ uint64_t auxiliary_size_max(AuxiliaryKind kind);
 inline constexpr std::string_view kAuxiliaryPrefix = "helium/aux";
 inline constexpr size_t kAuxiliaryPathMax = 128;
 inline constexpr size_t kAuxiliaryHeaderSize = 8;
-inline constexpr size_t kAuxiliaryPieceHeaderSize = 16;  // The additional header bytes of version 2.
+// The extra header bytes (offset and file size) of a version 2 message, which carries one piece of a large file.
+inline constexpr size_t kAuxiliaryPieceHeaderSize = 16;
 inline constexpr uint64_t kAuxiliaryPieceMax = uint64_t{16} << 20;
 using AuxiliaryKey = Sha256::Digest;
 
@@ -75,8 +76,9 @@ struct AuxiliaryMessage {
   std::string_view path;
   bool removed = false;
   ByteView content;
-  uint64_t offset = 0;     // The offset of `content` in the file.
-  uint64_t file_size = 0;  // 0 means that `content` is the whole file.
+  uint64_t offset = 0;  // The offset of `content` in the file.
+  // The size of the whole file if `content` is only a piece of it, or 0 if `content` is the whole file.
+  uint64_t file_size = 0;
 
   bool is_piece() const { return file_size != 0; }
   uint64_t piece_index() const { return offset / kAuxiliaryPieceMax; }

@@ -43,8 +43,12 @@ static_assert(control_at::kCheckpoint + kCheckpointSize + 8 == control_at::kMinR
 
 struct Layout {
   uint32_t control_version;
-  uint32_t catalog_version;  // As in the released versions. It distinguishes 14, 15 and 16.
-  size_t nonce_at;           // Version 18 inserted default_char_signedness before the nonce.
+  // The CATALOG_VERSION_NO of the major release. It distinguishes PostgreSQL 14, 15 and 16, which share one
+  // control_version.
+  uint32_t catalog_version;
+  // The byte offset of mock_authentication_nonce in pg_control. It differs in PostgreSQL 18, which inserted
+  // default_char_signedness before it.
+  size_t nonce_at;
   size_t crc_at;
 };
 
@@ -232,7 +236,8 @@ Result<ServerLimits> decode_server_limits(ByteView main_data) {
 
 Status ControlFile::apply_parameter_change(ByteView main_data) {
   namespace at = control_at;
-  // struct xl_parameter_change: five limits, wal_level, two flags (and padding).
+  // `main_data` is a struct xl_parameter_change: five 32-bit limits (max_connections and so on), the 32-bit wal_level,
+  // the one-byte flags wal_log_hints and track_commit_timestamp, and padding.
   ByteReader reader(main_data);
   const size_t targets[] = {at::kMaxConnections,   at::kMaxWorkerProcesses, at::kMaxWalSenders,
                             at::kMaxPreparedXacts, at::kMaxLocksPerXact,    at::kWalLevel};

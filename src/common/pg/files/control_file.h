@@ -20,7 +20,7 @@ struct Checkpoint {
   uint32_t prev_tli = 1;
   bool full_page_writes = true;
   int32_t wal_level = 1;       // Stored only in version 17 and later.
-  uint64_t next_full_xid = 0;  // epoch << 32 | xid
+  uint64_t next_full_xid = 0;  // The next transaction id, with its epoch in the upper 32 bits.
   uint32_t next_oid = 0;
   uint32_t next_multi = 0;
   uint32_t next_multi_offset = 0;

@@ -31,7 +31,7 @@ Result<SlotFile> decode_slot_file(ByteView bytes) {
   slot.name = name.substr(0, name.find('\0'));
   slot.dbnode = reader.u32();
   slot.persistent = reader.u32() == 0;
-  reader.u64();  // xmin, catalog_xmin
+  reader.u64();  // Skip the slot's xmin and catalog_xmin.
   slot.restart_lsn = reader.lsn();
   if (reader.failed()) return fail(ErrorCode::kCorrupt, "replication slot state file is too short");
   return slot;

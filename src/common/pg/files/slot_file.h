@@ -29,7 +29,7 @@ namespace helium::pg {
 struct SlotFile {
   std::string name;
   uint32_t dbnode = 0;
-  bool persistent = false;  // Other slots are dropped when their session ends.
+  bool persistent = false;  // False for a temporary or ephemeral slot, which does not outlive its session.
   Lsn restart_lsn;
 
   bool logical() const { return dbnode != 0; }

@@ -11,7 +11,7 @@ namespace helium::pg {
 namespace {
 
 TEST(SlotFile, IsReadAsEachVersionWritesIt) {
-  // restart_lsn as pg_replication_slots shows it.
+  // For each major version, the restart_lsn that pg_replication_slots showed for the logical slot in the fixture.
   const std::pair<int, Lsn> logical[] = {
       {14, Lsn(0x16EFEB0)}, {15, Lsn(0x15007C8)}, {16, Lsn(0x14DDEC8)}, {17, Lsn(0x14D8AA0)}, {18, Lsn(0x174B340)}};
   for (const auto& [version, restart_lsn] : logical) {

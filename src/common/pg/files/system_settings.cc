@@ -33,7 +33,7 @@ std::optional<bool> parse_boolean(std::string_view value) {
 }
 
 enum class SettingRule : uint8_t {
-  kManaged,   // The user must not set it at all.
+  kManaged,   // Helium manages the setting, so the user must not set it at all.
   kMustBeOn,  // The value must be a true boolean.
   kMustBeOff,
   kMustEqual,  // The value must equal RestrictedSetting::value.
@@ -47,7 +47,8 @@ struct RestrictedSetting {
   std::string_view reason;
 };
 
-// Settings that could break the file layer or that belong to compute_ctl.
+// Settings that the user may not choose freely, because compute_ctl sets them, or because a wrong value could break the
+// file layer (Helium's code that intercepts PostgreSQL's file I/O).
 constexpr RestrictedSetting kRestrictedSettings[] = {
     {"port", SettingRule::kManaged, "", "the port is set by 'helium endpoint create'"},
     {"listen_addresses", SettingRule::kManaged, "", "Helium sets the endpoint's listen address"},

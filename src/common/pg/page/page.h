@@ -84,9 +84,10 @@ bool page_header_valid(ByteView page);
 enum class ItemFlags : uint8_t { kUnused = 0, kNormal = 1, kRedirect = 2, kDead = 3 };
 
 struct ItemId {
-  uint16_t offset = 0;  // 15 bits. For a redirect, this is the target's item number.
+  // The item's byte offset in the page (15 bits). For a redirect, it is the item number of the target.
+  uint16_t offset = 0;
   ItemFlags flags = ItemFlags::kUnused;
-  uint16_t length = 0;  // 15 bits
+  uint16_t length = 0;  // The item's length in bytes (15 bits).
 
   constexpr bool has_storage() const { return length != 0; }
   friend bool operator==(const ItemId&, const ItemId&) = default;

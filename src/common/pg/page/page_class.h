@@ -41,7 +41,8 @@ inline PageKind page_kind(ByteView page, uint32_t blkno) {
 // LSN 1 until then.
 inline bool page_was_never_logged(ByteView page) { return page_lsn(page).bytes() <= 1; }
 
-// Classifies a page by whether the pageserver can rebuild it by replaying the WAL, which is the case for kLogged.
+// Classifies a page by whether the pageserver can rebuild it by replaying the WAL. Only kLogged pages are certain to be
+// rebuilt correctly.
 enum class PageClass : uint8_t {
   kLogged,
   kZeros,

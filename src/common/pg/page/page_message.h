@@ -29,7 +29,8 @@ namespace helium::pg {
 
 inline constexpr std::string_view kPageMessagePrefix = "helium/page";
 inline constexpr size_t kPageMessageHeaderSize = 42;
-// The payload's offset in the record's main data.
+// A page message is a logical message in the WAL that carries a copy of a page. This is the byte offset at which its
+// payload starts in the WAL record's main data.
 inline constexpr size_t kPageMessagePayloadAt = kLogicalMessageHeaderSize + kPageMessagePrefix.size() + 1;
 
 struct PageMessage {
@@ -42,7 +43,7 @@ struct PageMessage {
   friend bool operator==(const PageMessage&, const PageMessage&) = default;
 };
 
-// The complete main data of a page message's record.
+// An encoded page message. It is the complete main data of the logical message record that carries the page in the WAL.
 struct EncodedPageMessage {
   std::array<std::byte, kPageMessagePayloadAt + kPageMessageHeaderSize + kBlockSize + Sha256::kSize> bytes;
   size_t size = 0;

@@ -10,7 +10,8 @@ namespace {
 constexpr size_t kTupleXminAt = 0, kTupleXmaxAt = 4, kTupleCidAt = 8, kTupleCtidNumberAt = 16, kTupleInfomaskAt = 20;
 constexpr size_t kTupleHeaderBytes = 23;
 constexpr uint16_t kComboCid = 0x0020, kXmaxIsMulti = 0x1000, kSpeculativeToken = 0xFFFE;
-constexpr uint16_t kXminHintBits = 0x0300, kXmaxHintBits = 0x0C00;  // The hint bits "committed" and "invalid".
+// Masks for the t_infomask hint bits "committed" and "invalid" of a tuple's xmin and xmax.
+constexpr uint16_t kXminHintBits = 0x0300, kXmaxHintBits = 0x0C00;
 constexpr size_t kIndexFlagsAt = kBlockSize - 4, kCycleIdAt = kBlockSize - 2;
 constexpr uint16_t kSplitEnd = 0x0020, kEvacuating = 0x0001;
 
@@ -60,7 +61,8 @@ std::optional<PageResidue> heap_residue(ByteView page, uint32_t oldest_xid) {
 }  // namespace
 
 std::optional<PageResidue> extract_residue(ByteView page, uint32_t blkno, uint32_t oldest_xid) {
-  // Such a page is only stored as a full image, so redo cannot lose anything.
+  // A page that no WAL record has changed is stored only as a full image. It never goes through redo, so nothing is
+  // lost and its residue (the state that redo does not restore) is empty.
   if (page_was_never_logged(page)) return PageResidue();
   if (!page_header_valid(page)) return {};
   const auto flags = load<uint16_t>(page.data() + kIndexFlagsAt);

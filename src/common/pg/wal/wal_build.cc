@@ -96,8 +96,9 @@ Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView 
 }
 
 Bytes build_sequence_record(const RelTag& sequence, ByteView tuple, Lsn prev) {
-  constexpr uint8_t kWillInit = 0x40;  // BKPBLOCK_WILL_INIT; the main fork is 0
-  constexpr size_t kLocatorSize = 12;  // RelFileLocator
+  // BKPBLOCK_WILL_INIT. The same byte holds the fork number, which is 0 for the main fork.
+  constexpr uint8_t kWillInit = 0x40;
+  constexpr size_t kLocatorSize = 12;  // The size of PostgreSQL's RelFileLocator in bytes.
   const auto locator = [&](ByteWriter& out) {
     out.u32(sequence.spcnode);
     out.u32(sequence.dbnode);
@@ -105,11 +106,11 @@ Bytes build_sequence_record(const RelTag& sequence, ByteView tuple, Lsn prev) {
   };
   ByteWriter out;
   begin_record(out, static_cast<uint8_t>(Rmgr::kSeq), 0, 0, prev);
-  out.u8(0);  // block reference 0
+  out.u8(0);  // The id of the block reference.
   out.u8(kWillInit);
-  out.u16(0);  // no block data
+  out.u16(0);  // The length of the block data.
   locator(out);
-  out.u32(0);  // block 0
+  out.u32(0);  // The block number within the relation.
   write_main_data_header(out, kLocatorSize + tuple.size());
   locator(out);
   out.raw(tuple);
@@ -154,8 +155,8 @@ SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Chec
 std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_identifier, int pg_version) {
   std::vector<WalPiece> pieces;
   const Lsn segment_start = wal_segment_start(wal_segment_number(x));
-  // The header of x's page declares the bytes before x to be the rest of a record from an earlier page. A reader that
-  // starts at that page therefore skips to x.
+  // The WAL page that contains LSN `x` gets a header that declares the bytes before `x` to be the rest of a record from
+  // an earlier page. A reader that starts at that page therefore skips to `x`.
   const Lsn page_start(x.bytes() - wal_page_offset(x));
   if (segment_start != page_start) {
     pieces.push_back({segment_start, encode_wal_page_header({segment_start, system_identifier, 0, pg_version})});

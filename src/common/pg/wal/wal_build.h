@@ -29,9 +29,11 @@ Bytes encode_wal_page_header(const WalPageHeader& header);
 // any WAL. The record is appended at `x`, which is the end of the last existing record. It includes all WAL bytes in
 // [x, end_lsn), with any page headers in that range, and may cross a page or segment boundary.
 struct SyntheticCheckpoint {
-  Lsn record_start;       // x, or the position after the page header if x is the start of a page.
-  Lsn end_lsn;            // The record's aligned EndRecPtr.
-  Bytes wal;              // The bytes of [x, end_lsn).
+  // The LSN of the record's first byte. It is the LSN at which the record was appended, or the LSN after the page
+  // header if the record was appended at the start of a page.
+  Lsn record_start;
+  Lsn end_lsn;  // The record's aligned EndRecPtr.
+  Bytes wal;    // The WAL bytes from the LSN at which the record was appended up to end_lsn, including page headers.
   Checkpoint checkpoint;  // The checkpoint as written, with redo = record_start.
 };
 SyntheticCheckpoint build_shutdown_checkpoint(Lsn x, Lsn prev_record_start, Checkpoint checkpoint,

@@ -22,7 +22,7 @@ namespace helium::pg {
 
 inline constexpr uint16_t kXlpFirstIsContrecord = 0x0001;
 inline constexpr uint16_t kXlpLongHeader = 0x0002;
-inline constexpr uint16_t kXlpBkpRemovable = 0x0004;  // Up to version 17.
+inline constexpr uint16_t kXlpBkpRemovable = 0x0004;  // This flag exists only up to PostgreSQL 17.
 inline constexpr uint16_t kXlpFirstIsOverwriteContrecord = 0x0008;
 inline constexpr uint16_t kXlpAllFlags = 0x000F;
 

@@ -13,7 +13,8 @@
 namespace helium::pg {
 namespace {
 
-// Ids above kBlockIdMax identify the other parts of a record.
+// The highest id of a block reference in a WAL record. Higher ids mark the record's other parts, such as its main data
+// or its replication origin.
 constexpr uint8_t kBlockIdMax = 32;
 constexpr uint8_t kIdToplevelXid = 252;
 constexpr uint8_t kIdOrigin = 253;
@@ -150,7 +151,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
         fmt::format("header declares a length of {} bytes, but the record has {}", total_len, bytes.size()));
   }
 
-  std::array<PendingBlock, kBlockIdMax + 1> pending;  // Indexed like record.blocks, and initialized on use.
+  // pending[i] belongs to record.blocks[i]. An entry stays uninitialized until that block's header is decoded.
+  std::array<PendingBlock, kBlockIdMax + 1> pending;
   uint32_t main_length = 0;
   uint64_t declared_size = 0;  // The total payload size that the headers so far have declared.
   while (reader.remaining() > declared_size) {
@@ -158,7 +160,7 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
     if (id == kIdDataShort || id == kIdDataLong) {
       main_length = id == kIdDataShort ? reader.u8() : reader.u32();
       declared_size += main_length;
-      break;  // By convention this is the last header.
+      break;  // By PostgreSQL's convention, the header of the main data is the last one in a record.
     }
     if (id == kIdOrigin) {
       record.origin_id = reader.u16();
@@ -191,7 +193,8 @@ Result<DecodedRecord> decode_record(ByteView bytes, int pg_version) {
 
 void peek_block_refs(ByteView wal, Lsn at, size_t records,
                      const std::function<void(const RelTag&, uint32_t blkno)>& visit) {
-  constexpr size_t kBlockHeaderSize = 20;  // The size without an image: id, flags, length, relation and block number.
+  // The size in bytes of a block reference without a page image: id, flags, data length, relation and block number.
+  constexpr size_t kBlockHeaderSize = 20;
   for (Lsn end = at; records > 0; --records) {
     const Lsn start = wal_record_start_after(end);
     const uint64_t offset = start - at;

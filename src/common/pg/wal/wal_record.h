@@ -48,7 +48,9 @@ struct DecodedRecord {
   uint8_t rmgr = 0;
   uint16_t origin_id = 0;  // The replication origin, or 0 if there is none.
   std::optional<uint32_t> toplevel_xid;
-  std::vector<BlockRef> blocks;  // Sorted by id. Ids can have gaps, and the absence of an id is meaningful.
+  // The block references, sorted by id. Ids can have gaps. Redo depends on which ids are present: for example, a heap
+  // update has no block 1 if both row versions are on the same page.
+  std::vector<BlockRef> blocks;
   ByteView main_data;
 
   uint8_t op() const { return info & 0xF0; }
@@ -66,8 +68,8 @@ Result<DecodedRecord> decode_record(ByteView record, int pg_version);
 Status decode_record(ByteView record, int pg_version, DecodedRecord& out);
 
 // Calls `visit` with the first block reference of each of the next `records` records, so that the caller can prefetch
-// memory. `wal` starts at `at`, which must be a record boundary. Nothing is validated, so some blocks are omitted and
-// some are wrong.
+// memory. `wal` starts at `at`, which must be a record boundary. For speed the records are not validated, so the result
+// is only a hint: `visit` may miss some blocks, and may be called with blocks that no record references.
 void peek_block_refs(ByteView wal, Lsn at, size_t records,
                      const std::function<void(const RelTag&, uint32_t blkno)>& visit);
 

@@ -10,7 +10,7 @@ namespace helium::pg {
 namespace {
 
 struct OpName {
-  uint8_t op;  // xl_info & 0xF0, or xl_info & 0x70 if 0x80 is a flag.
+  uint8_t op;  // The operation code: xl_info & 0xF0, or xl_info & 0x70 if the resource manager uses bit 0x80 as a flag.
   const char* text;
 };
 

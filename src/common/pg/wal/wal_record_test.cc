@@ -147,8 +147,8 @@ TEST(WalRecord, EveryTruncationIsRefused) {
     if (size < kWalRecordHeader) continue;
     Bytes shortened(bytes.begin(), bytes.begin() + static_cast<ptrdiff_t>(size));
     store(shortened.data(), static_cast<uint32_t>(size));
-    // With a matching length field, a prefix can pass as a complete record, which only the CRC would catch. Its parts
-    // must still never exceed its size.
+    // A truncated record whose length field was adjusted may decode successfully, because decode_record() does not
+    // check the CRC. Even then, the decoded parts together must not be longer than the input.
     const auto record = decode_record(shortened, 15);
     if (!record) continue;
     size_t parts = kWalRecordHeader + record->main_data.size();
@@ -294,7 +294,8 @@ TEST(Pglz, LiteralsCopiesAndOverlappingCopies) {
   out.resize(8);
   EXPECT_TRUE(pglz_decompress(bytes_of({0x04, 'a', 'b', 0x03, 0x02}), out));
   EXPECT_EQ(as_text(out), "abababab");
-  // Extended length: 15 + 3 + 10.
+  // One literal, then a copy with a third length byte. It copies 28 bytes: 15 (the length nibble) + 3 (the minimum
+  // length) + 10 (the third byte).
   out.resize(29);
   EXPECT_TRUE(pglz_decompress(bytes_of({0x02, 'z', 0x0F, 0x01, 10}), out));
   EXPECT_EQ(as_text(out), std::string(29, 'z'));

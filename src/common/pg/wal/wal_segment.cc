@@ -14,7 +14,7 @@ Result<WalSegmentInfo> read_segment_info(ByteView segment) {
   WalSegmentInfo result;
   result.pg_timeline = reader.u32();
   result.start_lsn = reader.lsn();
-  reader.raw(8);  // xlp_rem_len, padding
+  reader.raw(8);  // Skip xlp_rem_len and the padding after it.
   result.system_identifier = reader.u64();
   const uint32_t segment_size = reader.u32();
   const uint32_t page_size = reader.u32();

@@ -14,9 +14,9 @@ namespace helium::pg {
 namespace {
 
 constexpr uint32_t kRecordLengthMax = 0x3FFFFFFF;  // MaxAllocSize. PostgreSQL also rejects longer records.
-constexpr size_t kInfoAt = 16;                     // xl_info
-constexpr size_t kRmgrAt = 17;                     // xl_rmid
-constexpr size_t kCrcAt = 20;                      // xl_crc, the last field of the header
+constexpr size_t kInfoAt = 16;                     // The offset of xl_info in the record header.
+constexpr size_t kRmgrAt = 17;                     // The offset of xl_rmid.
+constexpr size_t kCrcAt = 20;                      // The offset of xl_crc, the last field of the record header.
 constexpr uint8_t kXlogSwitch = 0x40;
 constexpr size_t kMaxRetainedCapacity = 1 << 20;  // A record buffer larger than this is freed after use.
 
@@ -48,7 +48,9 @@ struct WalStreamDecoder::Impl {
   Lsn record_end;                  // The end of the last record returned.
   Lsn last_start;                  // The start of the last record returned.
   uint64_t system_identifier = 0;  // Taken from the first long page header. Later ones must match.
-  uint16_t magic;  // The magic of the requested version, or else of the first page header. 0 until it is known.
+  // The xlp_magic that every page must have. It is that of the PostgreSQL version passed to the constructor. If none
+  // was passed, it is 0 until it is taken from the first page header.
+  uint16_t magic;
 
   // The record that is being assembled.
   bool in_record = false;
@@ -148,7 +150,8 @@ Result<bool> WalStreamDecoder::Impl::read_page_header() {
   }
   const bool continues = (info & kXlpFirstIsContrecord) != 0;
   if (in_record && (info & kXlpFirstIsOverwriteContrecord) != 0) {
-    drop_record();  // The remainder of that record was never written. PostgreSQL resumed here after a crash.
+    // Discard the incomplete record. PostgreSQL crashed before it wrote the rest, and resumed writing on this page.
+    drop_record();
   }
   if (in_record) {
     const uint64_t missing = total_len - record.size();
@@ -237,8 +240,8 @@ Result<std::optional<WalRecordView>> WalStreamDecoder::Impl::finish(ByteView byt
   }
   Lsn end = align8(cursor);
   if (is_switch(bytes) && wal_segment_offset(end) != 0) end = wal_segment_start(wal_segment_number(end) + 1);
-  // The skipped bytes are meaningless (mostly zeros), but the record is returned only after all WAL up to its end has
-  // been fed.
+  // Skip the alignment padding after the record or, for XLOG_SWITCH, the rest of the segment. The content of these
+  // bytes does not matter, but the record is returned only after all of them have been fed.
   const uint64_t skip = std::min<uint64_t>(end - cursor, rest().size());
   consume(skip);
   if (cursor != end) return std::nullopt;

@@ -24,7 +24,7 @@ namespace helium::pg {
 
 struct WalRecordView {
   Lsn start_lsn;  // The first byte of the record header.
-  Lsn end_lsn;    // EndRecPtr
+  Lsn end_lsn;    // The LSN after the record and its padding (PostgreSQL's EndRecPtr).
   // The whole record (header and data) as contiguous bytes. Valid until the next call on the decoder, and only while
   // the caller keeps the fed bytes alive.
   ByteView bytes;

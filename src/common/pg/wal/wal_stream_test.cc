@@ -109,7 +109,9 @@ TEST(WalStream, ZerosAfterTheLastRecordAreTheEndOfWal) {
 
 TEST(WalStream, ARecordThatFillsItsPageEndsAtTheNextPagesStart) {
   StreamWriter writer(Lsn(0x1500000 + 8192 + 24));
-  writer.append(8192 - 24 - 24 - 5);  // page header, record header, long data header
+  // Fill the page exactly. The main data is a page minus the page header (24 bytes), the record header (24) and the
+  // header of long main data (5).
+  writer.append(8192 - 24 - 24 - 5);
   writer.append(1);
   EXPECT_EQ(writer.records()[0].end, Lsn(0x1500000 + 2 * 8192));
   EXPECT_EQ(writer.records()[1].start, Lsn(0x1500000 + 2 * 8192 + 24));
@@ -148,8 +150,8 @@ TEST(WalStream, ASwitchRunsToItsSegmentsEnd) {
     WalStreamDecoder decoder(writer.start());
     expect_same_records(decode_all(decoder, writer.wal(), piece), writer.records());
   }
-  // The switch is returned only after the whole segment has been fed, because an acknowledged end must be within the
-  // received WAL.
+  // The XLOG_SWITCH record is returned only after its whole segment has been fed. Its end LSN is the end of the
+  // segment, and a caller that acknowledges that LSN must have received all WAL up to it.
   WalStreamDecoder decoder(writer.start());
   const uint64_t to_segment_end = writer.records()[1].end - writer.start();
   EXPECT_EQ(decode_all(decoder, ByteView(writer.wal()).first(to_segment_end - 1), 1 << 20).size(), 1u);

@@ -11,7 +11,7 @@ using pg::ItemId;
 
 namespace {
 
-// Sets item `number` to (offset, flags) without storage.
+// Sets line pointer `number` to the given offset and flags and to length 0, so that it refers to no tuple.
 Status set_item(MutableByteView page, uint16_t number, uint16_t offset, ItemFlags flags) {
   HELIUM_TRY(get_item_id(page, number));
   pg::set_page_item_id(page, number, ItemId{offset, flags, 0});
@@ -63,8 +63,8 @@ Status redo_prune(const BlockRedo& redo) {
   return {};
 }
 
-// Updates block 1, the heap page. redo_vm_block() handles block 0, the visibility map. The page LSN changes only with
-// data checksums or wal_log_hints.
+// Replays a HEAP2/VISIBLE record on the heap page (block 1). redo_vm_block() handles the visibility map page (block 0).
+// The heap page's LSN changes only if data checksums or wal_log_hints are enabled.
 Status redo_visible(const BlockRedo& redo) {
   if (redo.ref.id != 1) return redo_error("unexpected block reference {}", redo.ref.id);
   HELIUM_TRY(check_page_pointers(redo.page));

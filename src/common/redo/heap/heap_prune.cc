@@ -6,7 +6,8 @@ namespace helium::redo {
 
 namespace {
 
-// xl_heap_prune of 17 and later: reason u8, flags u8, then the conflict horizon u32 if there is one, unaligned.
+// Bits of the flags field of xl_heap_prune in PostgreSQL 17 and later. The main data is reason (u8), flags (u8) and, if
+// kHasConflictHorizon is set, the conflict horizon (u32, unaligned).
 constexpr uint8_t kCleanupLock = 0x04;
 constexpr uint8_t kHasConflictHorizon = 0x08;
 constexpr uint8_t kHasFreezePlans = 0x10;
@@ -14,8 +15,9 @@ constexpr uint8_t kHasRedirects = 0x20;
 constexpr uint8_t kHasDead = 0x40;
 constexpr uint8_t kHasUnused = 0x80;
 
-// xl_heap_prune up to 16: conflict horizon u32, nredirected u16, ndead u16, 16 adds isCatalogRel. Block data:
-// redirects, dead items, and what remains is unused items.
+// Parses a PRUNE record of PostgreSQL 14 to 16. The main data (xl_heap_prune) is the conflict horizon (u32),
+// nredirected (u16), ndead (u16) and, in 16, isCatalogRel. The block data holds the offset numbers of the redirected
+// items, then of the dead items, and in its remaining bytes those of the unused items.
 Result<HeapPrune> parse_prune(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(8));
   const size_t nredirected = redo.main_field<uint16_t>(4);
@@ -31,7 +33,8 @@ Result<HeapPrune> parse_prune(const BlockRedo& redo) {
   return prune;
 }
 
-// xl_heap_vacuum up to 16: nunused u16. Block data: the offsets.
+// Parses a VACUUM record of PostgreSQL 14 to 16. The main data (xl_heap_vacuum) is nunused (u16). The block data holds
+// the offset numbers of the items that become unused.
 Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(2));
   const size_t nunused = redo.main_field<uint16_t>(0);
@@ -43,15 +46,16 @@ Result<HeapPrune> parse_vacuum(const BlockRedo& redo) {
   return prune;
 }
 
-// Returns the total number of tuples in all plans (version 16 and later).
+// Returns the total number of tuples that the record's freeze plans apply to (PostgreSQL 16 and later).
 size_t count_frozen(const HeapPrune& prune) {
   size_t tuples = 0;
   for (uint32_t i = 0; i < prune.nplans; ++i) tuples += load<uint16_t>(prune.plans.data() + i * kFreezePlanSize + 10);
   return tuples;
 }
 
-// xl_heap_freeze_page up to 16: cutoff or conflict horizon u32, number of plans u16, and in 16 isCatalogRel. The block
-// data holds the plans. In 16, the offsets of the tuples follow them.
+// Parses a FREEZE_PAGE record of PostgreSQL 14 to 16. The main data (xl_heap_freeze_page) is the cutoff xid or conflict
+// horizon (u32), the number of freeze plans (u16) and, in 16, isCatalogRel. The block data holds the plans. In 16, the
+// offset numbers of the tuples follow them.
 Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(6));
   ByteReader data(redo.ref.data);
@@ -66,8 +70,9 @@ Result<HeapPrune> parse_freeze_page(const BlockRedo& redo) {
   return prune;
 }
 
-// Block data of 17 and later, each part only if its flag is set: plans (their number u16, padding u16), redirects, dead
-// and unused items (their number u16 before each), offsets of the tuples to freeze.
+// Parses the combined prune and freeze record of PostgreSQL 17 and later. The block data has these parts, each only if
+// its flag is set: the freeze plans (after a u16 count and 2 bytes of padding), the redirected, the dead and the unused
+// items (each list after a u16 count), and the offset numbers of the tuples to freeze.
 Result<HeapPrune> parse_prune_and_freeze(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(2));
   const auto flags = redo.main_field<uint8_t>(1);

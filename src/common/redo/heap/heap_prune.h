@@ -21,15 +21,19 @@
 namespace helium::redo {
 
 struct HeapPrune {
-  ByteView redirects;            // pairs of u16: from, to
-  ByteView dead;                 // u16 each
-  ByteView unused;               // u16 each
-  bool moves_tuples = false;     // The page is defragmented.
-  bool truncates_unused = true;  // Trailing unused line pointers are removed (in 14, only when no tuples move).
-  bool changes_items = false;    // False if the record only freezes tuples.
+  ByteView redirects;         // Pairs of u16 offset numbers: a line pointer to redirect, and its target.
+  ByteView dead;              // The u16 offset numbers of the line pointers to mark dead.
+  ByteView unused;            // The u16 offset numbers of the line pointers to mark unused.
+  bool moves_tuples = false;  // True if redo defragments the page.
+  // True if redo removes unused line pointers from the end of the array. PostgreSQL 14 does so only if it does not
+  // defragment the page.
+  bool truncates_unused = true;
+  bool changes_items = false;  // False if the record only freezes tuples.
   uint32_t nplans = 0;
-  ByteView plans;    // kFreezePlanSize each
-  ByteView offsets;  // u16 each: the plans' tuples, in the plans' order; empty before 16
+  ByteView plans;  // The freeze plans, of kFreezePlanSize bytes each.
+  // The u16 offset numbers of the tuples to freeze, grouped by plan in the order of `plans`. Empty before PostgreSQL
+  // 16.
+  ByteView offsets;
 };
 inline constexpr size_t kFreezePlanSize = 12;
 
@@ -38,7 +42,7 @@ struct FreezePlan {
   uint32_t xmax = 0;
   uint16_t infomask2 = 0;
   uint16_t infomask = 0;
-  uint8_t flags = 0;     // kFreezeXvac, kInvalidXvac
+  uint8_t flags = 0;     // A combination of the bits kFreezeXvac and kInvalidXvac.
   uint16_t offset = 0;   // 14 and 15: the offset number of the tuple.
   uint16_t ntuples = 1;  // 16 and later: the number of entries of HeapPrune::offsets that use this plan.
 };

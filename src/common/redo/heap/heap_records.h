@@ -35,12 +35,14 @@ inline constexpr size_t kInsertSize = 3;
 inline constexpr size_t kInsertFlagsAt = 2;
 inline constexpr uint8_t kInsertAllVisibleCleared = 0x01;
 inline constexpr uint8_t kInsertAllFrozenSet = 0x20;
-// xl_heap_header, at the head of a tuple in block data: t_infomask2 u16, t_infomask u16, t_hoff u8.
+// The size of xl_heap_header, which precedes a tuple in the block data: t_infomask2 u16, t_infomask u16, t_hoff u8.
 inline constexpr size_t kWalTupleHeaderSize = 5;
-// xl_heap_multi_insert: flags u8, ntuples u16 at 2, offsets u16[] unless the page is initialised.
+// The size of the fixed part of xl_heap_multi_insert: flags u8, padding, ntuples u16. One u16 offset number per tuple
+// follows, unless the record initializes the page.
 inline constexpr size_t kMultiInsertSize = 4;
 inline constexpr size_t kMultiInsertFlagsAt = 0;
-// xl_multi_insert_tuple, 2-aligned in block data: datalen u16, t_infomask2, t_infomask, t_hoff u8.
+// The size of xl_multi_insert_tuple, which precedes each tuple in the block data and is aligned to 2 bytes: datalen
+// u16, t_infomask2 u16, t_infomask u16, t_hoff u8.
 inline constexpr size_t kMultiInsertTupleSize = 7;
 // xl_heap_delete: xmax u32, offnum u16, infobits_set u8, flags u8.
 inline constexpr size_t kDeleteSize = 8;

@@ -113,7 +113,9 @@ Status insert_new_tuple(const BlockRedo& redo, const UpdateRecord& update, bool 
     if (old_hoff + prefix > old_tuple.size() || suffix > old_tuple.size())
       return redo_error("prefix length {} or suffix length {} exceeds the old tuple of {} bytes", prefix, suffix,
                         old_tuple.size());
-    size_t bitmap = 0;  // null bitmap and padding go before the prefix
+    // The number of bytes of null bitmap and padding. In the new tuple they precede the prefix that is copied from the
+    // old tuple.
+    size_t bitmap = 0;
     if (prefix > 0) {
       if (header.hoff < kHeapTupleHeaderSize || header.hoff - kHeapTupleHeaderSize > rest.size())
         return redo_error("invalid t_hoff {} for {} bytes of tuple data", header.hoff, rest.size());

@@ -37,14 +37,15 @@ inline constexpr uint16_t kHeapXactMask = 0xFFF0;
 inline constexpr uint16_t kHeapLockMask = kHeapXmaxKeyshrLock | kHeapXmaxExclLock;
 inline constexpr uint16_t kHeapXmaxBits =
     kHeapXmaxCommitted | kHeapXmaxInvalid | kHeapXmaxIsMulti | kHeapLockMask | kHeapXmaxLockOnly;
-// t_infomask2
+// Bits of t_infomask2.
 inline constexpr uint16_t kHeapKeysUpdated = 0x2000;
 inline constexpr uint16_t kHeapHotUpdated = 0x4000;
 
-inline constexpr uint16_t kSpecTokenOffset = 0xFFFE;        // t_ctid of a speculative insertion
-inline constexpr uint16_t kMovedPartitionsOffset = 0xFFFD;  // with block 0xFFFFFFFF: moved to another partition
+inline constexpr uint16_t kSpecTokenOffset = 0xFFFE;  // The offset number in t_ctid that marks a speculative insertion.
+// The offset number in t_ctid that, together with block 0xFFFFFFFF, marks a row that moved to another partition.
+inline constexpr uint16_t kMovedPartitionsOffset = 0xFFFD;
 
-// XLHL_ bits: infobits_set of delete, update and lock records.
+// Bits of the infobits_set field of delete, update and lock records (XLHL_* in PostgreSQL).
 inline constexpr uint8_t kXlhlXmaxIsMulti = 0x01;
 inline constexpr uint8_t kXlhlXmaxLockOnly = 0x02;
 inline constexpr uint8_t kXlhlXmaxExclLock = 0x04;
@@ -85,7 +86,7 @@ class HeapTuple {
     set_cid(0);
     clear_infomask(kHeapComboCid);
   }
-  // HEAP_XMAX_IS_LOCKED_ONLY
+  // Returns whether xmax only locked the tuple and did not update or delete it, like HEAP_XMAX_IS_LOCKED_ONLY.
   bool xmax_is_locked_only() const {
     return (infomask() & kHeapXmaxLockOnly) != 0 ||
            (infomask() & (kHeapXmaxIsMulti | kHeapLockMask)) == kHeapXmaxExclLock;

@@ -21,9 +21,10 @@ inline constexpr uint16_t kBrinMetaPage = 0xF091;
 inline constexpr uint16_t kBrinRevmapPage = 0xF092;
 inline constexpr uint16_t kBrinRegularPage = 0xF093;
 
-// Operations: info & 0x70.
+// The operation code of a BRIN record is xl_info & kBrinOpMask.
 inline constexpr uint8_t kBrinOpMask = 0x70;
-inline constexpr uint8_t kBrinInitPage = 0x80;  // the new summary is the first on its page
+// A flag in xl_info: the new summary tuple is the first on its page, so redo initializes the page.
+inline constexpr uint8_t kBrinInitPage = 0x80;
 inline constexpr uint8_t kBrinCreateIndex = 0x00;
 inline constexpr uint8_t kBrinInsert = 0x10;
 inline constexpr uint8_t kBrinUpdate = 0x20;

@@ -12,7 +12,7 @@ namespace {
 // BrinMetaPageData follows the page header: magic u32, version u32, pages per range u32, last revmap page u32.
 constexpr uint32_t kMetaSize = 16;
 constexpr size_t kLastRevmapPageAt = pg::kPageHeaderSize + 12;
-// A revmap page is an array of TIDs between header and special area.
+// The number of entries on a revmap page, which holds an array of TIDs between its header and its special area.
 constexpr uint32_t kRevmapItems = (pg::kBlockSize - pg::kPageHeaderSize - kBrinSpecialSize) / kTidSize;  // 1360
 
 Status check_page_type(MutableByteView page, uint16_t type) {
@@ -47,8 +47,9 @@ Status set_revmap(const BlockRedo& redo, uint32_t pages_per_range, uint32_t heap
   return {};
 }
 
-// xl_brin_insert, at `at`: heap block u32, pages per range u32, offset number u16. Block 0: the summary's page, with
-// the summary as data; block 1: the revmap.
+// Replays the insertion of a summary tuple. An xl_brin_insert starts at byte `at` of the main data: heap block u32,
+// pages per range u32, offset number u16. Block 0 is the page that receives the tuple, which is its block data. Block 1
+// is the revmap page.
 Status redo_insert(const BlockRedo& redo, size_t at) {
   HELIUM_TRY(redo.check_main_data_size(at + 10));
   const auto offset = redo.main_field<uint16_t>(at + 8);
@@ -73,7 +74,8 @@ Status remove_summary(const BlockRedo& redo, uint16_t offset) {
   return {};
 }
 
-// xl_brin_update: old offset number u16, padding, xl_brin_insert. Blocks 0 and 1 as in an insert, 2: the old page.
+// Replays the move of a summary tuple to another page. The main data (xl_brin_update) is the old offset number u16,
+// padding, and an xl_brin_insert. Block 0 is the tuple's new page, 1 the revmap page, and 2 the tuple's old page.
 Status redo_update(const BlockRedo& redo) {
   if (redo.ref.id < 2) return redo_insert(redo, 4);
   HELIUM_TRY(redo.check_main_data_size(2));
@@ -89,7 +91,8 @@ Status redo_samepage_update(const BlockRedo& redo) {
   return {};
 }
 
-// xl_brin_revmap_extend: the new revmap page u32. Block 0: the metapage, 1: the new revmap page.
+// Replays the addition of a revmap page. The main data (xl_brin_revmap_extend) is the new page's block number u32.
+// Block 0 is the metapage, and block 1 is the new revmap page.
 Status redo_revmap_extend(const BlockRedo& redo) {
   if (redo.ref.id == 1) {
     HELIUM_TRY(redo.check_will_init(true));
@@ -104,8 +107,8 @@ Status redo_revmap_extend(const BlockRedo& redo) {
   return {};
 }
 
-// xl_brin_desummarize: pages per range u32, heap block u32, offset number u16. Block 0: the revmap, 1: the regular
-// page.
+// Replays the removal of a range's summary tuple. The main data (xl_brin_desummarize) is pages per range u32, heap
+// block u32, and the tuple's offset number u16. Block 0 is the revmap page, and block 1 holds the tuple.
 Status redo_desummarize(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(10));
   if (redo.ref.id == 1) return remove_summary(redo, redo.main_field<uint16_t>(8));

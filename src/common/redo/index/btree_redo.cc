@@ -334,10 +334,12 @@ Status redo_dedup(const BlockRedo& redo) {
   return {};
 }
 
-// xl_btree_vacuum: ndeleted u16, nupdated u16. xl_btree_delete has an xid before them. Block data: deleted offsets,
-// updated offsets (u16 each), then for each updated item ndeletedtids u16 and that many u16 indexes.
-// VACUUM clears the page's cycle id. PostgreSQL's redo does so too since version 18. Earlier versions leave the cycle
-// id on a standby's page.
+// redo_delete_items() replays VACUUM records (kVacuum), and the DELETE records that an insertion writes to free space
+// on a page (kInsert). The main data is ndeleted u16 and nupdated u16, which in DELETE follow an xid. The block data
+// holds the u16 offset numbers of the deleted and of the updated items. Then, for each updated posting list, it holds a
+// u16 count and the u16 indexes of the TIDs to remove.
+// A VACUUM record also clears the page's cycle id, as the primary does. PostgreSQL's own redo does that only since
+// version 18.
 enum class DeletedBy : uint8_t { kVacuum, kInsert };
 Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
   const size_t counts_at = by == DeletedBy::kVacuum ? 0 : 4;
@@ -367,8 +369,9 @@ Status redo_delete_items(const BlockRedo& redo, DeletedBy by) {
   return {};
 }
 
-// xl_btree_mark_page_halfdead: poffset u16, leafblk u32 at 4, leftblk, rightblk, topparent.
-// In the parent, the leaf's downlink is redirected to the right sibling, and the sibling's own downlink is deleted.
+// Replays the first step of deleting a leaf page. The main data (xl_btree_mark_page_halfdead) is poffset u16, 2 bytes
+// of padding, and the u32 block numbers leafblk, leftblk, rightblk and topparent. In the parent, the leaf's downlink is
+// redirected to the right sibling, and the sibling's own downlink is deleted.
 Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   HELIUM_TRY(redo.check_main_data_size(20));
   if (role == Role::kMain)
@@ -388,8 +391,8 @@ Status redo_mark_page_halfdead(const BlockRedo& redo, Role role) {
   return {};
 }
 
-// xl_btree_unlink_page: leftsib, rightsib, level u32, safexid u64 at 16, leafleftsib u32 at 24, leafrightsib,
-// leaftopparent.
+// Replays the unlinking of a deleted page from its siblings. The main data (xl_btree_unlink_page) is leftsib, rightsib
+// and level (u32 each), 4 bytes of padding, safexid (u64), and leafleftsib, leafrightsib and leaftopparent (u32 each).
 Status redo_unlink_page(const BlockRedo& redo, Role role) {
   HELIUM_TRY(redo.check_main_data_size(36));
   const auto left = redo.main_field<uint32_t>(0);

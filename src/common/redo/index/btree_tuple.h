@@ -69,8 +69,9 @@ inline bool is_posting(ByteView tuple) {
 
 // The heap TIDs of a non-pivot tuple: its posting list, or its own TID.
 struct TidList {
-  ByteView tids;          // 6 bytes each
-  uint32_t key_size = 0;  // bytes of the tuple before its posting list; the whole tuple if it has none
+  ByteView tids;  // 6 bytes each
+  // The number of bytes before the tuple's posting list, or the tuple's whole size if it has none.
+  uint32_t key_size = 0;
   uint32_t count() const { return static_cast<uint32_t>(tids.size() / kTidSize); }
 };
 inline Result<TidList> tid_list_of(ByteView tuple) {

@@ -38,7 +38,9 @@ constexpr uint32_t kMetaSize = 56;  // GinMetaPageData
 // On a data page, the header is followed by the right bound (6 bytes, aligned up) and then by lists or posting items.
 constexpr uint32_t kDataAt = pg::kPageHeaderSize + 8;
 constexpr uint32_t kMaxDataSize = pg::kBlockSize - kDataAt - kOpaqueSize;
-constexpr uint32_t kPostingItemSize = 10;  // child block (high u16, low u16), key TID
+// The size of an entry on an inner page of a posting tree: the child's block number (high u16, low u16) and a TID as
+// the key.
+constexpr uint32_t kPostingItemSize = 10;
 
 class Opaque {
  public:
@@ -102,7 +104,8 @@ Status clear_incomplete_split(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// ginxlogCreatePostingTree: size u32, then lists.
+// Replays the creation of a posting tree. The main data (ginxlogCreatePostingTree) is a u32 size, followed by that many
+// bytes of compressed posting lists.
 Status redo_create_posting_tree(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_will_init(true));
   HELIUM_TRY(redo.check_main_data_size(4));
@@ -296,8 +299,8 @@ Status redo_split(const BlockRedo& redo) {
   return clear_incomplete_split(redo);
 }
 
-// ginxlogDeletePage: offset number in the parent u16, padding, right link u32, xid u32. Blocks 0: the page, 1: its
-// parent, 2: its left sibling.
+// Replays the deletion of a posting tree page. The main data (ginxlogDeletePage) is the downlink's offset number in the
+// parent u16, padding, right link u32, xid u32. Block 0 is the deleted page, 1 its parent, and 2 its left sibling.
 Status redo_delete_page(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(12));
   if (redo.ref.id == 1) return delete_posting_item(redo, redo.main_field<uint16_t>(0));
@@ -343,7 +346,8 @@ Status redo_update_meta(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// ginxlogInsertListPage: right link u32, tuples i32. Block data: the tuples.
+// Replays the creation of a pending list page. The main data (ginxlogInsertListPage) is the right link u32 and the
+// tuple count i32. The block data holds the tuples.
 Status redo_insert_list_page(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_will_init(true));
   HELIUM_TRY(redo.check_main_data_size(8));
@@ -357,7 +361,8 @@ Status redo_insert_list_page(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// ginxlogDeleteListPages: GinMetaPageData, pages i32. Blocks 0: the metapage, 1 and on: the pages.
+// Replays the deletion of pending list pages. The main data (ginxlogDeleteListPages) is a GinMetaPageData and the page
+// count i32. Block 0 is the metapage, and the other blocks are the deleted pages.
 Status redo_delete_list_pages(const BlockRedo& redo) {
   if (redo.ref.id == 0) return restore_meta(redo, 0);
   HELIUM_TRY(redo.check_will_init(true));

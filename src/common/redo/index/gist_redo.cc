@@ -75,8 +75,9 @@ Status finish_split(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogPageUpdate: deleted u16, inserted u16. Block 0 is the page (data: offset numbers u16, then tuples). Block 1
-// is the left child whose split this record completes.
+// Replays the deletion and insertion of tuples on one page. The main data (gistxlogPageUpdate) is the number of deleted
+// and of inserted tuples (u16 each). Block 0 is the page, and its data holds the u16 offset numbers to delete and then
+// the new tuples. Block 1 is the left child whose split this record completes.
 Status redo_page_update(const BlockRedo& redo) {
   if (redo.ref.id == 1) return finish_split(redo);
   HELIUM_TRY(redo.check_main_data_size(4));
@@ -99,7 +100,8 @@ Status redo_page_update(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogDelete: xid u32, deleted u16 (from 16 on a flag follows), then offset numbers u16.
+// Replays the deletion of dead tuples. The main data (gistxlogDelete) is an xid u32, the tuple count u16, a flag (since
+// PostgreSQL 16), and the tuples' u16 offset numbers.
 Status redo_delete(const BlockRedo& redo) {
   const size_t offsets_at = redo.context.pg_version >= 16 ? 8 : 6;
   HELIUM_TRY(redo.check_main_data_size(offsets_at));
@@ -116,9 +118,10 @@ Status redo_delete(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogPageSplit: right link u32, padding, NSN u64, leaf u8, padding, pages u16, follow right u8. Block 0 is the
-// left child whose split this record completes. Blocks 1 and up are the resulting pages, which are all reinitialized
-// (data: tuple count u32, then the tuples).
+// Replays a page split. The main data (gistxlogPageSplit) is right link u32, padding, NSN u64, is-leaf flag u8,
+// padding, page count u16, follow-right flag u8. Block 0 is the left child whose earlier split this record completes.
+// Blocks 1 and up are the resulting pages. Each is reinitialized from its block data, which is a u32 count and the
+// tuples.
 Status redo_page_split(const BlockRedo& redo) {
   if (redo.ref.id == 0) return finish_split(redo);
   HELIUM_TRY(redo.check_main_data_size(24));
@@ -145,7 +148,8 @@ Status redo_page_split(const BlockRedo& redo) {
   return {};
 }
 
-// gistxlogPageDelete: xid u64, offset number of the downlink u16. Blocks 0: the page, 1: its parent.
+// Replays the deletion of a page. The main data (gistxlogPageDelete) is an xid u64 and the downlink's offset number
+// u16. Block 0 is the deleted page, and block 1 is its parent.
 Status redo_page_delete(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(10));
   HELIUM_ASSIGN(Opaque opaque, opaque_of(redo));

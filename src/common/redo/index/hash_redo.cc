@@ -47,7 +47,7 @@ constexpr uint32_t kNoBucket = 0xFFFFFFFF;
 // Offsets in HashMetaPageData, which follows the page header.
 constexpr size_t kMagicAt = 0;
 constexpr size_t kVersionAt = 4;
-constexpr size_t kTuplesAt = 8;  // double
+constexpr size_t kTuplesAt = 8;  // The tuple count, which is stored as a double.
 constexpr size_t kFillFactorAt = 16;
 constexpr size_t kPageSizeAt = 18;
 constexpr size_t kBitmapSizeAt = 20;
@@ -132,7 +132,8 @@ uint32_t initial_buckets(double tuples_per_factor) {
 
 // ---- Records
 
-// xl_hash_init_meta_page: tuples double, procedure u32, fill factor u16.
+// Initializes the metapage. The main data (xl_hash_init_meta_page) is the estimated tuple count (a double), the hash
+// function's OID u32, and the fill factor u16.
 Status redo_init_meta(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_will_init(true));
   HELIUM_TRY(redo.check_main_data_size(14));
@@ -189,7 +190,8 @@ Status redo_init_bitmap(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// xl_hash_insert: offset number u16. Block 0: the page, with the tuple, 1: the metapage.
+// Replays an insertion. The main data (xl_hash_insert) is the tuple's offset number u16. Block 0 is the page that
+// receives the tuple, which is its block data. Block 1 is the metapage.
 Status redo_insert(const BlockRedo& redo) {
   if (redo.ref.id == 1) {
     HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
@@ -213,7 +215,8 @@ Status set_bitmap_bit(const BlockRedo& redo, bool value) {
   return set_lsn_and_succeed(redo);
 }
 
-// Updates the metapage after an overflow page was added. Reusing a free bit does not allocate a spare page.
+// Updates the metapage after an overflow page was added. `bit_found` means that a free overflow page was reused, so the
+// count of allocated overflow pages (hashm_spares) does not change.
 Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
   HELIUM_ASSIGN(const uint32_t first_free, block_u32(redo, 0));
@@ -231,8 +234,9 @@ Status add_overflow_to_meta(const BlockRedo& redo, bool bit_found) {
   return set_lsn_and_succeed(redo);
 }
 
-// xl_hash_add_ovfl_page: bitmap size u16, bit found u8. Blocks 0: the new page (data: bucket), 1: the one before it,
-// 2: the bitmap (data: bit), 3: a new bitmap, 4: the metapage (data: first free bit).
+// Replays the addition of an overflow page. The main data (xl_hash_add_ovfl_page) is the bitmap size u16 and a u8 flag
+// that a free page was reused. Block 0 is the new page (data: its bucket number), 1 the page before it, 2 the bitmap
+// page (data: the number of the bit to set), 3 a new bitmap page, and 4 the metapage (data: the first free bit).
 Status redo_add_overflow(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(3));
   switch (redo.ref.id) {
@@ -257,9 +261,10 @@ Status redo_add_overflow(const BlockRedo& redo) {
   }
 }
 
-// xl_hash_split_allocate_page: new bucket u32, old bucket's flags u16, new bucket's flags u16, flags u8. Block 0 is the
-// old bucket, 1 the new bucket, and 2 the metapage. Depending on the flags, the metapage's data holds two u32 masks,
-// and a u32 splitpoint with its u32 spares.
+// Updates the old bucket's page at the start of a bucket split. The main data (xl_hash_split_allocate_page) is the new
+// bucket number u32, the old and the new bucket's page flags (u16 each), and record flags u8. Block 0 is the old
+// bucket, 1 the new bucket, and 2 the metapage. Depending on the record flags, the metapage's block data holds the low
+// and high mask, and a splitpoint with its hashm_spares value (u32 each).
 Status set_old_bucket(const BlockRedo& redo) {
   HELIUM_ASSIGN(std::byte* const opaque, opaque_of(redo));
   store(opaque + kFlagsAt, redo.main_field<uint16_t>(4));
@@ -365,7 +370,8 @@ Status redo_squeeze(const BlockRedo& redo) {
     case 1:
       HELIUM_TRY(add_moved_tuples(redo, count));
       if (target_is_prev) return set_link(kNextAt, next);
-      if (count == 0 && redo.context.pg_version >= 17) return {};  // The block was registered only for locking.
+      // If no tuples moved, PostgreSQL 17 and later register this block only to lock it, and leave its LSN unchanged.
+      if (count == 0 && redo.context.pg_version >= 17) return {};
       return set_lsn_and_succeed(redo);
     case 2: init_hash_page(redo.page, kNoBlock, kNoBucket, kUnusedPage); return set_lsn_and_succeed(redo);
     case 3: return target_is_prev ? Status{} : set_link(kNextAt, next);
@@ -397,7 +403,7 @@ Status redo_split_cleanup(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// xl_hash_update_meta_page: tuples double.
+// Sets the tuple count in the metapage. The main data (xl_hash_update_meta_page) is the new count, as a double.
 Status redo_update_meta(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(8));
   HELIUM_ASSIGN(std::byte* const meta, meta_of(redo));
@@ -405,8 +411,9 @@ Status redo_update_meta(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// xl_hash_vacuum_one_page: xid u32, tuples i32 (from 16 on u16 and a flag), then offset numbers u16. Blocks 0: the
-// page, 1: the metapage.
+// Replays the removal of dead tuples from one page. The main data (xl_hash_vacuum_one_page) is an xid u32, the tuple
+// count (i32, or since PostgreSQL 16 a u16 and a flag), and the tuples' u16 offset numbers. Block 0 is the page, and
+// block 1 is the metapage.
 Status redo_vacuum_one_page(const BlockRedo& redo) {
   constexpr size_t kOffsetsAt = 8;
   HELIUM_TRY(redo.check_main_data_size(kOffsetsAt));

@@ -50,9 +50,9 @@ TEST(HashRedo, ANewOverflowPageMayNeedANewBitmap) {
   EXPECT_EQ(at<uint16_t>(bitmap, 8192 - 4), 0x0004);
 
   PageBytes meta = hash_page(0x0008);
-  put<uint32_t>(meta, 24 + 36, 3);           // splitpoint
-  put<uint32_t>(meta, 24 + 44, 1);           // bitmaps
-  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);  // spares at that splitpoint
+  put<uint32_t>(meta, 24 + 36, 3);           // hashm_ovflpoint, the current splitpoint
+  put<uint32_t>(meta, 24 + 44, 1);           // hashm_nmaps, the number of bitmap pages
+  put<uint32_t>(meta, 24 + 52 + 4 * 3, 10);  // hashm_spares[3], the overflow page count at splitpoint 3
   ASSERT_TRUE(add.redo(4, meta));
   EXPECT_EQ(at<uint32_t>(meta, 24 + 40), 32768u);
   EXPECT_EQ(at<uint32_t>(meta, 24 + 44), 2u);
@@ -80,7 +80,7 @@ TEST(HashRedo, OutOfRangeMetapageCountersAreRejected) {
 }
 
 TEST(HashRedo, InitialBucketsFollowTheSplitpoints) {
-  // tuples, fill factor → buckets, splitpoint
+  // Each case is a tuple count, a fill factor, the expected number of buckets and the expected splitpoint.
   const std::array<std::tuple<double, uint16_t, uint32_t, uint32_t>, 6> cases{{{0, 10, 2, 1},
                                                                                {-5, 10, 2, 1},
                                                                                {50, 10, 8, 3},
@@ -136,7 +136,8 @@ TEST(GinRedo, PostingListsRoundTripAndMustBeAscending) {
   EXPECT_FALSE(decode_gin_tids(tid(1, 2) + tid(1, 2)));
   EXPECT_FALSE(decode_gin_tids(tid(1, 0)));
   EXPECT_FALSE(decode_gin_tids(tid(1, 2048)));
-  const Bytes stuck = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0, 0);  // a difference of 0
+  // The second TID is encoded as a difference of 0 from the first, so the TIDs are not ascending.
+  const Bytes stuck = tid(1, 1) + pack<uint16_t, uint8_t, uint8_t>(1, 0, 0);
   EXPECT_FALSE(decode_gin_list(stuck));
   // Every byte has the continuation bit set.
   const Bytes endless = tid(1, 1) + pack<uint16_t, uint64_t>(8, UINT64_MAX);
@@ -149,7 +150,7 @@ TEST(GinRedo, ALeafFromBefore94IsCompressedFirst) {
   PageBytes page = gin_page(0x0003, 3);
   const Bytes tids = tid(1, 1) + tid(1, 5) + tid(9, 9);
   std::ranges::copy(tids, page.begin() + 32);
-  // One action: add items to list 0.
+  // The block data holds one action, which adds a TID to the page's first posting list.
   TestRecord insert(Rmgr::kGin, 0x20, pack<uint16_t>(0x03));
   insert.block(0, 4, pack<uint16_t, uint8_t, uint8_t, uint16_t>(1, 0, 4, 1) + tid(2, 2));
   ASSERT_TRUE(insert.redo(0, page));

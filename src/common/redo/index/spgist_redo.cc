@@ -29,7 +29,7 @@ constexpr uint16_t kPageId = 0xFF82;
 constexpr uint16_t kLeaf = 0x0004;
 constexpr uint16_t kNulls = 0x0008;
 
-// The low two bits of every tuple's first word.
+// The state of an SP-GiST tuple, which is stored in the low two bits of the tuple's first word.
 enum class State : uint8_t { kLive = 0, kRedirect = 1, kDead = 2, kPlaceholder = 3 };
 
 // Inner tuple: state (2 bits), allTheSame (1), node count (13), prefix size (16), size u16, padding, prefix, nodes.
@@ -44,7 +44,8 @@ constexpr uint16_t kNextOffsetMask = 0x3FFF;
 class Opaque {
  public:
   explicit Opaque(std::byte* at) : at_(at) {}
-  // The counts wrap around as in PostgreSQL. Redo does not depend on their values.
+  // The page's counts of redirect and placeholder tuples may wrap around at 16 bits, as in PostgreSQL. That is
+  // harmless, because redo does not depend on their values.
   void add_redirects(int n) { store(at_ + 2, static_cast<uint16_t>(load<uint16_t>(at_ + 2) + n)); }
   void add_placeholders(int n) { store(at_ + 4, static_cast<uint16_t>(load<uint16_t>(at_ + 4) + n)); }
 
@@ -189,7 +190,8 @@ Status replace_with_dead_tuples(MutableByteView page, const OffsetArray& numbers
   return {};
 }
 
-// spgxlogState: xid u32, isBuild u8, padding. An index build leaves no redirects, because no scan can be running.
+// The spgxlogState that several SP-GiST records contain: xid u32, isBuild u8, padding. During an index build, moved
+// tuples leave no redirect tuples behind, because no scan can be running.
 struct BuildState {
   uint32_t xid;
   bool is_build;
@@ -213,8 +215,9 @@ uint16_t leaf_flags(bool nulls) { return nulls ? kLeaf | kNulls : kLeaf; }
 
 // ---- ADD_LEAF
 
-// spgxlogAddLeaf: new page u8, nulls u8, offset numbers of the leaf, of its chain's head and of the parent tuple u16
-// each, node u16; then the leaf tuple. Blocks 0: the leaf page, 1: the parent.
+// Replays the insertion of a leaf tuple. The main data (spgxlogAddLeaf) is the flags newPage and storesNulls (u8 each),
+// the offset numbers of the new tuple, of the head of its list of leaf tuples and of the parent tuple (u16 each), the
+// node number in the parent tuple u16, and the leaf tuple. Block 0 is the leaf page, and block 1 the parent's page.
 Status redo_add_leaf(const BlockRedo& redo) {
   HELIUM_TRY(redo.check_main_data_size(10));
   const auto leaf = redo.main_field<uint16_t>(2);
@@ -338,11 +341,13 @@ Status redo_split_tuple(const BlockRedo& redo) {
 
 // ---- PICKSPLIT
 
-// spgxlogPickSplit: root u8, padding, deleted u16, inserted u16, new source u8, new destination u8, offset number of
-// the inner tuple u16, new inner page u8, nulls u8, inner page is the parent u8, padding, offset number of the parent
-// tuple u16, node u16, padding, state. Then follow the offset numbers of the deleted and inserted tuples, one byte per
-// inserted tuple (nonzero if it goes to the destination), the inner tuple, and the leaf tuples. Block 0 is the source,
-// 1 the destination, 2 the inner tuple's page, and 3 the parent's page.
+// A parsed PICKSPLIT record, which distributes leaf tuples under a new inner tuple. The main data (spgxlogPickSplit) is
+// isRootSplit u8, padding, the numbers of deleted and of inserted tuples (u16 each), initSrc u8, initDest u8, the inner
+// tuple's offset number u16, initInner u8, storesNulls u8, innerIsParent u8, padding, the parent tuple's offset number
+// u16, the node number in the parent tuple u16, padding, and an spgxlogState. Then follow the offset numbers of the
+// deleted and inserted tuples, one byte per inserted tuple (nonzero if it goes to the destination page), the inner
+// tuple, and the leaf tuples. Block 0 is the source page, 1 the destination page, 2 the inner tuple's page, and 3 the
+// parent's page.
 struct PickSplit {
   static constexpr size_t kHeaderSize = 28;
   bool root, new_source, new_destination, new_inner, nulls, inner_is_parent;
@@ -401,8 +406,8 @@ Status redo_picksplit(const BlockRedo& redo) {
   const LinkTarget inner{split.inner_blkno, split.inner_offset};
   switch (redo.ref.id) {
     case 0: {
-      if (split.root)
-        return redo_error("unexpected block reference 0");  // A split root is logged only as the inner page.
+      // When the root is split, it is logged only as the inner tuple's page (block 2), and never as the source page.
+      if (split.root) return redo_error("unexpected block reference 0");
       HELIUM_TRY(init_or_check_page(redo, split.new_source, leaf_flags(split.nulls)));
       if (!split.new_source) {
         const State first = split.state.is_build ? State::kPlaceholder : State::kRedirect;
@@ -459,7 +464,8 @@ Status redo_vacuum_leaf(const BlockRedo& redo) {
   return set_lsn_and_succeed(redo);
 }
 
-// spgxlogVacuumRoot: deleted u16, padding, state; then the offset numbers.
+// Replays the vacuuming of a root page that is a leaf. The main data (spgxlogVacuumRoot) is the number of deleted
+// tuples u16, padding, an spgxlogState, and the tuples' u16 offset numbers.
 Status redo_vacuum_root(const BlockRedo& redo) {
   constexpr size_t kHeaderSize = 12;
   HELIUM_TRY(redo.check_main_data_size(kHeaderSize));

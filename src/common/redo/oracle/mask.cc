@@ -13,7 +13,7 @@ using pg::Rmgr;
 
 namespace {
 
-constexpr uint32_t kSmallOpaque = 8;  // GIN, SP-GiST and BRIN special areas
+constexpr uint32_t kSmallOpaque = 8;  // The size in bytes of the special area of GIN, SP-GiST and BRIN pages.
 constexpr uint16_t kGinDeleted = 0x0004;
 constexpr uint16_t kGistLeaf = 0x0001;
 constexpr uint16_t kGistTuplesDeleted = 0x0004;
@@ -123,8 +123,8 @@ Status mask_gist(MutableByteView page) {
   HELIUM_ASSIGN(std::byte* const opaque, special_area(page, 16));
   store(opaque, uint64_t{0});  // NSN
   const auto flags = load<uint16_t>(opaque + 12);
-  // F_TUPLES_DELETED is masked because it is never read and minor versions differ in when they set it
-  // (docs/internals/redo.md). Our redo differs too.
+  // Unlike PostgreSQL, also mask F_TUPLES_DELETED. No code reads this flag, PostgreSQL's minor versions differ in
+  // whether they set it, and Helium's redo leaves it unchanged (docs/internals/redo.md).
   store(opaque + 12, static_cast<uint16_t>((flags | kGistFollowRight) & ~(kGistHasGarbage | kGistTuplesDeleted)));
   if (flags & kGistLeaf) mask_line_pointer_flags(page);
   return {};

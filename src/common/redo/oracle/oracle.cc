@@ -31,8 +31,8 @@ RelTag main_fork(RelTag rel) {
 bool vm_bits_are_subset(const PageBytes& a, const PageBytes& of) {
   for (size_t i = pg::kPageHeaderSize; i < a.size(); ++i)
     if ((a[i] & ~of[i]) != std::byte{0}) return false;
-  return std::memcmp(a.data() + 10, of.data() + 10, pg::kPageHeaderSize - 10) ==
-         0;  // the header, without LSN and checksum
+  // The page headers must be equal, except for their first 10 bytes (the LSN and the checksum).
+  return std::memcmp(a.data() + 10, of.data() + 10, pg::kPageHeaderSize - 10) == 0;
 }
 
 }  // namespace
@@ -56,7 +56,8 @@ PageBytes* Oracle::find_page(const BlockKey& key) {
       std::tie(rel.spcnode, rel.dbnode) = copied->second;
     page = base_->read_block(rel, key.blkno);
   }
-  if (!page && (base_ || !is_in_base || created_.contains(main_fork(key.rel)))) page.emplace();  // zeros
+  // A page that is known not to have existed before starts as all zeros.
+  if (!page && (base_ || !is_in_base || created_.contains(main_fork(key.rel)))) page.emplace();
   if (!page) return nullptr;
   return (pages_[key] = std::make_unique<PageBytes>(*page)).get();
 }
@@ -135,8 +136,8 @@ void Oracle::compare(const pg::DecodedRecord& record, const pg::BlockRef& ref, P
   const Status image_mask_status = mask_page(record.rmgr, record.info, ref.rel, ref.blkno, image_masked);
   const std::optional<uint32_t> offset = compare_pages(redo_masked, image_masked);
   if (redo_mask_status && image_mask_status && !offset) return;
-  // PostgreSQL does not order the clearing of a bit with its WAL record, so the check image may lack bits that are
-  // still set in our page.
+  // PostgreSQL may clear a visibility map bit before it writes the WAL record for that change. The image of the map
+  // page in an earlier record may therefore lack bits that are still set in the page that Helium's redo produced.
   if (offset && ref.rel.forknum == Fork::kVm && vm_bits_are_subset(image, page)) return;
   ++counts.differences;
   record_problem(counts,
@@ -292,7 +293,9 @@ struct SegmentReplay {
       run.start = *start;
     }
     if (info.start_lsn + bytes.size() <= decoder->fed_lsn()) return {};
-    done = info.start_lsn > decoder->fed_lsn();  // a recycled segment, or a gap
+    // Stop if this segment starts after the WAL that was fed so far. The file is then a recycled segment, or a segment
+    // is missing.
+    done = info.start_lsn > decoder->fed_lsn();
     if (!done) decoder->feed(bytes.subspan(decoder->fed_lsn() - info.start_lsn));
     while (!done) {
       const auto record = decoder->next();

@@ -47,12 +47,13 @@ class DataDirectory {
 };
 
 struct OracleCounts {
-  uint64_t compared = 0;  // redo ran on our page, and the result was compared with the check image
+  uint64_t compared = 0;  // Blocks for which redo ran and the result was compared with PostgreSQL's image of the page.
   uint64_t differences = 0;
-  uint64_t refused = 0;  // redo_block() failed
-  uint64_t applied = 0;  // redo ran, but there is no image to compare with
-  uint64_t images = 0;   // the page was restored from an image
-  uint64_t adopted = 0;  // the old page was unknown, so the check image was used as the page
+  uint64_t refused = 0;  // Blocks for which redo_block() failed.
+  uint64_t applied = 0;  // Blocks for which redo ran, but the record has no image to compare the result with.
+  uint64_t images = 0;   // Blocks that were restored from a full-page image.
+  // Blocks whose previous content was unknown, so that PostgreSQL's image was taken as the page without running redo.
+  uint64_t adopted = 0;
   std::string first_problem;
 };
 
@@ -109,7 +110,8 @@ class Oracle {
   std::optional<DataDirectory> base_;
   std::map<BlockKey, std::unique_ptr<PageBytes>> pages_;
   std::map<SlruKey, PageBytes> slru_pages_;
-  std::set<pg::RelTag> created_;  // Relations created in this WAL. Their unknown pages are zeros.
+  // The relations that the replayed WAL created. Their pages are all zeros until a record changes them.
+  std::set<pg::RelTag> created_;
   // For each fork, the first block that must not be read from the base directory, because the WAL has created,
   // truncated or dropped the fork since.
   std::map<pg::RelTag, uint32_t> base_limit_;

@@ -101,12 +101,15 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
     if (key.rel.forknum == pg::Fork::kFsm) continue;  // The free space map is not fully WAL-logged.
     auto [known, inserted] = exists.try_emplace(key.rel);
     if (inserted) known->second = final_state.has_relation(key.rel);
-    if (!known->second) continue;  // dropped in a way that this oracle does not follow (DROP DATABASE)
+    // Skip a relation that has no file any more. The oracle does not track every way to drop one, such as DROP
+    // DATABASE.
+    if (!known->second) continue;
     const bool vm = key.rel.forknum == pg::Fork::kVm;
     const std::string where = fmt::format("{} blk {}", pg::to_string(key.rel), key.blkno);
     const std::optional<PageBytes> postgres_page = final_state.read_block(key.rel, key.blkno);
     if (!postgres_page) {
-      // The oracle may have created an all-zero page for a side effect. PostgreSQL does not have such a page.
+      // PostgreSQL has no such page. That is a difference unless the oracle's page is all zeros, because the oracle may
+      // create such a page for a record that changes it only indirectly, for example by clearing visibility map bits.
       if (!pg::page_is_new(*page)) count_difference(result["(pages that PostgreSQL does not have)"], where);
       continue;
     }
@@ -131,7 +134,7 @@ std::map<std::string, OracleCounts> Oracle::compare_with(const std::filesystem::
   }
   for (const auto& [key, page] : slru_pages_) {
     const auto postgres_page = final_state.read_slru_page(key.first, key.second);
-    if (!postgres_page) continue;  // truncated away
+    if (!postgres_page) continue;  // PostgreSQL has removed this page by truncating the SLRU.
     OracleCounts& counts = result[fmt::format("final {}", pg::slru_dir(key.first.kind))];
     ++counts.compared;
     if (const auto offset = compare_pages(page, *postgres_page))

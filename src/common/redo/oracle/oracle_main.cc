@@ -35,7 +35,8 @@ Result<pg::ControlFile> read_control_file(const std::string& data_directory, int
 // Writes one redo_fuzz input per record type, using the smallest of the first 20 records of that type.
 struct FuzzSeeds {
   std::filesystem::path directory;
-  std::map<std::string, std::pair<int, size_t>> seen;  // type → count, size of the smallest
+  // For each record type, the number of records seen and the size of the smallest one.
+  std::map<std::string, std::pair<int, size_t>> seen;
 
   void add(std::string type, const PageBytes& page, ByteView record) {
     auto& [count, smallest] = seen[type];
@@ -43,7 +44,7 @@ struct FuzzSeeds {
     smallest = record.size();
     std::replace(type.begin(), type.end(), '/', '_');
     std::ofstream file(directory / type, std::ios::binary);
-    file.put(1);  // version 15
+    file.put(1);  // The first byte of a fuzzer input selects the PostgreSQL version. 1 means version 15.
     file.write(reinterpret_cast<const char*>(page.data()), static_cast<std::streamsize>(page.size()));
     file.write(reinterpret_cast<const char*>(record.data()), static_cast<std::streamsize>(record.size()));
   }

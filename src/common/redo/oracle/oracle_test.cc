@@ -109,21 +109,22 @@ TEST(Oracle, DetectsAWrongPageByte) {
   testing::TestRecord first(pg::Rmgr::kHeap, 0x80, testing::pack<uint16_t, uint8_t>(1, 0));
   first.block(0, 0, testing::heap_tuple_data("right"), /*will_init=*/true);
   ASSERT_TRUE(first.redo(0, image));
-  image[8192 - 8] ^= std::byte{0x01};  // inside the tuple's text
+  image[8192 - 8] ^= std::byte{0x01};  // Flip a bit inside the tuple's text.
 
-  // The whole record: header (24), block header with image (4 + 5 + 12 + 4), main header (2), image, data, main.
+  // Build the WAL record by hand. It consists of the record header (24 bytes), the block reference with an image header
+  // (21 bytes), the header of the main data (2 bytes), the page image, the block data and the main data.
   const Bytes data = testing::heap_tuple_data("right");
   const Bytes main = testing::pack<uint16_t, uint8_t>(1, 0);
   ByteWriter wal;
-  wal.u32(0);    // total length, below
+  wal.u32(0);    // xl_tot_len, which is filled in at the end
   wal.u32(700);  // xid
-  wal.u64(0);    // prev
+  wal.u64(0);    // xl_prev
   wal.u8(0x80);  // info: INSERT+INIT
   wal.u8(static_cast<uint8_t>(pg::Rmgr::kHeap));
   wal.u16(0);
   wal.u32(0);                  // CRC, which decode_record() does not check
-  wal.u8(0);                   // block 0
-  wal.u8(0x10 | 0x20 | 0x40);  // image, data, WILL_INIT; main fork
+  wal.u8(0);                   // the id of the block reference
+  wal.u8(0x10 | 0x20 | 0x40);  // The flags HAS_IMAGE, HAS_DATA and WILL_INIT, and fork number 0.
   wal.u16(static_cast<uint16_t>(data.size()));
   wal.u16(8192);  // image length
   wal.u16(0);     // hole offset
@@ -132,7 +133,7 @@ TEST(Oracle, DetectsAWrongPageByte) {
   wal.u32(5);
   wal.u32(16385);
   wal.u32(0);   // blkno
-  wal.u8(255);  // short main data
+  wal.u8(255);  // XLR_BLOCK_ID_DATA_SHORT: a one-byte length of the main data follows.
   wal.u8(static_cast<uint8_t>(main.size()));
   wal.raw(image);
   wal.raw(data);

@@ -188,7 +188,9 @@ void PageClient::run_sender() {
 
 // ---- Receiving
 
-// Tries each pageserver in turn. The returned error is a definite refusal only if every pageserver refused.
+// Tries each pageserver in turn and returns the first connection. If all fail, it prefers to return a temporary error,
+// so that the error is a permanent refusal only if every pageserver refused permanently. A fatal error, such as being
+// fenced, is returned at once.
 Result<PageClient::Connection> PageClient::connect_any() {
   MutexLock lock(mutex_);
   const std::vector<HostPort> pageservers = pageservers_;

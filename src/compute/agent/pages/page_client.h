@@ -55,10 +55,12 @@ class PageClient {
     uint64_t term = 0;
     int pg_version = 15;
     std::function<void()> on_fenced;  // Called once, on the reader thread, before any callback sees kFenced.
-    // False for other clients, such as tools. Their reads are served at exactly the requested LSN, or fail.
+    // True if the client is a compute that writes. It is false for read-only computes and tools, whose reads are served
+    // at exactly the requested LSN, or fail.
     bool primary = true;
     TermHistory history{};  // The term history with which the primary was elected.
-    // Called instead of on_fenced if the pageserver holds WAL of another history. All requests then fail with kExists.
+    // Called instead of on_fenced if the pageserver holds WAL that conflicts with the term history in `history`. All
+    // requests then fail with kExists.
     std::function<void(const Error&)> on_history_conflict{};
   };
   // Receives the response to a request. Views in the message are valid only during the call.

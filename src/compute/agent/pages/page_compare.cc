@@ -37,9 +37,10 @@ pg::Rmgr rmgr_of(PageKind kind) {
   return pg::Rmgr::kGeneric;
 }
 
-// nextval() logs a value that lies ahead, with a log_cnt of 0, and then counts down log_cnt on its own page until it
-// reaches that value. Only this difference is harmless, and it is removed from `stored_copy`. Any other difference in
-// the two fields means that the next compute would hand out a value again, or that a record is missing.
+// Hides the one expected difference between two copies of a sequence page, and returns any other difference in
+// last_value or log_cnt. nextval() writes a future last_value to WAL with log_cnt 0, and then counts log_cnt down on
+// the local page until it reaches that value. In that case, this function copies the local values into `stored_copy`.
+// Any other difference means that the next compute would hand out a value again, or that a WAL record is missing.
 std::optional<PageDifference> mask_values_logged_ahead(ByteView local_copy, MutableByteView stored_copy,
                                                        Direction direction) {
   const std::optional<pg::SequenceTuple> local = pg::find_sequence_tuple(local_copy);
@@ -131,7 +132,8 @@ std::optional<PageDifference> compare_relation_pages(const pg::RelTag& rel, uint
   return PageDifference{"page", *offset};
 }
 
-// Relfilenodes and database oids come from the same counter, so a copied relation has a lower number than its database.
+// A relation that CREATE DATABASE copied from the template is recognized by a relfilenode below its database's oid.
+// Both numbers come from the same counter, so relations created in the database later have higher ones.
 bool is_map_of_copied_table(const pg::RelTag& rel, PageKind kind, ByteView local, ByteView remote) {
   if (rel.dbnode < pg::kFirstNormalObjectId || rel.relnode >= rel.dbnode) return false;
   if (rel.forknum == pg::Fork::kVm) {

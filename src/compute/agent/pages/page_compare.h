@@ -28,7 +28,8 @@ using pg::PageKind;
 PageKind page_kind(char relkind, const std::string& access_method);
 
 struct PageDifference {
-  std::string kind;     // "page", "all_visible", "nsn", "delete_xid", "sequence", "slru"
+  // What differs: "page" (ordinary content), "all_visible", "nsn", "delete_xid", "sequence" or "slru".
+  std::string kind;
   uint32_t offset = 0;  // Offset of the first differing byte.
 };
 // The sign of a sequence's increment, which is stored only in the catalog. Storage's value may be ahead of the

@@ -25,9 +25,10 @@ class PageserverSource : public vfs::PageSource {
   struct Options {
     PageClient* client = nullptr;
     Lsn start_lsn;  // The LSN at which this compute started.
-    // Returns the LSN at which to read pages (WalRole::read_lsn()). It may be below start_lsn.
+    // Returns the LSN at which to read pages (WalRole::read_lsn()). The result may be below start_lsn.
     std::function<Lsn()> shipped_lsn;
-    // This function and the next call the WalRole methods of the same names (wal_role.h).
+    // to_storage_lsn converts an LSN of the local PostgreSQL to the matching LSN in storage. writes_are_stored returns
+    // false while PostgreSQL may write blocks that storage does not have. Both call WalRole (wal_role.h).
     std::function<Lsn(Lsn)> to_storage_lsn = std::identity();
     std::function<bool()> writes_are_stored = [] { return true; };
     // A second pageserver connection. While it is connected, it carries the prefetch requests that no process is

@@ -23,8 +23,9 @@ class SpinPolicy {
   static constexpr std::chrono::microseconds kSpin{500};
   static constexpr std::chrono::milliseconds kPeriod{200};
 
-  // Returns how long to spin during the next period. Call it once per period with this run's cumulative counters.
-  // `read` is not called while the compute is idle.
+  // Returns how long a process that waits for a commit should spin during the next kPeriod. Call it once per kPeriod
+  // with the cumulative counters. `read` returns the CPU times of the cores, and is not called while the compute is
+  // idle.
   std::chrono::microseconds decide(const vfs::WalChannel::Counts& counts,
                                    const std::function<std::optional<CoreTimes>()>& read) {
     const vfs::WalChannel::Counts last = std::exchange(counts_, counts);

@@ -52,7 +52,8 @@ std::string describe_sequence(ByteView page) {
   return fmt::format("last_value {} and log_cnt {}", tuple.last_value, tuple.log_count);
 }
 
-// A user-defined access method with the handler of a built-in one has that one's page format.
+// An SQL expression for the name of the oldest access method that has the same handler function as `am`. This maps a
+// user-defined access method to the built-in one whose page format it shares.
 constexpr const char* kAccessMethod =
     "(SELECT first.amname FROM pg_am first WHERE first.amhandler = am.amhandler ORDER BY first.oid LIMIT 1)";
 
@@ -93,7 +94,7 @@ Result<Catalog> read_catalog(const EndpointSpec& spec) {
   return catalog;
 }
 
-// One pass of the comparison.
+// One pass that compares the compute's cached pages and file sizes with the pageserver's at one LSN.
 class Round {
  public:
   Round(ComputeRun& compute_run, const Catalog& catalog, Lsn lsn, VerifyReport& report, VerifyProgress& progress)
@@ -168,7 +169,8 @@ class Round {
   Status compare_slru_sizes() {
     HELIUM_ASSIGN(const auto reply, run_.page_client()->call<wire::ListSlruReply>(
                                         wire::ListSlruRequest{0, {std::max(lsn_, run_.role().read_lsn()), lsn_}}));
-    std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;  // Local size and pageserver size.
+    // For each SLRU segment, its size in pages on the compute (first) and on the pageserver (second).
+    std::map<pg::SlruSegment, std::pair<uint32_t, uint32_t>> sizes;
     for (const wire::SlruSize& size : reply.segments) sizes[size.segment].second = size.npages;
     run_.cache()->inspector().visit_files([&](const vfs::CachedFile& file) {
       if (const auto* segment = std::get_if<pg::SlruSegment>(&file.id)) sizes[*segment].first = file.nblocks;

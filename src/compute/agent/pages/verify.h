@@ -27,8 +27,8 @@ namespace helium::agent {
 
 struct VerifyReport {
   struct Difference {
-    std::string what;  // "1663/5/16384 block 7", "pg_xact/0000 page 3"
-    std::string kind;  // page, all_visible, nsn, slru, size, slru_size, error
+    std::string what;  // Where the difference is, such as "1663/5/16384 block 7" or "pg_xact/0000 page 3".
+    std::string kind;  // What differs, such as "page", "all_visible", "nsn", "slru", "size" or "slru_size", or "error".
     std::string detail;
   };
   Lsn lsn;
@@ -39,10 +39,14 @@ struct VerifyReport {
   std::array<uint64_t, pg::kForkCount> blocks_by_fork{};
   uint64_t slru_pages_compared = 0;
   uint64_t slru_segments_compared = 0;
-  uint64_t unlogged_tail_blocks = 0;  // Empty pages past the end of a fork in storage.
-  uint64_t copied_maps = 0;           // map pages that CREATE DATABASE logged without content
-  uint64_t blocks_unclassified = 0;   // Written blocks of relations that are in no catalog.
-  uint64_t unlogged_relations = 0;    // Skipped, because they exist only locally.
+  // The number of empty pages that were never WAL-logged, and that exist only locally at the end of a fork.
+  uint64_t unlogged_tail_blocks = 0;
+  // The number of visibility map and BRIN revmap pages that differ because CREATE DATABASE logged them without content.
+  uint64_t copied_maps = 0;
+  // The number of locally written blocks that were not compared, because no pg_class lists their relation.
+  uint64_t blocks_unclassified = 0;
+  // The number of unlogged relations. They are not compared, because they exist only locally.
+  uint64_t unlogged_relations = 0;
   std::vector<Difference> differences;
 };
 
@@ -53,7 +57,8 @@ struct VerifyProgress {
   std::atomic<uint64_t> blocks_all{0};
 };
 
-// Runs the comparison. The run must be that of a primary whose PostgreSQL accepts connections.
+// Compares the compute's pages with the pageserver's. `compute_run` must be a primary whose PostgreSQL accepts
+// connections.
 Result<VerifyReport> verify_pages(ComputeRun& compute_run, const EndpointSpec& spec, VerifyProgress& progress);
 std::string to_json(const VerifyReport& report);
 

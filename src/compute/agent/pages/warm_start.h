@@ -22,8 +22,9 @@ class WarmStart {
   // Adopts the saved cache if it is still valid, and discards it otherwise. Call it after pgdata is written and before
   // the cache is started.
   void adopt(Lsn start_lsn, const FileRequirements& requirements, vfs::CacheServer& cache);
-  // Starts fetching the blocks that an earlier run listed as frequently used. This happens if prewarming was requested,
-  // or after a cold start that was not requested. Call it once PostgreSQL accepts connections.
+  // Starts fetching the blocks that an earlier run listed as frequently used. It does so if the options request
+  // prewarming, or if no saved cache could be reused although the options allow that. Call it once PostgreSQL accepts
+  // connections.
   void prewarm(const FileRequirements& requirements, vfs::CacheServer& cache) const;
   // Saves the cache, and returns whether that succeeded. Preconditions: PostgreSQL has shut down cleanly, its WAL is
   // committed up to `seal.lsn`, and the cache is stopped.

@@ -115,8 +115,8 @@ Result<vfs::FreeSpace> get_free_space(const fs::path& dir) {
   return free;
 }
 
-// Truncates the saved cache from its end until there is enough space to start. Unlogged tables are dropped last, and
-// only if that frees enough space.
+// Frees disk space by truncating the saved cache until there is enough space to start. If truncating is not enough, it
+// discards the whole saved cache, which loses the unlogged tables. It does nothing if even that would not suffice.
 Status shrink_saved_cache(const fs::path& endpoint_dir) {
   constexpr uint32_t kStepSlots = 1024;
   Result<vfs::SavedCacheDir> saved = vfs::SavedCacheDir::open(endpoint_dir / kSavedCache);
@@ -137,7 +137,8 @@ Status shrink_saved_cache(const fs::path& endpoint_dir) {
 Status check_free_space(const fs::path& endpoint_dir) {
   HELIUM_ASSIGN(const vfs::FreeSpace free, get_free_space(endpoint_dir));
   if (vfs::may_start(free)) return {};
-  // canonical() is not used, because PostgreSQL's user may have no access to the parent directories.
+  // Build an absolute path for the error message. fs::canonical() is not used, because the user that PostgreSQL runs as
+  // may have no access to the parent directories.
   std::error_code path_error;
   const fs::path absolute = fs::absolute(endpoint_dir / "", path_error).lexically_normal().parent_path();
   const std::string shown = (path_error ? endpoint_dir : absolute).string();
@@ -245,7 +246,7 @@ pg::SyntheticCheckpoint make_start_checkpoint(const wire::BootstrapReply& bootst
   checkpoint.this_tli = 1;
   checkpoint.prev_tli = 1;
   checkpoint.full_page_writes = settings.full_page_writes;
-  checkpoint.wal_level = settings.wal_level;  // Part of the WAL record since PostgreSQL 17.
+  checkpoint.wal_level = settings.wal_level;  // Checkpoint records contain it since PostgreSQL 17.
   checkpoint.time = now_seconds;
   checkpoint.oldest_active_xid = 0;  // No transaction is running at a shutdown checkpoint.
   return pg::build_shutdown_checkpoint(bootstrap.lsn, bootstrap.prev_record_start, checkpoint,

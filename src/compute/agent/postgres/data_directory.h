@@ -91,8 +91,8 @@ bool is_safe_relative_path(std::string_view path);
 // read WAL. `pgdata` must not exist.
 Status write_trial_directory(const std::filesystem::path& pgdata, const PgSettings& settings, int pg_version);
 
-// Writes sparse segment files into `pg_wal`, in which only the pieces use disk space. Space for further WAL is reserved
-// separately (compute/vfs/shared/wal_reserve.h).
+// Writes the given pieces of WAL into segment files in `pg_wal`. The files are sparse, so only these bytes use disk
+// space. Space for further WAL is reserved separately (compute/vfs/shared/wal_reserve.h).
 Status write_wal_segments(const std::filesystem::path& pg_wal, const std::vector<pg::WalPiece>& pieces);
 
 }  // namespace helium::agent

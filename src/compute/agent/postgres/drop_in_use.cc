@@ -7,9 +7,10 @@
 namespace helium::agent {
 namespace {
 
-// DROP OWNED revokes only what an object's owner has granted. This query writes statements for the grants to or by the
-// role {0} that have another grantor. Only the grantor can revoke those, and it needs USAGE on the schema to name the
-// object. Grants that depend on others come first, so that each grantor still has its grant option at its turn.
+// This query generates REVOKE statements for the grants to or by the role {0} whose grantor is not the object's owner.
+// DROP OWNED does not revoke such grants. Only the grantor can, so each statement runs as the grantor, which is given
+// USAGE on the schema temporarily if it needs that to name the object. Grants that depend on other grants are revoked
+// first, so that each grantor still has its grant option when its statement runs.
 constexpr const char* kRevokeOtherGrants = R"(
   WITH acls (classid, objid, objsubid, kind, owner, acl) AS (
     SELECT tableoid, oid, 0, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, relowner, relacl FROM pg_class
@@ -37,9 +38,10 @@ constexpr const char* kRevokeOtherGrants = R"(
   FROM grants, pg_identify_object(classid, objid, 0) o,
        LATERAL (SELECT NOT has_schema_privilege(grantor, o.schema::regnamespace::oid, 'USAGE') AS lacks_usage) u)";
 
-// A function with SECURITY DEFINER, a view or an index expression runs with its owner's rights. So the objects of a
-// tenant's role must never be reassigned to a superuser, or to a role that can use the server's files or programs. Up
-// to PostgreSQL 15, a role with CREATEROLE can grant those rights. {0} is the role, {1} is kIsSuperuser.
+// This query generates the statement that reassigns the objects of the role {0} to the database's owner, or to the role
+// helium_orphans if that owner is too privileged. SECURITY DEFINER functions, views and index expressions run with
+// their owner's rights. So a tenant's objects must never pass to a superuser, or to a role that can use the server's
+// files or programs. Up to PostgreSQL 15, a role with CREATEROLE can obtain those rights. {1} is kIsSuperuser.
 constexpr const char* kReassignOwned = R"(
   WITH dangerous AS (SELECT oid FROM pg_authid
                      WHERE rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')
@@ -64,8 +66,8 @@ Status run_generated(PgConnection& connection, const std::string& query) {
   return {};
 }
 
-// Sets the flags by updating the pg_database row directly, because ALTER DATABASE ends the session for a database that
-// an interrupted DROP has left invalid.
+// Applies `flags`, such as "datallowconn = true", by updating the database's pg_database row directly. ALTER DATABASE
+// is not used, because it ends the session if an interrupted DROP DATABASE has left the database invalid.
 Status set_database_flags(PgConnection& main, const std::string& database, std::string_view flags) {
   HELIUM_TRY(run_api_statement(main, fmt::format("UPDATE pg_database SET {} WHERE oid = {}", flags, database)));
   return {};
@@ -136,7 +138,8 @@ Status drop_role_and_dependencies(const HostPort& postgres, PgConnection& main, 
   HELIUM_TRY(
       remove_role_dependencies(main, role));  // This handles shared objects: databases, tablespaces and memberships.
   HELIUM_TRY(run_generated(main, fmt::format("SELECT 'DROP ROLE ' || {}::regrole", role)));
-  return terminate_processes(main, sessions);  // The first call missed logins that were still in progress.
+  // Terminate the role's sessions again, because a login that was in progress the first time may have completed since.
+  return terminate_processes(main, sessions);
 }
 
 // Prepared transactions and subscriptions can be removed only from inside their database.
@@ -186,7 +189,8 @@ Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid) {
   const std::string flags_query = "SELECT format('datistemplate = %L, datallowconn = %L', datistemplate, datallowconn)";
   HELIUM_ASSIGN(const auto flags, run_api_statement(main, flags_query + row));
   if (flags.empty()) return {};
-  // DROP DATABASE drops logical slots, but refuses an active one. Its client must not be able to connect again.
+  // DROP DATABASE fails if one of the database's logical replication slots is in use. So forbid new connections, which
+  // keeps the slots' clients from reconnecting, and then terminate those clients.
   HELIUM_TRY(set_database_flags(main, database, "datistemplate = false, datallowconn = false"));
   Status done = terminate_processes(main, "SELECT active_pid FROM pg_replication_slots WHERE datoid = " + database);
   if (done) done = run_generated(main, "SELECT format('DROP DATABASE %I WITH (FORCE)', datname)" + row);

@@ -17,7 +17,8 @@ namespace {
 
 constexpr std::chrono::seconds kClientGracePeriod{3};
 constexpr std::chrono::milliseconds kStopCheckInterval{250};
-// After the shutdown checkpoint, only the archiver can still be waited for, and the next start continues its work.
+// The shorter stall timeout that applies once the shutdown checkpoint is written. PostgreSQL can then be waiting only
+// for the archiver, which is safe to interrupt because the next start resumes archiving.
 constexpr std::chrono::seconds kStallTimeoutAfterCheckpoint{5};
 
 // Tests shorten the timeout with HELIUM_STOP_STALL_SECONDS.
@@ -54,7 +55,8 @@ bool FastStop::is_stalled(Clock::time_point now, uint64_t storage_progress) {
     has_progressed = true;
   }
 
-  // A process counts only from its second check on, so that a stream of refused connections is not taken for progress.
+  // Progress means that a child process has written more bytes since the previous check. New processes are ignored, so
+  // that short-lived backends that only refuse a connection are not taken for progress.
   const std::map<pid_t, uint64_t> before = std::exchange(written_bytes_, {});
   for (const pid_t child : children_of(postmaster_)) {
     const uint64_t written = written_bytes_[child] = bytes_written_by(child);

@@ -1,9 +1,10 @@
-// Watches a fast shutdown of PostgreSQL, so that no client delays it and only a stalled one becomes an immediate one.
+// Watches a fast shutdown of PostgreSQL. It keeps clients from delaying the shutdown, and reports when the shutdown has
+// stalled and should be turned into an immediate shutdown.
 //
 // Clients get a few seconds to finish. After that, every process that still has a network connection is disconnected
-// and terminated (compute/vfs/preload/postgres/shutdown.h). The shutdown itself may take any time while it makes
-// progress.
-// Ownership: a plain value. Errors: none; a process that cannot be inspected shows no progress. Threads: one.
+// and terminated (compute/vfs/preload/postgres/shutdown.h). The shutdown has no time limit while it makes progress.
+// Ownership: a plain value. Errors: none; a process that cannot be inspected shows no progress.
+// Threads: not thread-safe.
 
 #pragma once
 

@@ -27,8 +27,9 @@ Result<FileRequirements> fetch_files(PageClient& client, Lsn lsn, const Endpoint
       return fail(std::move(batch).error().context(fmt::format("get the files of the timeline at {}", to_string(lsn))));
     for (const wire::BootstrapPiece& piece : batch->pieces) {
       if (spec.mode != EndpointMode::kPrimary && pg::auxiliary_kind(piece.path) != pg::AuxiliaryKind::kNone) {
-        if (!spec.warm_start.prewarms)
-          return files.finish();  // The two-phase files come first, so all have been received.
+        // Unless it prewarms, a read-only compute needs only the two-phase files. The pageserver sends them before any
+        // auxiliary file, so all of them have arrived.
+        if (!spec.warm_start.prewarms) return files.finish();
         if (piece.path != pg::kHotBlocksFile) continue;
       }
       HELIUM_TRY(files.add(piece));
@@ -110,8 +111,9 @@ PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std:
                                              const vfs::CacheServer& cache) const {
   command.arguments = arguments;
   command.environment = cache.child_environment();
-  // Sets the default host for dblink and postgres_fdw. They must use TCP, because the Unix socket trusts the clients
-  // that the agent and the proxy let in. PGPORT is not set, because it would apply to other hosts too.
+  // Sets the default host, so that dblink and postgres_fdw connect over TCP. They must not use the Unix socket, which
+  // may require no password because it is meant only for the agent and the proxy. PGPORT is not set, because it would
+  // apply to connections to other hosts too.
   command.environment.push_back("PGHOST=" + spec_.pg_address.host);
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();

@@ -25,16 +25,17 @@ class LocalFiles {
  public:
   explicit LocalFiles(const EndpointSpec& spec) : spec_(spec) {}
 
-  // Does the steps that do not need storage: it loads the ALTER SYSTEM settings, predicts PostgreSQL's arguments and
-  // writes pg_hba.conf. Afterwards any thread may call predicted_command(). That command is final unless the timeline
-  // requires higher settings.
+  // Does the preparation that needs no storage server: it loads the ALTER SYSTEM settings, predicts PostgreSQL's
+  // arguments and writes pg_hba.conf. Afterwards any thread may call predicted_command(). The prediction is right
+  // unless the timeline's state forces a setting to be raised, for example max_prepared_transactions.
   Status begin();
   // Fills the empty pgdata, and registers the directories and SLRU segments with the cache.
   Status write(const wire::BootstrapReply& bootstrap, const std::optional<RecoveryStart>& recovery, PageClient& client,
                vfs::CacheServer& cache);
 
-  // These two methods complete a `command` that has only the program, the library and the log. predicted_command() uses
-  // the predicted arguments, and command() the final ones.
+  // These two methods add the arguments, environment and descriptors to a `command` that names only the postgres
+  // binary, the preloaded library and the log. predicted_command() uses the arguments that begin() predicted, and
+  // command() uses the final ones.
   PostgresCommand predicted_command(PostgresCommand command, const vfs::CacheServer& cache) const {
     return complete_command(std::move(command), predicted_arguments_, cache);
   }

@@ -47,7 +47,7 @@ std::vector<std::string> clean_environment() {
     const std::string_view text(*entry);
     const bool drop = text.starts_with("LD_") || text.starts_with("PG") || text.starts_with("HELIUM_") ||
                       text.starts_with("LC_") || text.starts_with("LANG") || text.starts_with("TZ=");
-    // The object store keys give access to every tenant's data.
+    // Hide the object store credentials from PostgreSQL, because they give access to every tenant's data.
     const bool is_key = text.starts_with("AWS_ACCESS_KEY_ID=") || text.starts_with("AWS_SECRET_ACCESS_KEY=") ||
                         text.starts_with("AWS_SESSION_TOKEN=");
     if (!drop && !is_key) result.emplace_back(text);

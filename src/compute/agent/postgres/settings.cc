@@ -56,7 +56,7 @@ bool valid_name(std::string_view name) {
                              [&](unsigned char c) { return letter(c) || std::isdigit(c) || c == '$' || c == '.'; });
 }
 
-constexpr int32_t kWalLevelReplica = 1;  // WalLevel
+constexpr int32_t kWalLevelReplica = 1;  // The values of PostgreSQL's enum WalLevel.
 constexpr int32_t kWalLevelLogical = 2;
 
 // Defaults that precede the user's settings in postgresql.conf. They are what initdb writes for this cluster, and what
@@ -114,7 +114,8 @@ std::vector<Minimum> minimums_of(const SettingsInput& input) {
     minimums.back() = {"max_replication_slots", 10, false, input.minimums.replication_origins, "replication origins"};
   if (input.mode != EndpointMode::kStandby) return minimums;
   constexpr pg::ServerLimits kDefaultLimits = {100, 8, 10, 0, 64};
-  minimums.erase(minimums.begin());  // The primary's limit already covers all prepared transactions.
+  // Drop the minimum for max_prepared_transactions. The loop below adds the primary's value, which is high enough.
+  minimums.erase(minimums.begin());
   for (size_t i = 0; i < kDefaultLimits.size(); ++i)
     minimums.push_back({pg::kServerLimitNames[i], kDefaultLimits[i], false, input.minimums.primary_limits[i],
                         "as the primary's limit"});
@@ -128,7 +129,9 @@ std::map<std::string, std::string> recovery_settings(const SettingsInput& input)
       {"hot_standby", "on"}, {"recovery_target_timeline", "current"}, {"wal_retrieve_retry_interval", "1d"}};
   if (input.pg_version <= 15) settings["promote_trigger_file"] = "";
   if (input.mode == EndpointMode::kStatic) return settings;
-  settings["primary_conninfo"] = "host=/proc/self/cwd/.. port=1 user=cloud_admin";  // kRelaySocket
+  // The walreceiver runs in pgdata, so this host and port name the agent's Unix socket kRelaySocket in the parent
+  // directory.
+  settings["primary_conninfo"] = "host=/proc/self/cwd/.. port=1 user=cloud_admin";
   settings["wal_retrieve_retry_interval"] = "100ms";
   settings["wal_receiver_status_interval"] = "1s";
   settings["wal_receiver_timeout"] = "0";
@@ -165,7 +168,7 @@ Status apply_setting(const std::string& name, const std::string& value, bool is_
     if (!is_from_auto_conf && (!number || *number < 0)) {
       return fail(ErrorCode::kInvalid, fmt::format("setting {} = '{}' must be a non-negative integer", name, value));
     }
-    // An ALTER SYSTEM value in a format that only PostgreSQL parses counts as 0, so the minimum applies.
+    // If the agent cannot parse an ALTER SYSTEM value, it assumes 0, so the required minimum overrides the value.
     minimum->configured = number.value_or(0);
     minimum->is_from_auto_conf = is_from_auto_conf;
   } else if (name == "full_page_writes") {
@@ -176,7 +179,7 @@ Status apply_setting(const std::string& name, const std::string& value, bool is_
     result.wal_level = lower(trim(value)) == "logical" ? kWalLevelLogical : kWalLevelReplica;
     effective.wal_level_from_auto_conf = is_from_auto_conf;
   } else if (name == "archive_mode") {
-    result.archives = parse_bool(value).value_or(true);  // A value that is not a boolean is "always".
+    result.archives = parse_bool(value).value_or(true);  // The only valid non-boolean value is "always".
   } else if (name == "summarize_wal") {
     result.summarizes = parse_bool(value).value_or(false);
   } else if (name == "hot_standby_feedback") {
@@ -206,11 +209,12 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
           "# Storage is remote, and serves many reads concurrently\n"
           "effective_io_concurrency = 64\n"
           "maintenance_io_concurrency = 64\n";
-  // Each I/O worker performs only one read at a time.
+  // Each I/O worker performs only one read at a time, so many workers are needed to read from storage concurrently.
   if (input.pg_version >= 18)
     conf += fmt::format("io_workers = {}\n", std::clamp(4 * std::thread::hardware_concurrency(), 8u, 32u));
   conf += "\n# Send the WAL of a bulk load while more is being written\nwal_writer_delay = 10ms\n";
-  // Autovacuum's schedule begins again at each start, and takes one naptime to reach every database.
+  // Autovacuum restarts its schedule at each start, and needs one autovacuum_naptime to visit every database. Shorten
+  // that time if the endpoint could be suspended sooner.
   if (input.suspend_timeout_seconds > 0 && input.suspend_timeout_seconds < 120) {
     conf += fmt::format("\n"
                         "# Let autovacuum visit every database before the endpoint is suspended\n"
@@ -262,7 +266,8 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     if (effective.wal_level_from_auto_conf) force("wal_level", "logical");
     result.wal_level = kWalLevelLogical;
   }
-  // By default, pg_cron jobs connect to the port stored in the catalog, which on a branch is the parent's port.
+  // By default, pg_cron runs a job by connecting to the port stored in cron.job. A branch inherits the port of its
+  // parent's endpoint there, so its jobs would run on the parent. Background workers run them locally instead.
   if (has_name(effective.preloaded, "pg_cron") && !effective.cron_workers_chosen) {
     conf += "\n"
             "# Run jobs on this server, regardless of the host and port in cron.job\n"

@@ -31,11 +31,15 @@ inline constexpr const char* kRelaySocket = ".s.PGSQL.1";
 
 // The minimum settings that the timeline's state requires.
 struct SettingMinimums {
-  int32_t replication_origins = 0;  // Origins with saved progress. PostgreSQL must have capacity for all of them.
+  // The number of replication origins with saved progress. PostgreSQL must have capacity for all of them.
+  int32_t replication_origins = 0;
   int32_t replication_slots = 0;
-  bool logical_decoding = false;      // True if at least one slot is logical.
-  int32_t prepared_transactions = 0;  // Two-phase files at the start. PostgreSQL must recover all of them.
-  pg::ServerLimits primary_limits{};  // Standbys only: the primary's limits.
+  bool logical_decoding = false;  // True if at least one slot is logical.
+  // The number of prepared transactions at the start LSN. max_prepared_transactions must be at least this high.
+  int32_t prepared_transactions = 0;
+  // Standbys only: the primary's values of the settings that must be at least as high on a standby (max_connections
+  // etc.).
+  pg::ServerLimits primary_limits{};
 };
 
 struct SettingsInput {
@@ -55,11 +59,12 @@ struct PgSettings {
   std::vector<std::string> command_line;  // "-c", "name=value", …
   // This field and the next go into the checkpoint record that the agent builds for the start.
   bool full_page_writes = false;
-  int32_t wal_level = 1;      // 1 replica, 2 logical
-  pg::ServerLimits limits{};  // Used by standbys only.
+  int32_t wal_level = 1;  // 1 replica, 2 logical
+  // Standbys only: this server's values of the settings that must not be below the primary's (max_connections etc.).
+  pg::ServerLimits limits{};
   bool archives = false;
   bool summarizes = false;
-  bool sends_feedback = false;  // hot_standby_feedback
+  bool sends_feedback = false;  // True if hot_standby_feedback is on.
 };
 
 // Rejects a setting whose name or value is not allowed. The error is one line that explains what to do.

@@ -160,7 +160,8 @@ TEST(Settings, EachVersionGetsOnlySettingsThatItSupports) {
   EXPECT_FALSE(make_settings(input));
 }
 
-// Storage replays all built-in resource managers, so their records need no page images.
+// Helium does not need wal_consistency_checking to add page images to WAL records, because storage can replay the
+// records of all built-in resource managers.
 TEST(Settings, ConsistencyCheckingIsSetOnlyByTheUser) {
   const Result<PgSettings> settings = make_settings(with({}));
   ASSERT_TRUE(settings);

@@ -97,8 +97,8 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
     const pid_t ended = ::waitpid(pid, nullptr, WNOHANG);
     read_some();
     if (ended == pid) {
-      // Between two polls, the server may have started and failed at the trial's blank control file. That counts as
-      // success.
+      // The server may have passed all checks of its settings and exited before a poll saw its lock file. It then
+      // failed only because the trial directory's control file names no checkpoint, which counts as success.
       trial.would_run = trial.output.contains("FATAL:  control file contains invalid checkpoint location");
       return trial;
     }
@@ -137,7 +137,8 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
       .unblock_signals = true,
       .default_sigpipe = true,
       .user = user ? std::optional(process::user_ids_with_groups(*user)) : std::nullopt,
-      .failure_prefix = "FATAL:  ",  // The failure is then parsed like one of PostgreSQL's.
+      // A failure to launch postgres is printed with this prefix, so that it is parsed like an error from PostgreSQL.
+      .failure_prefix = "FATAL:  ",
   };
   HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
 

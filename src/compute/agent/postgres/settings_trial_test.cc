@@ -55,7 +55,8 @@ TEST_F(SettingsTrial, SettingsThatPostgresAcceptsPass) {
   EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
 }
 
-// The trial never sees the lock file, as can happen on a machine that is too busy to poll in time.
+// A wrapper script runs postgres in another directory, so that try_settings() never sees postmaster.pid. The same can
+// happen on a busy machine, if postgres exits between two polls.
 TEST_F(SettingsTrial, APostgresThatExitsBetweenTwoPollsPasses) {
   const std::filesystem::path program = dir_ / "postgres", unseen = dir_ / "unseen";
   std::filesystem::create_directory(unseen);

@@ -26,7 +26,8 @@ Fd lock_segments(const std::string& path) {
 }  // namespace
 
 SharedMemoryDir::SharedMemoryDir() {
-  for (int tries = 0; tries < 3 && !fd_; ++tries) {  // Another agent may remove it as an orphan before it is locked.
+  // Retry, because another agent's remove_orphans() may delete the new directory before it is locked here.
+  for (int tries = 0; tries < 3 && !fd_; ++tries) {
     path_ = std::string(kSegmentsPrefix) + "XXXXXX";
     if (::mkdtemp(path_.data()) != nullptr) fd_ = lock_segments(path_);
   }

@@ -27,7 +27,8 @@ class SharedMemoryDir {
 
   const Fd& fd() const { return fd_; }  // Invalid if the directory could not be created.
 
-  // Removes this user's directories whose agent was also killed. Any thread may call it.
+  // Removes this user's shared memory directories that no process has locked. They are left behind when an agent is
+  // killed along with its PostgreSQL. Any thread may call it.
   static void remove_orphans();
   // Calls remove_orphans() if /dev/shm is more than half full, because orphans might then keep PostgreSQL from
   // starting.

@@ -65,8 +65,8 @@ std::vector<Bytes> encode_file_changes(const FileChanges& changes, const pg::Aux
     messages.push_back(pg::encode_auxiliary_message(message, key));
   };
   for (const auto& [path, content] : changes) {
-    // A file that is sent in several pieces is removed first. Otherwise a crash between two pieces could mix them with
-    // the pieces of an earlier file of the same size.
+    // If a file needs several messages, first log a message that deletes storage's old version. Otherwise a crash
+    // between two messages could leave new pieces mixed with the pieces of an old version of the same size.
     if (!content || content->size() > pg::kAuxiliaryPieceMax) add({path, true, {}});
     if (content) pg::visit_auxiliary_messages(path, *content, add);
   }
@@ -93,7 +93,8 @@ Result<ShutdownWal> build_shutdown_wal(const fs::path& pgdata, Lsn end_of_wal, i
   ShutdownWal last{{}, end_of_wal};
   if (!control.is_shut_down()) return last;
 
-  // Each record points to the start of the previous one, so the last existing record must be the shutdown checkpoint.
+  // The first appended record needs the start LSN of the last existing record for its xl_prev. That should be the
+  // shutdown checkpoint, so check that the checkpoint record ends exactly at the end of WAL.
   Lsn prev = control.checkpoint_lsn();
   std::byte length[sizeof(uint32_t)];
   LocalWal wal(pgdata / "pg_wal");

@@ -44,7 +44,8 @@ Status disable_saved_settings(const fs::path& endpoint_dir) {
 
 Status restore_saved_settings(const fs::path& endpoint_dir) {
   if (::access((endpoint_dir / kDisabledSettingsFile).c_str(), F_OK) != 0) return {};
-  // ALTER SYSTEM may have written a new file just before the agent saw that the server was running.
+  // While the old settings were disabled, ALTER SYSTEM may have saved a new file, just before the agent saw that the
+  // server was running. Keep the new file in that case, and mark the old one as rejected.
   const bool is_replaced = ::access((endpoint_dir / kSavedSettingsFile).c_str(), F_OK) == 0;
   return rename_settings_file(endpoint_dir, kDisabledSettingsFile,
                               is_replaced ? kRejectedSettingsFile : kSavedSettingsFile);

@@ -31,7 +31,8 @@ struct SavedSettings {
 // Reads the saved settings. The result is empty if there is no file.
 Result<SavedSettings> load_saved_settings(const std::filesystem::path& endpoint_dir);
 
-// Renames the file, so that the next run starts without these settings.
+// Renames the saved postgresql.auto.conf to kDisabledSettingsFile, so that the next run starts without the ALTER SYSTEM
+// settings.
 Status disable_saved_settings(const std::filesystem::path& endpoint_dir);
 // Undoes disable_saved_settings(), if it was called. If ALTER SYSTEM has written a newer file since, the disabled file
 // is renamed to kRejectedSettingsFile instead.

@@ -7,7 +7,7 @@ namespace helium::agent {
 
 std::optional<Bytes> lagging_sequence_tuple(ByteView page) {
   if (page.size() != pg::kBlockSize || !pg::page_header_valid(page)) return {};
-  if (!pg::page_lsn(page).is_valid()) return {};  // never logged
+  if (!pg::page_lsn(page).is_valid()) return {};  // A page without an LSN was never WAL-logged.
   const std::optional<pg::SequenceTuple> tuple = pg::find_sequence_tuple(page);
   if (!tuple || tuple->log_count == 0) return {};
   const ByteView bytes = page.subspan(tuple->offset, tuple->length);

@@ -11,7 +11,7 @@ namespace {
 
 constexpr size_t kSpecialAt = pg::kBlockSize - 8;
 constexpr size_t kTupleAt = kSpecialAt - 48;
-constexpr size_t kDataAt = 24;  // Offset within the tuple.
+constexpr size_t kDataAt = 24;  // The offset of the sequence's columns from the start of the tuple (t_hoff).
 
 Bytes sequence_page(int64_t last_value, int64_t log_count) {
   Bytes page(pg::kBlockSize);
@@ -52,7 +52,8 @@ TEST(Sequences, OtherPagesAreSkipped) {
   EXPECT_FALSE(lagging_sequence_tuple(page));
 }
 
-// No item pointer may cause a read outside the page. The sanitizers check this.
+// However the item pointer or t_hoff is corrupted, the parser must not read outside the page. The test has no
+// assertions, and relies on the sanitizers to detect such a read.
 TEST(Sequences, DamagedItemsAreLeftOut) {
   for (uint32_t bit = 0; bit < 32; ++bit) {
     Bytes page = sequence_page(7, 26);

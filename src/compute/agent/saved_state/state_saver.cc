@@ -130,8 +130,8 @@ FileChanges StateSaver::pending_changes() const {
   return changes;
 }
 
-// Returns the list of hot blocks if it has changed. No list is saved during prewarm, because the list being prewarmed
-// is more complete.
+// Returns the list of frequently used blocks as a file to save, or nothing if the list is unchanged. It also returns
+// nothing while the cache is being prewarmed from the previously saved list, which is more complete than a new one.
 FileChanges StateSaver::hot_blocks() const {
   if (!spec_.warm_start.saves_cache || !ready_ || cache_.metrics().prewarm.state == vfs::PrewarmState::kRunning)
     return {};
@@ -174,8 +174,9 @@ std::vector<Bytes> StateSaver::shutdown_messages(Lsn end_of_wal) {
   FileChanges changes;
   if (spec_.warm_start.saves_cache)
     store(changes[pg::kCacheTokenFile].emplace(sizeof cache_token_).data(), cache_token_);
-  // If PostgreSQL never accepted connections, save nothing else. The start may have been an attempt without the ALTER
-  // SYSTEM settings, and the state that depends on them, such as the archiver's position, must not be deleted.
+  // If PostgreSQL never accepted connections, save only the cache token. This start may have been a retry without the
+  // ALTER SYSTEM settings, such as archive_mode. Saving now would delete state that depends on those settings, such as
+  // the archiver's position.
   if (!has_served_) return encode_file_changes(changes, files_.message_key());
   changes.merge(pending_changes());
   changes.merge(hot_blocks());

@@ -32,12 +32,14 @@ class StateSaver {
 
   // Converts the state restored from storage into the files that PostgreSQL expects. Call it before PostgreSQL starts.
   Status start(PageClient& client, Lsn start_lsn);
-  // Returns true when the work that must precede the first client has finished or failed. Call it repeatedly once
-  // PostgreSQL accepts connections. The first call starts the thread.
+  // Returns true once clients may be let in. Before that, the thread makes one attempt to disable inherited
+  // subscriptions, set cloud_admin's password and save pending state. Call it repeatedly once PostgreSQL accepts
+  // connections. The first call starts the thread.
   bool is_ready();
   // Stops the thread. Call it after PostgreSQL has exited.
   void stop();
-  // Returns the main data of the final logical messages. Call it after stop().
+  // Returns the state to save at a clean stop, as the main data of logical message records that the caller appends to
+  // WAL. Call it after stop().
   std::vector<Bytes> shutdown_messages(Lsn end_of_wal);
   // Returns the random number that is stored both in WAL and in the saved cache, to show that they belong together.
   uint64_t cache_token() const { return cache_token_; }

@@ -19,7 +19,8 @@ constexpr const char* kNoLoggingSettings = R"(
   SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed'; SET synchronous_commit = local;
   SET statement_timeout = 0; SET idle_session_timeout = 0; SET lock_timeout = '10s')";
 
-// A row's SCRAM verifier. It is empty for no password and for an MD5 one, which does not work here.
+// An SQL expression for the SCRAM verifier in a pg_authid row. It yields '' if the role has no password, or has an MD5
+// password, which Helium does not support.
 constexpr const char* kUsableVerifier =
     "CASE WHEN starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512 THEN rolpassword ELSE '' END";
 
@@ -93,8 +94,8 @@ class CatalogChange {
                            change_.value("no_login", false) ? "NOLOGIN" : "LOGIN",
                            createrole_is_safe ? " CREATEROLE" : "", options));
   }
-  // Does nothing unless the role still has the verifier that is to be replaced. The role is named by its oid, because
-  // its name may be invalid UTF-8.
+  // Sets a role's password verifier, but only if the current one equals the change's field "replaces". The role is
+  // identified by its oid, because its name may be invalid UTF-8.
   Status set_password() {
     return run(fmt::format("UPDATE pg_authid SET rolpassword = nullif({}, '') WHERE {} = {} AND NOT rolsuper "
                            "AND oid = {}",
@@ -150,9 +151,10 @@ class CatalogChange {
     return fail(ErrorCode::kExists, fmt::format("{} was renamed in PostgreSQL", name.identifier()),
                 "Make the change with SQL.");
   }
-  // Checks that a change with the field "replaces" does not undo what SQL did after the change was requested. With an
-  // oid, that object must exist, and the expression `value` must yield the old or the new value. Without an oid, the
-  // name must be free, unless an earlier attempt created the object.
+  // Checks that a requested change would not overwrite something that a user has done with SQL since the request. Only
+  // changes with the field "replaces" (the expected old value) are checked. If the change has an oid, that object must
+  // exist, and the SQL expression `value` must yield the old value or `new_value`. Otherwise the name must be unused,
+  // or its object must already have `new_value`, as it does after an earlier attempt of the same change.
   Status check_unchanged(std::string_view catalog, std::string_view column, const SqlName& name, std::string_view value,
                          const std::string& new_value) {
     if (!change_.contains("replaces")) return {};
@@ -236,7 +238,8 @@ Status change_catalog(const HostPort& postgres, PgConnection& connection, std::s
   HELIUM_TRY(connection.query("SET client_encoding = UTF8"));
   try {
     const nlohmann::json body = nlohmann::json::parse(changes_json);
-    // PostgreSQL itself records the id of the last request, as a setting of cloud_admin that nothing else reads.
+    // Skip a request that has already been applied. For this, the id of the last applied request is stored in
+    // PostgreSQL, as a role setting of cloud_admin that has no other purpose.
     const std::string id = body.value("id", "");
     const char* setting = body.value("is_first_start", false) ? "helium.last_first_start" : "helium.last_change";
     if (!id.empty()) {
@@ -251,7 +254,7 @@ Status change_catalog(const HostPort& postgres, PgConnection& connection, std::s
       HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET {} = {}", setting, sql_quoted(id, '\''))));
     return {};
   } catch (const nlohmann::json::exception&) {
-    // The exception's message is not used, because it may contain a verifier.
+    // The exception's message is not used, because it may quote a password verifier from the request.
     return fail(ErrorCode::kInvalid, R"(the body must be {"changes": [{"op": …, "name": …}, …]})");
   }
 }
@@ -260,7 +263,7 @@ std::string catalog_query(std::string_view lsn) {
   return fmt::format(kListCatalog, lsn, kUsableVerifier, wire::kCatalogEntries);
 }
 
-// The LSN is read first, so that the list is at least as new as it.
+// The flush LSN is read before the roles and databases, so the returned list includes all changes up to that LSN.
 Result<std::string> catalog_json(PgConnection& connection) {
   constexpr const char* kLsn = "SELECT CASE WHEN pg_is_in_recovery() THEN '0/0' ELSE pg_current_wal_flush_lsn() END";
   HELIUM_ASSIGN(const auto lsn, connection.query(kLsn));

@@ -17,7 +17,8 @@ class ProgressCheck {
  public:
   explicit ProgressCheck(const Compute& compute) : compute_(compute) {}
 
-  // Takes the same locks as a status request, so it blocks if one of them is never released.
+  // Returns true if the agent has made progress since the last call. It deliberately takes the same locks as a status
+  // request, so that a deadlock on one of them also stops the heartbeat.
   bool has_advanced() {
     const auto now = std::chrono::steady_clock::now();
     if (compute_.is_saving()) return now - saving_since_ < kSaveTimeout;

@@ -296,7 +296,8 @@ std::string status_json(const Compute& compute) {
       {"postgres_pid", state.postgres_pid},
       {"restarts", state.restarts},
       {"start_milliseconds", state.start_milliseconds},
-      // This route needs no token. The lines after the first are from PostgreSQL's log, which may contain statements.
+      // Anyone may request the status without a token. So with authentication on, return only the error's first line.
+      // The other lines come from PostgreSQL's log, which may contain users' statements.
       {"error", auth::is_enabled() ? state.error.substr(0, state.error.find('\n')) : state.error},
       {"notices", state.notices},
   };

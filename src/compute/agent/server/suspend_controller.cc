@@ -21,8 +21,8 @@ namespace {
 constexpr std::chrono::milliseconds kMaxPollInterval{1000};
 constexpr std::chrono::milliseconds kOpeningPoll{2};  // Used while a proxy is waiting for PostgreSQL to start.
 constexpr std::chrono::milliseconds kVoteTimeout{2000};
-// Maximum age of the agent's session. A statement that copies or drops its database waits only five seconds for it to
-// close.
+// The agent closes its own PostgreSQL session after this time. An open session blocks CREATE DATABASE or DROP DATABASE
+// from copying or dropping the session's database, and those statements wait only five seconds.
 constexpr std::chrono::milliseconds kSessionMaxAge{2000};
 
 }  // namespace
@@ -189,8 +189,9 @@ bool SuspendController::quiesce_proxies() {
   return quiesce_.state() == wire::Quiesce::State::kAgreed;
 }
 
-// Tries to suspend the endpoint, and returns true if the stop was requested. Activity is checked after the roles are
-// read. If there was none, no client that bypasses the proxies can have changed the roles.
+// Tries to suspend the endpoint, and returns true if it requested PostgreSQL to stop. It reads the roles to save for
+// the proxy first, and checks for activity afterwards. If there was no activity, the roles that it read are still
+// current, even if some clients connect directly and not through a proxy.
 bool SuspendController::try_suspend() {
   bool is_suspending = quiesce_proxies();
   if (is_suspending) {

@@ -30,7 +30,7 @@ Result<Lsn> Lease::request_lease(Lsn lsn) {
   if (is_standby)
     request["standby"] = spec_.name;
   else if (!valid_until().empty())
-    request["renewal"] = true;  // Renews exactly the LSN that was granted.
+    request["renewal"] = true;  // Keeps the pageserver from rounding the already leased LSN down again.
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has granted a lease");
   for (const HostPort& api : peers_.pageserver_apis()) {
     const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeaseTimeout));

@@ -20,7 +20,9 @@ Result<std::vector<OpenTransactions::Lock>> locks_of_prepared(const redo::XactPr
   constexpr uint32_t kAccessExclusive = 8;
   const auto aligned = [](uint64_t size) { return (size + 7) & ~uint64_t{7}; };
 
-  // The header counts the arrays that follow it: subtransactions, two of relations, two of statistics, invalidations.
+  // The two-phase header holds the lengths of the arrays that follow it: subtransaction ids, relations to drop on
+  // commit and on abort, statistics to drop on commit and on abort (since PostgreSQL 15), and invalidation messages.
+  // `element_sizes` holds the bytes per element of each array.
   const size_t statistics_size = pg_version >= 18 ? 16 : 12;
   const std::vector<size_t> element_sizes = pg_version >= 15
                                                 ? std::vector<size_t>{4, 12, 12, statistics_size, statistics_size, 16}
@@ -44,7 +46,7 @@ Result<std::vector<OpenTransactions::Lock>> locks_of_prepared(const redo::XactPr
     if (kind == kEndRecord) return locks;
     if (kind != kLockRecord) continue;
     const uint32_t database = data.u32(), relation = data.u32();
-    data.raw(6);  // the other two fields of the lock tag
+    data.raw(6);  // Skip locktag_field3 and locktag_field4.
     const uint8_t tag_type = data.u8();
     data.u8();  // the lock method
     if (data.u32() != kAccessExclusive || tag_type != kRelationLockTag) continue;
@@ -132,8 +134,8 @@ std::optional<OpenTransactions> OpenTransactionScan::finish(const pg::Checkpoint
     open.locks = prepared_locks_;
   } else {
     if (!std::ranges::all_of(snapshots_, &redo::RunningXacts::subxid_overflow)) return std::nullopt;
-    // Use the first RUNNING_XACTS record whose next xid has reached the checkpoint's. The checkpoint logs such a record
-    // itself. An older one may lack transactions that precede next_xid.
+    // Use the first RUNNING_XACTS record whose next xid is at least the checkpoint's next xid. PostgreSQL logs such a
+    // record during the checkpoint. An earlier record may lack transactions that began before the checkpoint.
     const auto snapshot = std::ranges::find_if(
         snapshots_, [&](const redo::RunningXacts& each) { return !xid_precedes(each.next_xid, open.next_xid); });
     if (snapshot == snapshots_.end()) return std::nullopt;

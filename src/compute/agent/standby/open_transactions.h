@@ -32,13 +32,16 @@ struct OpenTransactions {
     friend bool operator==(const Lock&, const Lock&) = default;
   };
 
-  // The checkpoint's next xid. All ids here precede it, and replay itself tracks the later ones.
+  // The next xid at the checkpoint where replay begins. This struct lists only earlier xids, because PostgreSQL learns
+  // of the later ones from the WAL that it replays.
   uint32_t next_xid = 0;
-  std::map<uint32_t, std::vector<uint32_t>> subxids;  // by top-level transaction; sorted as plain numbers
+  // Maps each open top-level xid to its subtransaction ids, which are sorted numerically, ignoring xid wraparound.
+  std::map<uint32_t, std::vector<uint32_t>> subxids;
   std::vector<Lock> locks;
 
-  // Returns kInvalid if the record commits a subtransaction that should be listed here and is not. PostgreSQL has
-  // treated that one as aborted and may have set hint bits, so it must not replay the record.
+  // Returns kInvalid if the WAL record commits a subtransaction that belongs in `subxids` but is missing there. The
+  // standby's PostgreSQL has treated that subtransaction as aborted and may have set hint bits accordingly, so it must
+  // not replay the commit.
   Status check_commit(const pg::DecodedRecord& record, int pg_version) const;
 };
 
@@ -62,7 +65,7 @@ class OpenTransactionScan {
   const int pg_version_;
   // The RUNNING_XACTS records seen, without the transactions that ended afterwards.
   std::vector<redo::RunningXacts> snapshots_;
-  std::map<uint32_t, std::vector<uint32_t>> subxids_;  // by top-level transaction, unsorted
+  std::map<uint32_t, std::vector<uint32_t>> subxids_;  // Maps a top-level xid to its subtransaction ids, unsorted.
   std::vector<uint32_t> prepared_xids_;
   std::vector<OpenTransactions::Lock> prepared_locks_;
 };

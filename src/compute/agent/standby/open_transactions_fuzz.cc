@@ -1,5 +1,5 @@
-// Checks that arbitrary bytes can safely be parsed as the state of a prepared transaction, in each of the three
-// layouts.
+// Checks that arbitrary bytes can safely be parsed as the state file of a prepared transaction, in the formats of
+// PostgreSQL 14, 15 and 18.
 
 #include <cstddef>
 #include <cstdint>
@@ -12,7 +12,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   for (const int pg_version : {14, 15, 18}) {
     agent::OpenTransactionScan scan(pg_version);
     if (!scan.add_prepared(std::as_bytes(std::span(data, size)))) continue;
-    (void)scan.finish(pg::Checkpoint(), [](uint32_t) { return Bytes(); });  // a shutdown checkpoint
+    // A default Checkpoint has no oldest active xid, so finish() treats it as a shutdown checkpoint.
+    (void)scan.finish(pg::Checkpoint(), [](uint32_t) { return Bytes(); });
   }
   return 0;
 }

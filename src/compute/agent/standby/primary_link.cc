@@ -31,8 +31,8 @@ Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& sto
   return fail(ErrorCode::kTimeout, "the primary did not respond");
 }
 
-// Agents know no password. So with authentication on, this connects to the Unix socket in the primary's directory,
-// which requires none.
+// Opens a socket to the primary's PostgreSQL. A standby's agent has no password to log in with. So if authentication is
+// on, it uses the Unix socket in the primary's endpoint directory, which requires no password, instead of TCP.
 Result<Fd> open_primary_socket(const Peers::Primary& primary) {
   if (!auth::is_enabled()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
   HELIUM_ASSIGN(const Fd dir,
@@ -124,7 +124,8 @@ Result<Bytes> PrimarySubtrans::fetch(uint32_t segment) {
     if (message->type == 'Z') return file;
     if (message->type != 'D') continue;
     HELIUM_ASSIGN(const std::vector<std::string> row, wire::parse_data_row(message->payload));
-    const std::string_view text = row.empty() ? std::string_view() : row.front();  // a backslash, an x, and hex digits
+    // The column is a bytea in hex format: a backslash, an x, and two hex digits per byte.
+    const std::string_view text = row.empty() ? std::string_view() : row.front();
     const auto digit = [&](size_t at) { return text[at] <= '9' ? text[at] - '0' : text[at] - 'a' + 10; };
     for (size_t at = 2; at + 1 < text.size(); at += 2) {
       file.push_back(static_cast<std::byte>(digit(at) << 4 | digit(at + 1)));
@@ -144,7 +145,8 @@ Bytes encode_feedback(uint64_t xmin) {
 }
 
 uint64_t feedback_xmin(ByteView feedback) {
-  // 'h', i64 time, u32 xmin, u32 its epoch, u32 catalog_xmin, u32 its epoch
+  // Byte offsets in a hot standby feedback message, and its size. The layout is 'h', i64 time, u32 xmin, u32 xmin's
+  // epoch, u32 catalog_xmin, u32 catalog_xmin's epoch.
   constexpr size_t kXminAt = 9, kCatalogXminAt = 17, kSize = 25;
   if (feedback.size() < kSize) return 0;
   uint64_t oldest = 0;
@@ -167,8 +169,8 @@ Status forward_feedback(const Peers::Primary& primary, const std::string& name,
       connect_primary(primary, name, {{"replication", "true"}, {"options", "-c wal_sender_timeout=15s"}}, stop));
   Lsn received_lsn = primary.commit_lsn;
   HELIUM_TRY(walclient::start_copy(socket, "START_REPLICATION " + to_string(received_lsn), kPrimaryTimeout));
-  // Each status requests a keepalive, and the walsender processes messages in order. So the first keepalive confirms
-  // the feedback.
+  // The loop sends the feedback and then a status update that requests a keepalive in reply. The walsender processes
+  // messages in order, so its first keepalive shows that it has applied the feedback.
   bool is_applied = false;
   const auto on_keepalive = [&] {
     if (!std::exchange(is_applied, true)) on_applied();

@@ -36,7 +36,8 @@ class PrimarySubtrans {
   bool has_failed_ = false;
 };
 
-// Convert between a message of hot standby feedback and the oldest transaction that it names (epoch << 32 | xid, or 0).
+// encode_feedback() builds a hot standby feedback message for `xmin`. feedback_xmin() returns the older of a message's
+// xmin and catalog_xmin. Both represent a transaction id as epoch << 32 | xid, and none as 0.
 Bytes encode_feedback(uint64_t xmin);
 uint64_t feedback_xmin(ByteView feedback);
 

@@ -13,8 +13,8 @@
 namespace helium::agent {
 namespace {
 
-// Replaces the synthetic checkpoint's segments with the page headers that PostgreSQL validates before it reads the
-// first record.
+// Prepares `pg_wal` for a replay that begins at `redo`. It deletes the segments that hold the checkpoint record that
+// the agent generated, and writes the WAL page headers that PostgreSQL validates before it reads the record at `redo`.
 Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::BootstrapReply& bootstrap) {
   const uint64_t synthetic = pg::wal_segment_number(bootstrap.lsn);
   for (const uint64_t segno : {synthetic, synthetic + 1}) {
@@ -31,7 +31,7 @@ Status begin_wal_at(const std::filesystem::path& pg_wal, Lsn redo, const wire::B
 Status remove_later_prepared(const std::filesystem::path& pg_twophase, const std::set<uint32_t>& xids) {
   std::error_code error;
   for (std::filesystem::directory_iterator it(pg_twophase, error), end; !error && it != end; it.increment(error)) {
-    // The name may or may not include the epoch.
+    // The file name is the xid in hex. Newer PostgreSQL versions include the epoch, which the cast below drops.
     const uint64_t xid = std::strtoull(it->path().filename().c_str(), nullptr, 16);
     if (!xids.contains(static_cast<uint32_t>(xid))) continue;
     if (::unlink(it->path().c_str()) != 0) return fail_errno("remove " + it->path().string(), errno);

@@ -18,15 +18,16 @@ namespace helium::agent {
 
 struct RecoveryStart {
   // The checkpoint in the timeline's WAL at which replay begins. As with a base backup, the pages are newer than the
-  // checkpoint, and become consistent at the bootstrap LSN. Without such a checkpoint, replay begins at the synthetic
-  // one, which shows no running transactions.
+  // checkpoint, and become consistent when replay reaches the compute's start LSN. If `checkpoint` is empty, replay
+  // begins at a shutdown checkpoint that the agent generates, which shows no running transactions.
   struct Checkpoint {
     Lsn record_start;
     pg::Checkpoint content;
   };
   std::optional<Checkpoint> checkpoint;
   std::set<uint32_t> prepared_xids;  // Transactions that the replayed records prepare.
-  pg::ServerLimits limits{};         // The limits of the primaries whose WAL is replayed.
+  // The highest values of max_connections and similar settings among the primaries whose WAL is replayed.
+  pg::ServerLimits limits{};
 };
 
 // Modifies the files that write_data_directory() has written.

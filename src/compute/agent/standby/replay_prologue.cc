@@ -80,7 +80,8 @@ Result<ReplayPrologue> build_replay_prologue(const OpenTransactions& open, pg::C
   }
   const std::vector<PrologueRecord> records = records_of(open, oldest_xid);
 
-  // The estimate is generous: it leaves at least one page for the padding.
+  // Overestimate the bytes that the records need, including record and page headers. At least one page must remain for
+  // the NOOP padding that fills the gap up to the real WAL.
   uint64_t size = 0;
   for (const PrologueRecord& record : records) size += record.main_data.size() + 64;
   size += size / 128 + 2 * pg::kWalPageSize;

@@ -13,7 +13,7 @@
 namespace helium::agent {
 namespace {
 
-// Holds the main data, which the decoded record points into.
+// A test WAL record whose main data is a list of 32-bit words. It owns the bytes that `decoded` points into.
 struct WordRecord {
   WordRecord(pg::Rmgr rmgr, uint8_t info, uint32_t xid, std::initializer_list<uint32_t> words) {
     for (const uint32_t word : words) data.u32(word);
@@ -87,7 +87,7 @@ TEST(OpenTransactions, ComeFromTheWalAndFromPgSubtransAcrossWraparound) {
 }
 
 TEST(OpenTransactions, ATruncatedTwoPhaseStateIsRefused) {
-  const Bytes whole(72 + 8);  // the header, and the record that ends the state
+  const Bytes whole(72 + 8);  // The smallest valid state: a 72-byte header and the 8-byte end record.
   EXPECT_TRUE(OpenTransactionScan(15).add_prepared(whole));
   for (size_t size = 0; size < whole.size(); ++size) {
     EXPECT_FALSE(OpenTransactionScan(15).add_prepared(ByteView(whole).first(size))) << size;

@@ -16,8 +16,8 @@ namespace {
 
 constexpr Timeout kReplicaPollInterval{200};
 constexpr Timeout kSafekeeperPollInterval{500};
-// The standby leases the LSN that it read at this long ago, because page requests in flight may still name earlier LSNs
-// than the current one.
+// The standby's lease covers the LSN at which it was reading pages this many seconds ago, not just the current LSN.
+// Page requests that are still in flight may name those earlier LSNs.
 constexpr std::chrono::seconds kLeaseLag{60};
 // With more WAL than this to replay, a checkpoint is requested from the primary.
 constexpr uint64_t kReplayedAtStartBytes = uint64_t{8} << 20;
@@ -34,7 +34,8 @@ bool may_remove_blocks(const pg::DecodedRecord& record, int pg_version) {
   return !end || !end->dropped_rels.empty();
 }
 
-// Returns `limits`, raised to what this record requires of a standby.
+// Returns `limits` (max_connections etc.). If the record is an XLOG_PARAMETER_CHANGE, each limit is first raised to the
+// primary's new value, because a standby's value must not be lower.
 Result<pg::ServerLimits> limits_after(const pg::DecodedRecord& record, const pg::ServerLimits& limits) {
   if (!is_xlog_record(record, redo::kXlogParameterChange)) return limits;
   HELIUM_ASSIGN(pg::ServerLimits raised, pg::decode_server_limits(record.main_data));
@@ -42,7 +43,7 @@ Result<pg::ServerLimits> limits_after(const pg::DecodedRecord& record, const pg:
   return raised;
 }
 
-// Returns a transaction id with its epoch that is not newer than the xmin of any snapshot after this checkpoint.
+// Returns a lower bound for the xmin of every snapshot taken after this checkpoint, as epoch << 32 | xid.
 uint64_t oldest_xmin_after(const pg::Checkpoint& checkpoint) {
   if (checkpoint.oldest_active_xid == 0) return checkpoint.next_full_xid;
   return checkpoint.next_full_xid - (static_cast<uint32_t>(checkpoint.next_full_xid) - checkpoint.oldest_active_xid);
@@ -72,11 +73,13 @@ Status ReplicaWal::claim() {
 }
 
 Result<wire::BootstrapReply> ReplicaWal::bootstrap_at_end(PageClient& client) {
-  // Check the primary too, because safekeepers learn of a commit slightly later than the client.
+  // Get the commit LSN from the primary too. Safekeepers learn the commit LSN slightly after the primary has confirmed
+  // the commit to its client, and the standby should start with every confirmed commit.
   if (const auto primary = peers_.find_primary()) peers_.advance_commit_lsn(primary->commit_lsn);
   const Peers::WalService wal = peers_.wal_service();
-  // This waits until the pageserver has reached the LSN. The pageserver cannot bootstrap at every record end, so the
-  // lease response names the last position at which it can.
+  // This request waits until the pageserver has ingested WAL up to the commit LSN. It may fail with kInvalid, because a
+  // compute cannot start at every record end. The lease below returns the last LSN at which one can, and the request is
+  // then repeated for that LSN.
   Result<wire::BootstrapReply> at_end = request_bootstrap(
       client, spec_, wal.commit_lsn, wal.responding.empty() ? "" : to_string(wal.responding.front().wal));
   if (!at_end && at_end.error().code != ErrorCode::kInvalid) return at_end;
@@ -103,8 +106,8 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   recovery_.limits = control.limits();
   const Peers::WalService wal = peers_.wal_service();
   replay_from_lsn_ = std::max(pg::as_record_end(reply.checkpoint.redo), wal.start_lsn);
-  // No primary has ever run on this timeline. The first one will start with the same synthetic checkpoint as this
-  // standby.
+  // If the timeline has no WAL of its own, no primary has ever run on it, and there is no checkpoint to search for. The
+  // first primary will generate the same initial checkpoint record as this standby does.
   if (reply.lsn == wal.start_lsn) return reply;
   if (Status found = find_checkpoint(reply.checkpoint.redo, wal.commit_lsn); !found) {
     return fail(found.error().code,
@@ -234,9 +237,9 @@ Status ReplicaWal::check_record(const pg::WalRecordView& record) {
   return {};
 }
 
-// Returns true if WAL at `lsn` is within `distance_bytes` of the pageserver's position. Replay never waits for free
-// space, and blocks that it writes beyond the pageserver's position cannot be evicted, so without this limit they would
-// fill the disk.
+// Returns true if `lsn` is at most `distance_bytes` ahead of the WAL that the pageserver has received. Replay is paused
+// otherwise. Blocks that replay changes ahead of the pageserver cannot be evicted from the cache, and replay never
+// waits for cache space, so without this limit those blocks would fill the disk.
 bool ReplicaWal::is_near_pageserver(Lsn lsn, uint64_t distance_bytes, PageClient& client) {
   const Lsn pageserver_lsn = std::max({Lsn(pageserver_lsn_.load()), start_lsn(), client.progress().received_lsn});
   pageserver_lsn_ = pageserver_lsn.bytes();
@@ -258,8 +261,8 @@ void ReplicaWal::renew_lease() {
   const auto now = LsnHistory::Clock::now();
   read_history_.record(now, read_lsn());
   if (lease_.renew(read_history_.lsn_at(now - kLeaseLag))) return;
-  // The lease has expired, or was lost with a pageserver's disk before it was uploaded. The retained history may still
-  // include the current position.
+  // The older LSN can no longer be leased: its lease has expired, or was lost with a pageserver's disk before it was
+  // uploaded. The pageserver may still retain the current read LSN, so try to lease that before restarting.
   if (const Status renewed = lease_.renew(read_history_.lsn_at(now)); !renewed) request_restart(renewed.error());
 }
 
@@ -294,7 +297,8 @@ Lsn ReplicaWal::to_storage_lsn(Lsn local_lsn) const {
   return is_started_ && local_lsn <= synthetic_end_lsn_ ? start_lsn() : local_lsn;
 }
 
-// The walreceiver reports the position sooner, but the cache also knows it while no walreceiver is running.
+// Returns the higher of two reports of PostgreSQL's replay LSN. The walreceiver's report, received by the relay, is
+// usually newer. The cache's value is also available while no walreceiver is running.
 Lsn ReplicaWal::replayed_lsn() const {
   return is_started_ ? to_storage_lsn(std::max(relay_->replayed_lsn(), cache_->replayed_lsn())) : Lsn();
 }

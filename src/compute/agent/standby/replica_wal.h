@@ -53,8 +53,9 @@ class ReplicaWal final : public WalRole {
     std::chrono::duration<double> lag{};         // Time since the oldest unreplayed WAL was known to be committed.
     // The safekeeper being followed. If 0, there is none, and commit_lsn may be out of date.
     uint64_t safekeeper_id = 0;
-    std::string feedback;                           // "off", or the feedback's destination, or why it cannot be sent.
-    uint64_t feedback_xmin = 0, feedback_term = 0;  // as in Peers::Feedback
+    std::string feedback;  // "off", or the feedback's destination, or why it cannot be sent.
+    // The xmin in the standby's feedback (epoch << 32 | xid, or 0), and the term of the primary that last confirmed it.
+    uint64_t feedback_xmin = 0, feedback_term = 0;
   };
   Progress progress() const;
   const Lease& lease() const { return lease_; }
@@ -90,10 +91,12 @@ class ReplicaWal final : public WalRole {
   Lsn last_removal_lsn_;
   // The end of the checkpoint record that the agent built for the start. Invalid if replay begins at a real checkpoint.
   Lsn synthetic_end_lsn_;
-  pg::ServerLimits limits_{};  // The limits of this standby's PostgreSQL.
+  // This standby's values of the settings that must not be below the primary's (max_connections etc.).
+  pg::ServerLimits limits_{};
   // Collects the open transactions from the WAL. It is used only until start().
   std::optional<OpenTransactionScan> scan_;
-  Bytes first_record_;                                 // the record at the redo position, until start()
+  // The WAL record at the checkpoint's redo LSN, where replay of the real WAL begins. It is needed only until start().
+  Bytes first_record_;
   std::optional<OpenTransactions> open_transactions_;  // The transactions that the prologue reported to PostgreSQL.
   const vfs::CacheServer* cache_ = nullptr;
   std::unique_ptr<WalRelay> relay_;

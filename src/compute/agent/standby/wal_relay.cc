@@ -19,7 +19,8 @@ namespace {
 constexpr Timeout kReceiverTimeout{10'000};
 // Intervals for requesting PostgreSQL's position, while it has WAL to replay and while it has none.
 constexpr Timeout kStatusIntervalWhileReplaying{20}, kStatusIntervalWhileIdle{1000};
-constexpr Timeout kRelayIdle{100};  // Limits how long a stop takes.
+// The longest wait for new WAL before the relay checks again whether it should stop.
+constexpr Timeout kRelayIdle{100};
 
 }  // namespace
 
@@ -96,7 +97,8 @@ Status WalRelay::stream(walclient::PgSocket& receiver, Lsn requested_lsn, const 
   CommittedWalReader source(spec_, peers_, std::clamp(requested_lsn, options_.from_lsn, decoder_.fed_lsn()));
   while (!stop.stop_requested() && receive_status(receiver) && exchange_status(receiver, source)) {
     const Lsn start = source.position(), replayed = replayed_lsn();
-    // The limit counts only complete records, because one record may be longer than kAheadBytes.
+    // The limit of kAheadBytes beyond the replay LSN is applied to the end of the last complete record. Otherwise a
+    // record longer than kAheadBytes could never be sent in full.
     const Lsn complete_lsn = decoder_.record_end_lsn();
     const bool may_read_more =
         start < decoder_.fed_lsn() ||

@@ -25,11 +25,13 @@ class WalRelay {
 
   struct Options {
     uint64_t system_identifier = 0;
-    Lsn from_lsn;                       // The end of a record. PostgreSQL needs no WAL before it.
+    // The LSN at which the relay starts to read WAL. It is the end of a record, and PostgreSQL needs no earlier WAL.
+    Lsn from_lsn;
     Lsn consistent_lsn;                 // PostgreSQL may need all WAL up to here before it replays anything.
     RecordVisitor on_record;            // Called once for each record, before it is sent. An error ends run().
     std::function<bool(Lsn)> may_send;  // Returns whether WAL from this LSN on may be sent now. It is polled.
-    // Generated WAL that is sent instead of the real WAL up to its end_lsn(). It may be empty.
+    // WAL that the agent generates to tell PostgreSQL about open transactions (replay_prologue.h). It is sent in place
+    // of the real WAL before prologue.end_lsn(), and may be empty.
     ReplayPrologue prologue;
     Bytes first_feedback;  // The hot standby feedback to use until PostgreSQL sends its own.
   };
@@ -44,7 +46,8 @@ class WalRelay {
   struct State {
     Lsn received_lsn, replayed_lsn;  // As last reported by PostgreSQL.
     Bytes feedback;                  // PostgreSQL's last hot standby feedback message, unmodified.
-    uint64_t safekeeper_id = 0;      // 0 if none is connected. The next field then has the reason.
+    // The safekeeper that WAL is read from. If there is none, this is 0 and `error` gives the reason.
+    uint64_t safekeeper_id = 0;
     std::string error = "PostgreSQL has not requested WAL";
   };
   State state() const;

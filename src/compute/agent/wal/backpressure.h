@@ -51,15 +51,17 @@ struct Backpressure {
 // Computes the lags and the resulting delay from the commit LSN and the pageserver's positions.
 Backpressure compute_backpressure(const ByLag<LagLimit>& limits, Lsn commit_lsn, const ByLag<Lsn>& positions);
 
-// Tracks the amount of WAL whose delay has not been served yet. The delay is applied after the WAL has been sent, at
-// the rate that is current at each moment. So a record of any size is sent at once, and later writers continue as soon
-// as the pageserver has caught up. Idle time earns no credit.
+// Tracks how much WAL has been sent without its backpressure delay having elapsed yet. WAL is sent first and later
+// writers are delayed for it, so a record of any size is sent at once. The delay per megabyte is the current one, not
+// the one at the time of sending, so writers continue as soon as the pageserver has caught up. Time without pending WAL
+// does not shorten later delays.
 class PendingDelay {
  public:
   static constexpr double kLargestMb = 16;
 
   void add(uint64_t bytes);
-  // Counts the elapsed time against the pending delay. Returns the remaining delay at the given rate.
+  // Reduces the pending WAL by the amount whose delay `elapsed` covers, at `delay_per_mb`. Returns how long writers
+  // must still wait for the rest.
   Seconds elapse(Seconds elapsed, Seconds delay_per_mb);
 
  private:

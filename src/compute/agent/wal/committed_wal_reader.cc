@@ -8,8 +8,8 @@ namespace helium::agent {
 namespace {
 
 constexpr Timeout kSourceTimeout{2000};
-// The longer timeout for a safekeeper that sends nothing although it has more WAL. It may have to download it from the
-// object store.
+// The timeout that replaces kSourceTimeout when a safekeeper has more WAL but sends nothing. It is longer because the
+// safekeeper may first have to download that WAL from the object store.
 constexpr Timeout kDownloadTimeout{30'000};
 constexpr Timeout kSourceRetry{200};
 
@@ -72,7 +72,8 @@ Result<ByteView> CommittedWalReader::next() {
   const Error& error = wal.error();
   last_error_ = fmt::format("safekeeper {} at {}: {}", source_.id, to_string(source_.wal),
                             error.message.empty() ? "the connection was closed" : error.full_text());
-  // Report expired WAL only when a safekeeper returns that error twice. By then the others have been tried too.
+  // Report that the WAL has expired (kLsnTooOld) only when the same safekeeper returns that error twice in a row.
+  // connect() rotates through the safekeepers, so by then all the other reachable ones have been tried too.
   const Failure before = std::exchange(failures_[source_.id], {Clock::now(), error.code});
   if (error.code == ErrorCode::kLsnTooOld && before.code == error.code) return wal;
   return ByteView();

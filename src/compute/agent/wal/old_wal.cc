@@ -68,7 +68,8 @@ void OldWal::drop_segments() {
 }
 
 Status OldWal::add_segment(uint64_t segno) {
-  std::erase(fetched_, segno);  // If it is listed, a checkpoint has removed the file.
+  // The segment may still be listed from an earlier fetch, if a checkpoint has removed its file since.
+  std::erase(fetched_, segno);
   drop_segments();
   HELIUM_ASSIGN(const uint64_t available, free_disk_bytes(options_.pg_wal));
   if (available < options_.min_free_bytes + pg::kWalSegmentSize)
@@ -127,8 +128,8 @@ uint64_t OldWal::archive_segno() const {
 // ---- Requests
 
 void OldWal::handle_request(vfs::WalRequest request) {
-  // Archive only fully committed segments. A segment may end with the start of a record that never reaches the quorum,
-  // and the next compute would write different WAL there.
+  // Let the archiver have a segment only when all of its WAL is committed. A segment may end with the start of a record
+  // that never reaches the safekeeper quorum, and the next primary would write different WAL there.
   if (request.to_archive && options_.commit_lsn() < pg::wal_segment_start(request.segno + 1))
     return request.respond(EAGAIN);
   const MutexLock lock(mutex_);

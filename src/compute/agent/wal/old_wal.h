@@ -52,7 +52,7 @@ class OldWal {
   void handle_request(vfs::WalRequest request);
   // Returns the first segment that is not archived yet. Call it after resume_archive().
   uint64_t archive_segno() const;
-  void stop();  // Stops the thread after a running fetch. Queued requests get no response.
+  void stop();  // Waits for the fetch in progress, if any, and stops the thread. Queued requests get no response.
 
  private:
   void run(const std::stop_token& stop);

@@ -88,7 +88,8 @@ TEST_F(OldWalTest, ALongFetchSendsStatusMessagesToTheSafekeeper) {
     walclient::PgSocket reader(tcp_accept(listener).value());
     ASSERT_TRUE(reader.receive_startup(std::chrono::seconds(60)) &&
                 reader.send(wire::MessageWriter().ready_for_query().view()));
-    for (const Lsn at : {Lsn(8), Lsn(12)}) {  // Send after the query, and again after a keepalive.
+    // The fake safekeeper sends two pieces of WAL: one after the reader's query, and one after its status message.
+    for (const Lsn at : {Lsn(8), Lsn(12)}) {
       ASSERT_TRUE(reader.receive(std::chrono::seconds(20)).value_or(std::nullopt));
       ASSERT_TRUE(reader.send_copy_data({wire::encode_wal_data_header(at, Lsn(16), 0), as_bytes("some")}));
     }

@@ -14,12 +14,14 @@
 namespace helium::agent {
 namespace {
 
-constexpr std::chrono::milliseconds kOldPrimaryGrace{250};  // A healthy agent learns of the election within this time.
+// How long an old primary may take to stop its own PostgreSQL before the new primary kills it. A healthy agent learns
+// within this time that another compute has won an election.
+constexpr std::chrono::milliseconds kOldPrimaryGrace{250};
 constexpr std::chrono::milliseconds kOldPrimaryKillTimeout{30'000};
 
 struct TermOwner {
   uint64_t term = 0;
-  pid_t pid = 0;  // 0 if it is in another PID namespace
+  pid_t pid = 0;  // The process that has locked `term`, or 0 if that process is in another PID namespace.
 };
 
 struct flock lock_on_terms(short type, uint64_t begin, uint64_t end) {
@@ -38,7 +40,8 @@ std::vector<TermOwner> term_owners(int fd, uint64_t begin, uint64_t end) {
   const uint64_t term = std::max(static_cast<uint64_t>(lock.l_start), begin);
   std::vector<TermOwner> owners = term_owners(fd, begin, term);
   owners.push_back({term, lock.l_pid});
-  if (lock.l_len != 1) return owners;  // not an agent's lock
+  // An agent locks exactly one byte, so a longer lock belongs to some other program. The search ends there.
+  if (lock.l_len != 1) return owners;
   for (const TermOwner& later : term_owners(fd, term + 1, end)) owners.push_back(later);
   return owners;
 }

@@ -17,13 +17,15 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr milliseconds kElectionTimeout{5000};  // Timeout of one attempt.
-// How long the safekeepers may refuse this primary's term, although no other compute has won a later one, before the
-// primary restarts with a new election. This is longer than a safekeeper's restart or another compute's election takes.
+// How long commits may be blocked by safekeepers that have promised a later term which no compute has won. After this
+// time, the primary restarts and holds a new election. It is longer than a safekeeper's restart or another compute's
+// election takes.
 constexpr milliseconds kAbandonedTimeout{10000};
 constexpr milliseconds kWalWait{200};  // WAL that is written but not synced is shipped after this time.
 constexpr size_t kLargePieceBytes = 256 * 1024;
 constexpr milliseconds kShutdownWalTimeout{5000};
-constexpr size_t kShutdownWalBytesPerMs = 4096;  // The timeout grows by 1 ms for this many bytes.
+// kShutdownWalTimeout is extended by 1 ms for every this many bytes of WAL that the agent appends at shutdown.
+constexpr size_t kShutdownWalBytesPerMs = 4096;
 
 bool is_permanent_election_error(ErrorCode code) {
   return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
@@ -35,8 +37,9 @@ PrimaryWal::PrimaryWal(const EndpointSpec& spec, const Peers& peers, RestartStat
     : spec_(spec), events_(std::move(events)), feedback_(spec, peers), restart_state_(std::move(restart_state)) {
   if (const auto claims = auth::own_claims()) {
     restart_state_.terms.owned = wire::TermRange::of_start(claims->number);
-    // A machine that was restored to an earlier state issues the same start number again. A random first term
-    // distinguishes the two starts in term histories, even if both begin at the same position.
+    // Each start of a compute gets a number, which determines the range of terms that it may use. A machine that was
+    // restored from a snapshot issues the same number again. Beginning at a random term of the range distinguishes the
+    // two starts in term histories, even if both begin at the same LSN.
     restart_state_.terms.owned.begin += random_u64() % (wire::kTermsPerStart / 2);
   }
   if (!restart_state_.wal_service.empty()) return;
@@ -60,7 +63,8 @@ Result<walclient::WalProposer::Elected> PrimaryWal::elect() {
       if (WalShipper* shipper = shipping_.load(std::memory_order_acquire)) shipper->on_commit(commit_lsn);
     };
     auto proposer = std::make_shared<walclient::WalProposer>(std::move(options));
-    std::shared_ptr<walclient::WalProposer> earlier;  // Destroyed after the lock is released.
+    // Holds the previous proposer, so that it is destroyed only after mutex_ has been released.
+    std::shared_ptr<walclient::WalProposer> earlier;
     {
       const MutexLock lock(mutex_);
       if (canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -113,7 +117,8 @@ Result<Bytes> PrimaryWal::fetch_old_wal(Lsn from, Lsn upto) const {
                            [](const auto& each) { return std::pair(each.connected, each.flush_lsn); });
   std::vector<HostPort> addresses;
   for (const auto& member : members) addresses.push_back(member.address);
-  // The timeout is short for the first page, because a start can proceed without it.
+  // A range shorter than a page is the beginning of the WAL page that contains the start LSN. Its timeout is short,
+  // because the compute's start waits for this fetch but can proceed if it fails.
   const std::chrono::seconds timeout(upto - from < pg::kWalPageSize ? 2 : 10);
   return fetch_wal(addresses, {spec_.timeline, from, upto, timeout, [this] { return canceled() || fenced(); }});
 }
@@ -146,7 +151,7 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
           [this](Lsn start, ByteView wal) {
             throttle_->throttle(wal.size(), *loop_);
             elected_proposer().append(start, wal);
-            // Send this piece while the next one is being read.
+            // Run the proposer's event loop once, so that a large piece of WAL is being sent while the next is read.
             if (wal.size() >= kLargePieceBytes) loop_->run_once(Timeout(0));
           },
       .commit_lsn = [this] { return elected_proposer().commit_lsn(); },
@@ -272,8 +277,8 @@ void PrimaryWal::on_stopped() {
   if (last->wal.empty()) return;
   const milliseconds timeout = kShutdownWalTimeout + milliseconds(last->wal.size() / kShutdownWalBytesPerMs);
   elected_proposer().append(end_of_wal, last->wal);
-  // Record which LSN the cache matches even if the wait below times out. The next start checks whether this WAL was
-  // committed before it reuses the cache.
+  // Record which LSN the local block cache matches, even if the wait for the commit below times out. That is safe,
+  // because the next start reuses the saved cache only if WAL was committed up to that LSN.
   if (spec_.warm_start.saves_cache)
     seal_ = vfs::CacheSeal{spec_.timeline.timeline, last->end, state_saver_->cache_token()};
   if (const Status committed = elected_proposer().wait_commit(last->end, timeout); !committed) {

@@ -28,8 +28,8 @@ namespace helium::agent {
 // The state that one run of a primary passes to the next run.
 struct RestartState {
   std::vector<walclient::Safekeeper> wal_service;  // The safekeepers' addresses. If empty, those of the spec are used.
-  // The terms of earlier runs. Once a run was elected, a later run never takes the timeline back from a compute that
-  // took over in the meantime. claim() returns kFenced instead.
+  // The terms that earlier runs of this primary have used. Once one run has won an election, a later run never takes
+  // the timeline back from another compute that took over in the meantime. claim() returns kFenced instead.
   walclient::EarlierTerms terms;
   // This agent has seen WAL committed up to here, so no later election may choose an earlier end of WAL.
   Lsn commit_lsn{};
@@ -50,7 +50,8 @@ class PrimaryWal final : public WalRole {
   Lsn read_lsn() const override { return shipped_lsn(); }
   std::vector<StorageWait> waits() const override;
 
-  // Ends the run if the safekeepers have stopped following its term, although no other compute won a later one.
+  // Ends this run, so that the next one holds a new election, if commits have been blocked for too long by safekeepers
+  // that have promised a later term which no compute has won.
   void run_periodic_checks(std::chrono::steady_clock::time_point now) override;
   bool is_ready() override { return feedback_.is_ready(commit_lsn()) && state_saver_->is_ready(); }
   void on_stop_requested() override { throttle_->disable(); }
@@ -68,7 +69,7 @@ class PrimaryWal final : public WalRole {
   // inherited state.
   RestartState restart_state() const;
 
-  // These two return null until start() has succeeded.
+  // throttle() and proposer() return null until start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
   walclient::WalProposer* proposer() const { return started_ ? &elected_proposer() : nullptr; }
 
@@ -100,7 +101,8 @@ class PrimaryWal final : public WalRole {
 
   // Used only by the main thread.
   std::optional<vfs::CacheSeal> seal_;
-  // The commit LSN at the time when the safekeepers were found to have stopped following this primary's term.
+  // The commit LSN at the last periodic check. While it does not advance and WalProposer::is_abandoned() is true,
+  // abandoned_since_ is the time since which commits have been blocked.
   Lsn abandoned_at_;
   std::chrono::steady_clock::time_point abandoned_since_;
 
@@ -116,7 +118,8 @@ class PrimaryWal final : public WalRole {
   std::unique_ptr<StateSaver> state_saver_;
   std::unique_ptr<WalThrottle> throttle_;
   std::unique_ptr<WalShipper> shipper_;
-  std::atomic<WalShipper*> shipping_{nullptr};  // Used by on_commit, which must not wait for mutex_.
+  // Points to shipper_, so that the proposer's on_commit callback can reach it without waiting for mutex_.
+  std::atomic<WalShipper*> shipping_{nullptr};
   std::atomic<bool> stop_shipping_{false};
 
   // Used only by the shipping thread.

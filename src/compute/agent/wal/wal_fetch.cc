@@ -12,7 +12,8 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 constexpr Timeout kCancelCheckInterval{100};  // Interval between checks for cancellation.
-constexpr Backoff<Timeout> kConnectTimeouts{Timeout(250), std::chrono::hours(24)};  // The deadline is the real limit.
+// Timeouts of successive connection attempts. The maximum is never reached, because the fetch's deadline comes first.
+constexpr Backoff<Timeout> kConnectTimeouts{Timeout(250), std::chrono::hours(24)};
 
 Status check_deadline(const WalFetch& fetch, Clock::time_point deadline) {
   if (fetch.canceled && fetch.canceled()) return fail(ErrorCode::kCanceled, "the compute is stopping");
@@ -44,7 +45,8 @@ Status fetch_from(const HostPort& safekeeper, const WalFetch& fetch, Bytes& wal)
     if (!message || message->type != 'd') continue;
     HELIUM_ASSIGN(const wire::FeedMessage parsed, wire::parse_feed_message(message->payload));
     const auto* data = std::get_if<wire::WalData>(&parsed);
-    // Keepalives do not extend the deadline, because the safekeeper may not have WAL up to `upto`.
+    // The message is a keepalive. It does not extend the deadline, because a safekeeper that lacks WAL up to
+    // `fetch.upto` would send keepalives forever.
     if (data == nullptr) continue;
     if (data->start != at())
       return fail(ErrorCode::kUnavailable,
@@ -71,7 +73,8 @@ Result<Bytes> fetch_wal(const std::vector<HostPort>& safekeepers, const WalFetch
     const Status fetched = fetch_from(safekeeper, fetch, wal);
     if (fetched) return wal;
     if (fetched.error().code == ErrorCode::kCanceled) return fail(fetched.error());
-    // Report kLsnTooOld only if every safekeeper does, because the archiver would skip the segment permanently.
+    // Report kLsnTooOld only if every safekeeper does, because that error makes PostgreSQL's archiver skip the segment
+    // permanently.
     if (&safekeeper == &safekeepers.front() || error.code == ErrorCode::kLsnTooOld) error = fetched.error();
   }
   if (error.code != ErrorCode::kLsnTooOld) error.code = ErrorCode::kUnavailable;

@@ -46,9 +46,10 @@ class WalRole {
   virtual Status start(const LocalFiles& files, vfs::CacheServer& cache, PageClient& client) = 0;
 
   // --- Callable from any thread at any time
-  virtual void cancel() = 0;  // Makes the methods above return soon.
+  virtual void cancel() = 0;  // Makes claim(), bootstrap() and start() return soon.
   virtual uint64_t term() const { return 0; }
-  // The history with which a primary was elected. Valid after claim().
+  // Returns the term history (the LSN at which each term begins) with which a primary was elected. It is empty for
+  // other roles. Valid after claim().
   virtual TermHistory term_history() const { return {}; }
   virtual Lsn start_lsn() const = 0;
   virtual Lsn read_lsn() const = 0;  // The LSN at which pages are read. It never decreases.
@@ -58,7 +59,7 @@ class WalRole {
   // Returns false while PostgreSQL may write blocks that storage no longer has, as when a standby replays WAL for a
   // relation that was dropped before its start LSN. No written block may be evicted during that time.
   virtual bool writes_are_stored() const { return true; }
-  // Returns the responses that the role is currently waiting for, other than pages.
+  // Describes what the role is currently waiting for from storage. Page reads are not included.
   virtual std::vector<StorageWait> waits() const = 0;
 
   // --- Called from the main thread, after start()
@@ -67,7 +68,8 @@ class WalRole {
   virtual void on_ready() {}
   virtual void on_stop_requested() {}
   virtual void on_stopped() {}  // Called after PostgreSQL has exited on request.
-  // Returns the timeline state that the cache is known to match. Valid after on_stopped().
+  // Returns the timeline and LSN that the local block cache is known to match, so that the next run can check whether
+  // it may reuse the cache. Valid after on_stopped().
   virtual std::optional<vfs::CacheSeal> seal() const { return std::nullopt; }
 
   // --- Called from the main thread, at any time after cancel()

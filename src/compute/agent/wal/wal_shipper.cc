@@ -15,9 +15,9 @@ namespace {
 constexpr size_t kReadSize = 1024 * 1024;
 constexpr uint32_t kRecordLengthMax = 1u << 30;  // Greater than XLogRecordMaxSize.
 
-// An invalid record at the end of the written WAL may still be incomplete. It counts as damaged only after the timeout,
-// and after it was found invalid this many times. A damaged record reaches this count well before the timeout, because
-// its page is rewritten continually.
+// An invalid record at the end of the written WAL may be one that PostgreSQL is still copying. It counts as damaged
+// only after Options::timeout, and after it was found invalid this many times. A damaged record reaches this count well
+// before the timeout, because the process that waits in fdatasync writes its page again and again.
 constexpr uint64_t kUnclearRoundsMin = 100;
 
 // PostgreSQL's flush target lies in the last page that it wrote, so only there may a record be incomplete.
@@ -68,7 +68,7 @@ Result<std::optional<Error>> WalShipper::check_partial_record_header(const NextR
                              "position {}",
                              to_string(record.start), to_string(record.end), to_string(written.insert_upto))};
   }
-  constexpr size_t kPrevAt = 8, kPrevEnd = 16;  // xl_prev
+  constexpr size_t kPrevAt = 8, kPrevEnd = 16;  // Byte range of xl_prev in a WAL record header.
   const Lsn prev_start = decoder_.last_record_start();
   if (!prev_start.is_valid() || pg::wal_page_offset(record.start) + kPrevEnd > pg::kWalPageSize) return std::nullopt;
   HELIUM_ASSIGN(const ByteView head, read(record.start, record.start + kPrevEnd, written.written_upto));
@@ -79,8 +79,8 @@ Result<std::optional<Error>> WalShipper::check_partial_record_header(const NextR
   return std::nullopt;
 }
 
-// Stops at the insert position. What follows it is mostly zeros, which next_record() detects more cheaply than the
-// decoder.
+// Decodes the complete records in `bytes`, and stops at PostgreSQL's insert position `insert_upto`. What follows that
+// position is mostly zeros, which next_record() detects more cheaply than the decoder.
 WalShipper::Parsed WalShipper::parse(ByteView bytes, Lsn insert_upto) {
   decoder_.rewind();
   decoder_.feed(bytes);

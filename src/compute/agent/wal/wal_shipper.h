@@ -43,17 +43,18 @@ namespace helium::agent {
 class WalShipper {
  public:
   struct Written {
-    uint64_t seq = 0;  // Number of writes so far.
-    Lsn written_upto;  // The highest end of any write.
-    Lsn insert_upto;   // PostgreSQL's insert position before the write, or a later one.
+    uint64_t seq = 0;  // Number of PostgreSQL's writes to pg_wal so far. It identifies the latest write.
+    Lsn written_upto;  // The highest LSN up to which PostgreSQL has written to pg_wal.
+    Lsn insert_upto;   // PostgreSQL's WAL insert position, read just before write `seq` or at some later time.
   };
   struct Options {
     std::filesystem::path wal_dir;
-    Lsn start;           // The end of a record. The WAL after it is shipped.
+    Lsn start;           // The LSN from which WAL is shipped. It must be the end of a record.
     int pg_version = 0;  // The timeline's major version, or 0 if unknown. WAL of another version counts as damaged.
-    std::function<void(Lsn start, ByteView)> append;    // Passes WAL to the proposer. May block.
-    std::function<Lsn()> commit_lsn;                    // Returns the proposer's commit LSN.
-    std::function<void(uint64_t seq)> publish_flushed;  // Must not block.
+    std::function<void(Lsn start, ByteView)> append;  // Passes WAL to the proposer. May block.
+    std::function<Lsn()> commit_lsn;                  // Returns the proposer's commit LSN.
+    // Reports that the records of all writes up to `seq` are committed, so that their syncs may return. Must not block.
+    std::function<void(uint64_t seq)> publish_flushed;
     // Reports that write `seq` ends in an invalid record, which may be incomplete or damaged, so that the syncing
     // process writes the page again. That write is never reported as flushed. Must not block.
     std::function<void(uint64_t seq)> publish_unclear;
@@ -72,7 +73,8 @@ class WalShipper {
   // Returns the end of the last record passed to the proposer.
   Lsn shipped_lsn() const { return Lsn(shipped_.load(std::memory_order_acquire)); }
 
-  // Ships the records that `written` completes, and remembers the write's sequence number until they are committed.
+  // Passes the complete records that PostgreSQL has newly written to the proposer. Remembers `written.seq`, in order to
+  // call publish_flushed with it once those records are committed.
   Status ship(const Written& written);
 
  private:
@@ -91,8 +93,8 @@ class WalShipper {
     std::optional<Error> error;  // Why the next record is invalid. Empty if bytes are only missing.
   };
   Parsed parse(ByteView bytes, Lsn insert_upto);
-  // Describes why no more WAL could be shipped. If it has no error, there was nothing to ship or the next record is
-  // still being written.
+  // The outcome of one ship_some() call. If it has no error and nothing was shipped, then there was no new WAL or the
+  // next record is still being written.
   struct ShipResult {
     bool shipped = false;  // True if records were shipped, so that the caller should continue.
     Lsn record_start;
@@ -127,7 +129,8 @@ class WalShipper {
     Lsn position;
   };
   Mutex mutex_;
-  std::deque<Waiting> waiting_ GUARDED_BY(mutex_);  // Ascending in both seq and position.
+  // Writes whose records are not committed yet, in ascending order of both sequence number and LSN.
+  std::deque<Waiting> waiting_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::agent

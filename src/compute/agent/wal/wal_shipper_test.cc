@@ -31,7 +31,7 @@ constexpr int kVersion = 15;
 struct Stream {
   Lsn start;
   Bytes bytes;            // The WAL from `start` on.
-  std::vector<Lsn> ends;  // ascending
+  std::vector<Lsn> ends;  // The end LSN of each record, in ascending order.
 
   Lsn end() const { return start + bytes.size(); }
   Lsn last_end_at(Lsn limit) const {
@@ -80,9 +80,9 @@ class WalShipperTest : public testing::Test {
     }
   }
 
-  // Simulates a PostgreSQL write of whole pages up to `upto`. The stream's bytes after `upto` are not copied yet. The
-  // write promises the records that end by `upto`, or possibly all up to the insert position `inserted`, which other
-  // backends may still be copying.
+  // Simulates PostgreSQL writing whole WAL pages that hold the stream up to `upto`, followed by zeros. `inserted` is
+  // the insert position at the time of the write. It is after `upto` if other backends have reserved records that they
+  // are still copying, and defaults to the end of the last complete record.
   void write_pages(const Stream& stream, Lsn upto) { write_pages(stream, upto, stream.last_end_at(upto)); }
   void write_pages(const Stream& stream, Lsn upto, Lsn inserted) {
     const Lsn written = page_end(upto);
@@ -125,7 +125,8 @@ class WalShipperTest : public testing::Test {
   WalShipper::Written written_;
 };
 
-// Records of many sizes from the middle of a page on, one over several pages.
+// The start LSN and record sizes of a test stream. It starts in the middle of a WAL page, and one of its records spans
+// several pages.
 const Lsn kMidPage(0x1000000 + 3 * pg::kWalPageSize + 504);
 const std::vector<size_t> kSizes = {1, 30, 300, 8100, 100, 7, 20000, 8, 8, 254, 255, 256, 4000, 3900, 60};
 
@@ -191,7 +192,7 @@ TEST_F(WalShipperTest, ASwitchShipsTheRemainderOfItsSegment) {
   const Bytes laid = pg::lay_out_record(stream.end(), record, kSystemId, kVersion, &switch_end);
   stream.bytes.insert(stream.bytes.end(), laid.begin(), laid.end());
   const Lsn segment_end(0x2000000);
-  stream.bytes.resize(segment_end - start);  // zeros
+  stream.bytes.resize(segment_end - start);  // Zeros fill the segment after the XLOG_SWITCH record.
   stream.ends.push_back(segment_end);
 
   WalShipper shipper = make_shipper(start);
@@ -225,9 +226,9 @@ TEST_F(WalShipperTest, ASyncReturnsWhenTheQuorumHasTheRecordsOfItsWrite) {
   const Stream stream = make_stream(kMidPage, {100, 100, 100});
   commit_lsn_ = stream.start;
   WalShipper shipper = make_shipper(stream.start);
-  write_pages(stream, stream.ends[0]);  // seq 1
+  write_pages(stream, stream.ends[0]);  // Write number 1.
   ASSERT_TRUE(shipper.ship(written_));
-  write_pages(stream, Lsn(stream.ends[1].bytes() + 16));  // seq 2, with part of a third record
+  write_pages(stream, Lsn(stream.ends[1].bytes() + 16));  // Write number 2 ends inside the third record.
   ASSERT_TRUE(shipper.ship(written_));
   EXPECT_EQ(flushed_, 0u);
   shipper.on_commit(Lsn(stream.ends[0].bytes() - 8));
@@ -261,7 +262,7 @@ TEST_F(WalShipperTest, DamageFarFromTheLastPageIsAnErrorAndNotAWait) {
   expect_shipped(stream, stream.ends[0]);
 }
 
-// If a record that PostgreSQL may have promised is damaged in any way, the following sync does not return.
+// If any byte is damaged in a record that the following sync may have to make durable, that sync does not return.
 TEST_F(WalShipperTest, ADamagedRecordOfTheLastPageIsNeverAcknowledged) {
   const Stream stream = make_stream(kMidPage, {100, 300, 50});
   commit_lsn_ = stream.end();
@@ -303,14 +304,14 @@ TEST_F(WalShipperTest, AHalfCopiedRecordIsAcknowledgedWhenItsPageWasWrittenAgain
   const Stream stream = make_stream(kMidPage, {100, 300, 50});
   commit_lsn_ = stream.end();
   WalShipper shipper = make_shipper(stream.start);
-  // Bytes of the second record that were copied when the first was synced.
+  // `copied` is how many bytes of the second record PostgreSQL had copied into the page when it wrote the page.
   for (uint64_t copied = 0; copied < 300; copied += 8) {
     write_pages(stream, stream.ends[0] + copied, stream.ends[1]);
     ASSERT_TRUE(shipper.ship(written_));
     EXPECT_EQ(unclear_, written_.seq);
     EXPECT_EQ(flushed_, 0u);
   }
-  // The third record was reserved later, so the sync does not promise it.
+  // The partly copied third record starts at the write's insert position, so the sync need not wait for it.
   write_pages(stream, stream.ends[1] + 24, stream.ends[1]);
   ASSERT_TRUE(shipper.ship(written_));
   EXPECT_EQ(flushed_, written_.seq);
@@ -328,7 +329,8 @@ TEST_F(WalShipperTest, AnUnfinishedRecordDelaysNoSyncUnlessItsHeaderIsWrong) {
     EXPECT_EQ(flushed_, 1u);
     EXPECT_EQ(shipper.shipped_lsn(), stream.ends[0]);
   }
-  for (const uint64_t at : {0u, 2u, 3u, 8u, 13u}) {  // Offsets in xl_tot_len and xl_prev.
+  // Damage one byte of the second record's header at a time. The offsets lie in the fields xl_tot_len and xl_prev.
+  for (const uint64_t at : {0u, 2u, 3u, 8u, 13u}) {
     shipped_.clear();
     written_ = {};
     flushed_ = unclear_ = 0;

@@ -37,7 +37,7 @@ Lsn end_of_summary(const std::string& path) {
 Bytes empty_summary() {
   ByteWriter out;
   out.u32(0x652b137b);  // BLOCKREFTABLE_MAGIC
-  out.raw(Bytes(24));   // the entry that ends the list
+  out.raw(Bytes(24));   // An all-zero entry, which ends the list of relations.
   out.u32(Crc32c().add(out.view()).value());
   return out.take();
 }
@@ -63,7 +63,9 @@ Status WalSummaries::resume(bool is_on, Lsn checkpoint_lsn, OldWal& old_wal) {
   // Write an empty summary. Without one, the summarizer would start at a segment boundary, which may precede the
   // timeline's first record.
   const std::string path = fmt::format("{0}/00000001{1:016X}{1:016X}.summary", kSummaryDir, checkpoint_lsn.bytes());
-  if (!is_on) saved_.insert(path);  // Do not save it. It is needed only if a reload enables the summarizer in this run.
+  // With the summarizer off, mark the empty summary as already saved, so that it is never written to WAL. It is needed
+  // only if a configuration reload enables the summarizer in this run.
+  if (!is_on) saved_.insert(path);
   HELIUM_ASSIGN(const Fd file, open_file(pgdata_ / path, O_CREAT | O_WRONLY, 0600));
   return pwrite_all(file, empty_summary(), 0);
 }

@@ -53,7 +53,9 @@ void WalThrottle::send_progress_request(Clock::time_point now, const Backpressur
     received_lsn_ = current.positions[kReceivedLag];
     received_at_ = now;
   } else if (now - received_at_ >= kIngestStallTimeout) {
-    request.safekeeper = next_wal_source(request.commit_lsn);  // Suggest a WAL source, because the broker may be down.
+    // The pageserver has stopped receiving WAL. Suggest a safekeeper to stream from, because the broker, through which
+    // the pageserver normally finds one, may be down.
+    request.safekeeper = next_wal_source(request.commit_lsn);
     received_at_ = now;
   }
   client_.request_progress(std::move(request));

@@ -43,7 +43,8 @@ class WalThrottle {
   PendingDelay pending_delay_;
   Clock::time_point delay_updated_at_, polled_at_, requested_at_;
   Lsn received_lsn_;
-  // When received_lsn_ last advanced or had no lag, or when a safekeeper was last suggested to the pageserver.
+  // The time from which a stall of the pageserver's WAL ingestion is measured. It is reset when the pageserver receives
+  // more WAL or has all of it, and when a safekeeper is suggested to the pageserver as its WAL source.
   Clock::time_point received_at_;
   size_t sources_suggested_ = 0;
   // When writers were last slowed. Reset once the end of the slowdown is logged.

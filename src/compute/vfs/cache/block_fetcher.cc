@@ -18,7 +18,7 @@ constexpr uint32_t kWindowBlocksMax = 512;
 constexpr uint32_t kMaxPrefetchInFlight = 1024;
 constexpr uint32_t kMaxPrefetchedBlocks = 4096;  // Limit on prefetched blocks that are in flight or unread.
 constexpr size_t kStreamFilesMax = 4096;
-// After this time, a prefetched block no longer counts as unread.
+// A prefetched block that nobody has read for this long no longer counts against kMaxPrefetchedBlocks.
 constexpr std::chrono::milliseconds kUnreadExpiry{500};
 constexpr std::chrono::milliseconds kPrefetchPause{100};
 
@@ -67,7 +67,8 @@ bool BlockFetcher::add_block(Requests& requests, const Arena::KeyedEntry& file, 
     if (priority == Priority::kPrefetch || !other->second->is_overdue()) return false;
   const BlockSnapshot snapshot = arena_.touch_state(arena_.entry(file.ref.index), blkno);
   if (snapshot.cell == nullptr || snapshot.plan() != ReadPlan::kFetch) return false;
-  // A removed file's cells are reused, so the snapshot is this file's only if the file still exists after it was taken.
+  // The memory for a removed file's block states is reused for other files. So `snapshot` is known to describe this
+  // file's block only if the file still exists now, after the snapshot was taken.
   if (!arena_.is_alive(file.ref)) return false;
   if (requests.empty() || requests.back()->priority != priority || requests.back()->tickets.size() == kBlocksPerRequest)
     requests.emplace_back(std::make_shared<Request>())->priority = priority;
@@ -98,7 +99,8 @@ void BlockFetcher::fetch(const Waiter& waiter, const Arena::KeyedEntry& file, Bl
       add_block(requests, file, blkno, Priority::kAwaited);
   } else if (!was_requested) {
     lock.unlock();
-    // The block is no longer absent, or is being filled or evicted. The process checks it again.
+    // No fetch was started. Either the arena has no space for the block's state (ENOSPC), or the block is no longer
+    // absent or is being filled or evicted. In the latter cases, the reply 0 makes the process check the block again.
     const bool is_full =
         arena_.touch_cell(arena_.entry(file.ref.index), read.first) == nullptr && arena_.is_alive(file.ref);
     return mailboxes_.reply(waiter, is_full ? ENOSPC : 0);
@@ -196,8 +198,9 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
   const BlockId id = block_id(ticket);
   const bool is_prefetch = request.priority == Priority::kPrefetch;
   const bool is_unchanged = ticket.snapshot.cell->word.load() == ticket.snapshot.word.raw;
-  // A failure for a block that has been removed or changed is not an error. Its waiters check the block again, because
-  // they may be waiting for a block of a newer file that has the same entry index and block number.
+  // A failed fetch is not an error if the block has been removed or changed since the request. The waiting processes
+  // then get a normal reply and check the block again. They may even be waiting for a block of a newer file, which has
+  // reused the removed file's entry index in the arena.
   const bool has_failed = !fill.outcome && arena_.is_alive(ticket.file.ref) && (is_unchanged || !fill.page.empty());
   if (is_prefetch) --prefetch_in_flight_;
   if (!fill.outcome) {
@@ -215,10 +218,11 @@ void BlockFetcher::finish_block(const Request& request, const Fill& fill, Replie
   if (latest->second == &request)
     in_flight_.erase(latest);
   else if (fill.outcome != FillOutcome::kFilled)
-    return;  // The later request replies to the waiters.
+    return;  // A newer request for this block is in flight, and its completion will reply to the waiters.
   const auto [first, end] = waiters_.equal_range(id);
   const int error = !has_failed ? 0 : is_prefetch ? EAGAIN : Mailboxes::errno_of(fill.outcome.error());
-  // A base backup holds no lock, so it may request a block that storage has dropped before PostgreSQL has.
+  // A base backup takes no relation locks. So it may request a block whose drop or truncation storage has already
+  // applied from WAL, while PostgreSQL has not changed the local file yet.
   const bool is_missing = error == EIO && fill.outcome.error().code == ErrorCode::kNotFound;
   const auto expects_missing = [&](const auto& waiting) { return is_missing && waiting.second.is_backup; };
   const bool is_unexpected = !std::all_of(first, end, expects_missing);

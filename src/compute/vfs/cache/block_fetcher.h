@@ -89,7 +89,7 @@ class BlockFetcher {
   const DiskSpaceManager& disk_space_;
   Mailboxes& mailboxes_;
   PageSource* source_ = nullptr;
-  std::atomic<size_t> outstanding_ = 0;  // Requested blocks that the source has not returned yet.
+  std::atomic<size_t> outstanding_ = 0;  // Requested blocks that the PageSource has not returned yet.
 
   mutable Mutex mutex_;
   std::unordered_map<BlockId, const Request*> in_flight_ GUARDED_BY(mutex_);  // The latest request for each block.

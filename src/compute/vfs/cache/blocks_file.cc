@@ -42,7 +42,7 @@ Status BlocksFile::adopt(int cache_dir_fd, uint32_t end, Holes holes) {
 
 Status BlocksFile::finish(uint32_t end, const Holes& holes) {
   if (ftruncate(fd_.get(), slot_bytes(end)) != 0) return fail_errno("truncate the cache's blocks file", errno);
-  // Punching a hole may take a millisecond. A skipped hole only wastes disk space.
+  // Punching a hole may take a millisecond, so stop after five seconds. A skipped hole only wastes disk space.
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(5);
   for (const auto& [first, count] : holes)
     if (std::chrono::steady_clock::now() < deadline) punch_hole(fd_.get(), first, count);
@@ -70,7 +70,7 @@ uint32_t BlocksFile::grow(uint32_t slots) {
     const uint32_t count = std::min(available, slots - grown);
     if (count == 0) break;
     if (posix_fallocate(fd_.get(), slot_bytes(first), slot_bytes(count)) != 0) {
-      punch_hole(fd_.get(), first, count);  // Part of the range may have been allocated.
+      punch_hole(fd_.get(), first, count);  // Release any disk space that the failed call has allocated.
       slots = grown + count / 2;
       continue;
     }

@@ -25,15 +25,16 @@ class BlocksFile {
   explicit BlocksFile(BlockSlots slots) : slots_(slots) {}
   using Holes = std::map<uint32_t, uint32_t>;  // Maps the first slot of each hole to its length.
 
-  Status adopt(int cache_dir_fd, uint32_t end, Holes holes);  // Opens an existing file. None of its slots is free.
-  Status create(int cache_dir_fd);                            // Creates the file, unless one was adopted.
+  // Opens the blocks file that an earlier run has saved. It has `end` slots, including `holes`. No slot is marked free.
+  Status adopt(int cache_dir_fd, uint32_t end, Holes holes);
+  Status create(int cache_dir_fd);  // Creates the file, unless one was adopted.
   // Truncates the file to `end`, punches `holes`, and syncs the file. It must be the last call.
   Status finish(uint32_t end, const Holes& holes);
 
   uint32_t size() const { return size_.load(); }  // Number of slots that have disk space.
   uint32_t end() const { return end_.load(); }    // Number of slots including holes.
-  // Add or remove up to `slots` slots, and return the actual number. shrink() leaves the free slots that reads and
-  // evictable blocks need.
+  // grow() adds and shrink() removes up to `slots` slots, and both return the actual number. shrink() removes only free
+  // slots, and leaves those that are held back for reads and for writes of evictable blocks.
   uint32_t grow(uint32_t slots);
   uint32_t shrink(uint32_t slots, uint32_t max_holes);
 

@@ -90,7 +90,7 @@ Status CacheFiles::make_unlogged_main(const EntryKey& relation, uint32_t nblocks
     const BlockSnapshot snapshot = arena_.touch_state(entry, blkno);
     if (snapshot.cell == nullptr) return fail(ErrorCode::kNoSpace, "the cache's shared memory is full");
     const WriteStep step = begin_write(snapshot.word, snapshot.side, pg::PageClass::kMayDifferFromWal);
-    // The write is in place if an earlier attempt has already given the block a slot.
+    // If an earlier, failed attempt to copy the init fork has already given this block a slot, overwrite that slot.
     const auto slot = step.plan == WritePlan::kInPlace
                           ? snapshot.slot
                           : allocate_slot(SlotPriority::kUrgent, {file.index, blkno}, kCold);

@@ -65,8 +65,9 @@ class CacheFiles {
   // Creates the entry and the empty file for a segment of which storage provides `nblocks` blocks.
   Status make_file(const EntryKey& key, uint32_t nblocks);
 
-  // Records that all relations that storage has in the database have their files in the arena. From then on, a file
-  // without an entry does not exist, so the relation entries are freed.
+  // Records that every file that storage has in this database now has an entry in the arena. From then on, a file
+  // without an entry does not exist. The entries that record which single relations were looked up are then no longer
+  // needed, and are freed.
   void mark_database_known(const EntryKey& database);
 
   // Returns the not_modified_since LSN with which to request the ticket's block.

@@ -26,9 +26,10 @@ struct CachedFile {
   BlockFile id;              // The SLRU segment or relation fork.
   uint32_t segno = 0;        // Segment number within a fork.
   uint32_t nblocks = 0;      // Current size of this segment file.
-  uint32_t first_blkno = 0;  // segno * 131072
-  bool local = false;        // Created here. Storage learns of it through WAL, or never if it is unlogged.
-  bool unlogged = false;     // A main fork that was created from an init fork in storage.
+  uint32_t first_blkno = 0;  // Number of the segment's first block within the fork (segno * 131072).
+  // This compute created the file. Storage learns of the file through WAL, or never if the relation is unlogged.
+  bool local = false;
+  bool unlogged = false;  // A main fork that was created from an init fork in storage.
 };
 
 class CacheInspector {

@@ -58,16 +58,19 @@ struct CacheMetrics {
   uint64_t present_bytes = 0;  // The part of size_bytes that holds blocks.
   // Bytes that cannot be evicted, indexed like kUnevictableReasons (eviction.h), as of the last eviction sweep.
   std::array<uint64_t, 4> unevictable_bytes{};
-  uint64_t unstored_bytes = 0;  // Written bytes that storage is not yet known to have, as of the last sweep.
+  // Bytes of cached blocks whose latest write storage is not yet known to have, as of the last eviction sweep.
+  uint64_t unstored_bytes = 0;
   // True if the agent has been unable for too long to confirm that storage has the written blocks.
   bool is_stalled = false;
-  std::string oldest_virtual_xid;  // The oldest running transaction, as of the last sample (write_clock.h).
+  // The virtual transaction id of the oldest running transaction, when the agent last sampled them (write_clock.h).
+  std::string oldest_virtual_xid;
   uint64_t blocks_evicted = 0;
   // Blocks evicted while a transaction that wrote them may still have been running.
   uint64_t blocks_evicted_unsettled = 0;
   uint64_t blocks_sent = 0;  // Index build pages that were evicted after IndexPageSender sent them to storage.
   uint64_t residue_bytes = 0;
-  uint64_t space_waits = 0;  // Pauses to wait for space, of up to 20 ms each.
+  // How often a process was told to pause (for up to 20 ms) until cache or disk space becomes free.
+  uint64_t space_waits = 0;
   uint64_t samples = 0;
   uint64_t horizons = 0;  // How often storage caught up with WAL, so that more written blocks became evictable.
   uint64_t chunks_folded = 0;

@@ -28,8 +28,9 @@ void CacheStress::evict_and_compare(PageSource& source, const std::vector<Reside
   const auto stored = wait_for_pages(source, block_file(key), blknos, evictor_.horizon_lsn());
   for (size_t i = 0; i < blocks.size(); ++i) {
     std::byte local[kBlockSize];
-    // If evict() succeeds, `local` is the evicted page. A block that was written after is_evictable() cannot be evicted
-    // until the horizon advances, and only this thread advances it.
+    // If evict() succeeds, `local` holds exactly the evicted page. Had PostgreSQL written the block since
+    // is_evictable() selected it, evict() would fail: a new write becomes evictable only when the write clock
+    // (write_clock.h) advances, and only this thread advances it.
     if (!file_.read(blocks[i].snapshot.slot, local) || !evictor_.evict(blocks[i])) continue;
     const Result<Bytes>& page = stored.at(blknos[i]);
     // Storage may have dropped the relation before PostgreSQL removes the file. If the page is really lost,

@@ -12,8 +12,9 @@ namespace helium::vfs {
 namespace {
 
 constexpr uint32_t kMaxPagesPerBatch = 512;
-// A build that inserts at random positions rewrites a page for each row. Once it has sent this multiple of the file's
-// size through WAL, growing the cache is the cheaper option.
+// An index build that inserts at random positions rewrites a page for each row, so its pages would be sent again and
+// again. Sending stops when the pages sent for a file reach this multiple of its size, because growing the cache is
+// then cheaper than writing more WAL.
 constexpr uint64_t kMaxSendsPerBlock = 4;
 
 bool is_index_build_page(ByteView page, uint32_t blkno) {
@@ -48,7 +49,8 @@ void IndexPageSender::run(const std::stop_token& stop) {
   }
 }
 
-// Returns true if writers are waiting, or if index builds take up half of a nearly full cache.
+// Returns true if pages should be sent now: when writers are waiting for cache space, or when the pages of index builds
+// take up half of a nearly full cache.
 bool IndexPageSender::is_needed() {
   const uint64_t waits = disk_space_.waits();
   const bool has_waiters = std::exchange(waits_, waits) != waits;
@@ -92,7 +94,8 @@ Status IndexPageSender::send_batch(const Batch& batch, const std::stop_token& st
   HELIUM_ASSIGN(const Lsn copied_lsn, outbox_.copy_position(stop));
   std::vector<Bytes> messages;
   for (const auto& [file, blocks] : batch) {
-    // Check that storage has the file. An unlogged index gets its init fork only after the build.
+    // Before sending a file's first pages, check that storage has the file. It may belong to an unlogged index, which
+    // cannot be recognized locally because its init fork is created only after the build.
     if (!pages_sent_.contains(file)) {
       const EntryKey& key = blocks.front().file.key;
       HELIUM_TRY(wait_for_storage(copied_lsn, stop));

@@ -30,7 +30,7 @@ std::optional<MailRequest> Mailboxes::take() {
       ProcessSlot& slot = arena_.slot(slot_index);
       uint32_t raw = slot.mail.load();
       const MailWord posted{raw};
-      // The request was withdrawn. The next one sets the bit again.
+      // The process has withdrawn its request. Its next request will set its bit in mail_bits again.
       if (posted.state() != MailState::kPosted) continue;
       const auto kind = static_cast<MailKind>(slot.kind.load());
       const bool is_backup = kind == MailKind::kFetchForBackup;
@@ -38,7 +38,8 @@ std::optional<MailRequest> Mailboxes::take() {
                                 is_backup ? MailKind::kFetch : kind,
                                 {slot.entry.load(), slot.incarnation.load()},
                                 slot.blkno.load()};
-      // The fields read above are consistent only if the mail word has not changed.
+      // Take the request only if slot.mail (its number and state) is unchanged. Otherwise the process may have
+      // overwritten the fields that were read above with those of a new request.
       if (!slot.mail.compare_exchange_strong(raw, MailWord::make(posted.ticket(), MailState::kTaken).raw)) continue;
       if (bits != 0 && header.workers_asleep.load() != 0) futex_wake(header.request_seq, 1);
       record_wait(request);
@@ -90,8 +91,9 @@ void Mailboxes::reply(const Waiter& waiter, int error) {
 
 int Mailboxes::errno_of(const Error& error) { return error.code == ErrorCode::kNoSpace ? ENOSPC : EIO; }
 
-// kill() is cheap but also succeeds for a zombie or a reused pid, whose slot then stays taken. That is harmless,
-// because a process that finds no free slot checks all owners itself with has_exited().
+// kill(pid, 0) is a cheap test of whether a process exists, but it also succeeds for a zombie or a reused pid, whose
+// process slot then stays taken. That is harmless, because a new process that finds no free slot checks all owners
+// itself with the exact test has_exited().
 void Mailboxes::reap_dead_processes() {
   const uint32_t used = arena_.header().slots_used.load();
   for (uint32_t i = 0; i < used; ++i) {

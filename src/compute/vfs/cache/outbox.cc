@@ -56,7 +56,7 @@ Result<Lsn> Outbox::run(OutboxTask task, std::span<const Bytes> messages, const 
   return lsn;
 }
 
-// The task fails while a relation is being truncated, so it is retried for a second.
+// The WAL writer refuses the kCopyPosition task while a relation is being truncated, so it is retried for a second.
 Result<Lsn> Outbox::copy_position(const std::stop_token& stop) {
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(1);
   while (true) {

@@ -6,8 +6,9 @@ namespace helium::vfs {
 
 BlockRange ReadStreams::on_miss(BlockRange read, uint32_t max_blocks) {
   const auto stream = std::ranges::find_if(streams_, [read](const Stream& each) {
-    // Multi-block reads may arrive out of order, so they may leave a gap. Single-block reads that are merely close do
-    // not start a stream.
+    // `gap` is how many blocks this read may skip and still continue `each`. A gap is allowed in an established stream,
+    // and between multi-block reads, which may arrive out of order. Single-block reads start a stream only if they are
+    // adjacent.
     const uint32_t gap = each.is_sequential || (each.last.count > 1 && read.count > 1) ? kGapMax : 0;
     return read.first >= each.last.end() && read.first <= each.last.end() + gap;
   });
@@ -30,7 +31,8 @@ BlockRange ReadStreams::advance(std::vector<Stream>::iterator stream, uint32_t f
   return window;
 }
 
-// Streams and isolated misses are limited separately, so point reads cannot displace a concurrent scan.
+// Adds a sequential stream, or an isolated miss that may become one. Each of the two kinds has its own limit of
+// kStreamsMax entries, so that random reads cannot push out the entry of a concurrent sequential scan.
 void ReadStreams::add_stream(Stream stream) {
   streams_.insert(streams_.begin(), stream);
   size_t same_kind = 0;

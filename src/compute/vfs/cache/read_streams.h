@@ -22,7 +22,7 @@ class ReadStreams {
  public:
   static constexpr uint32_t kFirstWindow = 8;
   static constexpr uint32_t kGapMax = 16;  // Number of blocks that a stream may skip.
-  // Limit on streams, and separately on isolated misses. The oldest is dropped.
+  // At most this many sequential streams are remembered, and as many isolated misses. The oldest is dropped first.
   static constexpr size_t kStreamsMax = 16;
 
   // Reports a read of blocks that have not been requested from storage. Returns the window to prefetch.
@@ -32,7 +32,8 @@ class ReadStreams {
 
  private:
   struct Stream {
-    BlockRange last;  // The last window, or the miss if the stream has not begun.
+    // The last readahead window if `is_sequential` is set. Otherwise the blocks of one read that missed the cache.
+    BlockRange last;
     bool is_sequential = false;
   };
   BlockRange advance(std::vector<Stream>::iterator stream, uint32_t from, uint32_t max_blocks);

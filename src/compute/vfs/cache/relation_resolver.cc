@@ -8,7 +8,8 @@
 namespace helium::vfs {
 namespace {
 
-constexpr int kRelationsPerJob = 64;  // After this many, the worker checks for new requests.
+// One job creates the files of at most this many relations, so that the worker can serve new requests in between.
+constexpr int kRelationsPerJob = 64;
 
 uint64_t database_id(const EntryKey& key) { return uint64_t{key.spcnode} << 32 | key.dbnode; }
 uint32_t init_blocks(const ForkSizes& sizes) { return sizes[static_cast<size_t>(pg::Fork::kInit)].value_or(0); }
@@ -74,7 +75,8 @@ void RelationResolver::resolve(const Arena::KeyedEntry& relation, const Done& do
 }
 
 std::optional<ForkSizes> RelationResolver::sizes_from_listing(const EntryKey& relation) {
-  if (is_known(relation)) return ForkSizes{};  // The sizes are not needed.
+  // The relation's files are already in the arena, so the caller will ignore the returned sizes.
+  if (is_known(relation)) return ForkSizes{};
   const MutexLock lock(mutex_);
   DatabaseState& state = databases_[database_id(relation)];
   ++state.lookups;
@@ -95,8 +97,8 @@ void RelationResolver::make_relation_known(const Arena::KeyedEntry& relation, co
       if (page) {
         fork.insert(fork.end(), page->begin(), page->end());
       } else if (!is_known(relation.key)) {
-        // The error counts only if no other lookup of the relation has finished meanwhile. After such a lookup,
-        // PostgreSQL may have dropped the relation.
+        // A page of the init fork could not be fetched. That is ignored if another lookup has made the relation known
+        // meanwhile, because PostgreSQL may have dropped the relation since.
         return accept_if_dropped(relation, std::move(page).error().context("init fork " + pg::to_string(init)), done);
       }
     }
@@ -134,10 +136,11 @@ void RelationResolver::list_database(const EntryKey& database, const Done& done)
   });
 }
 
-// A session that works in a database looks up one relation after another. After a few lookups, this fetches the
-// database's relation list, which serves further lookups. When there have been more lookups than the list has
-// relations, many of them are for new relations. Then this makes all listed relations known, which costs about as much
-// as the lookups so far. Afterwards the database needs no more lookups and no relation entries.
+// Reduces the requests to storage for a database whose relations are being looked up one by one, in two steps. First,
+// after a few lookups, it fetches the list of all relations of the database, which serves further lookups. Second, when
+// there have been more lookups than the list has relations (many are then for new relations), it creates the files of
+// all listed relations, which costs about as much as the lookups so far. Afterwards the database needs no more lookups,
+// and no arena entries that record them.
 void RelationResolver::maybe_list_database(const EntryKey& relation) {
   const EntryKey database = database_key(relation.spcnode, relation.dbnode);
   const uint64_t id = database_id(relation);
@@ -146,7 +149,8 @@ void RelationResolver::maybe_list_database(const EntryKey& relation) {
     const MutexLock lock(mutex_);
     DatabaseState& state = databases_[id];
     if (state.lookups < state.next_step_at) return;
-    state.next_step_at = state.lookups * 2;  // If this step fails, lookups continue one by one until then.
+    // If the request or job started below fails, it is tried again when the number of lookups has doubled.
+    state.next_step_at = state.lookups * 2;
     known = state.listing;
   }
   if (known) {

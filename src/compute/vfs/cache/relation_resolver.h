@@ -41,7 +41,8 @@ class RelationResolver {
   using Relations = std::unordered_map<uint32_t, ForkSizes>;  // The relations of one database, by relnode.
   using Listing = std::shared_ptr<const Relations>;
 
-  // Returns a callback for the source, which must call it exactly once. The callback posts a job that runs `next`.
+  // Returns a response callback for the PageSource, which must call it exactly once. The callback posts a job that runs
+  // `next` with the response on a worker thread.
   template <typename Response>
   std::function<void(Response)> post_response_to(std::function<void(Response)> next);
   void reply_to_waiters(const Arena::KeyedEntry& target, const Status& outcome);
@@ -63,7 +64,7 @@ class RelationResolver {
   Mailboxes& mailboxes_;
   const std::function<void(Job)> post_;
   PageSource* source_ = nullptr;
-  std::atomic<size_t> outstanding_ = 0;  // Outstanding responses of the source.
+  std::atomic<size_t> outstanding_ = 0;  // Requests that the PageSource has not responded to yet.
   std::atomic<uint64_t> rel_infos_ = 0, listings_ = 0, errors_ = 0;
 
   // Storage's list of the relations of a database. It is requested when the database is in use, and saves one request

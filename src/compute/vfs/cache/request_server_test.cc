@@ -82,7 +82,8 @@ class ColdReads : public Preload {
       lock.unlock();
       response();
     };
-    // The lock in metrics() also orders the change above before the worker's use.
+    // metrics() takes a lock that the worker thread also takes, which makes the assignment of `schedule` above visible
+    // to the worker.
     EXPECT_EQ(cache_->metrics().requests, 0u);
   }
   void TearDown() override {
@@ -168,7 +169,7 @@ TEST_F(ColdReads, StalledRequestsDelayNoOtherProcessAndAreReported) {
   stall({Question::kListing, Question::kAwaited});
   lister.send("ls base/5");
   EXPECT_TRUE(eventually([&] { return held() == 1; }));
-  unlogged.send("stat base/5/200");  // This needs the init fork.
+  unlogged.send("stat base/5/200");  // Relation 200 is unlogged, so this waits for the pages of its init fork.
   EXPECT_TRUE(eventually([&] { return held() == 2; }));
   stall({Question::kSizes});
   sizer.send("stat base/5/300");

@@ -43,7 +43,7 @@ SpaceStatus TemporaryFiles::grant(uint64_t bytes) {
   const MutexLock lock(mutex_);
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.fetch_sub(static_cast<int64_t>(bytes)) >= static_cast<int64_t>(bytes))
-    return SpaceStatus::kAvailable;  // The credit was renewed meanwhile.
+    return SpaceStatus::kAvailable;  // Another process's request has renewed the credit meanwhile.
   const uint64_t used = total_bytes();
   const uint64_t limit =
       limit_bytes_ != 0 ? limit_bytes_
@@ -57,7 +57,8 @@ SpaceStatus TemporaryFiles::grant(uint64_t bytes) {
   }
   if (const SpaceStatus status = disk_space_.free_unreserved_space(bytes); status != SpaceStatus::kAvailable)
     return status;
-  // Other endpoints share the free space, and have credit of their own.
+  // Grant at most an eighth of the free disk space as credit, because other endpoints on this disk grant credit from
+  // the same free space.
   credit.store(
       static_cast<int64_t>(std::min({limit - used - bytes, disk_space_.unreserved_bytes() / 8, kCreditBytesMax})));
   return SpaceStatus::kAvailable;

@@ -47,7 +47,7 @@ void WalChannel::publish_flushed(uint64_t seq) {
 }
 
 void WalChannel::publish_incomplete(uint64_t seq) {
-  header_.incomplete_seq.store(seq);  // Only one thread publishes.
+  header_.incomplete_seq.store(seq);  // A plain store is enough, because only one thread calls this.
   if (header_.flushed_waiters.load() != 0) futex_wake(low_half(header_.flushed_seq), INT_MAX);
 }
 

@@ -13,9 +13,10 @@
 namespace helium::vfs {
 namespace {
 
-// The cache grows or shrinks by at most this much at a time, because other callers wait meanwhile.
+// The cache grows or shrinks by at most this many slots at a time, because other callers wait for mutex_ meanwhile.
 constexpr uint32_t kStepSlotsMax = 8192;
-constexpr uint32_t kMaxHolesNonUrgent = 64;  // Holes per non-urgent shrink. Each may take a millisecond.
+// A shrink that is not urgent punches at most this many holes in the blocks file. Each may take a millisecond.
+constexpr uint32_t kMaxHolesNonUrgent = 64;
 constexpr uint32_t kSlotsFromReserve = 4;
 
 uint32_t blocks_in(uint64_t bytes) { return static_cast<uint32_t>((bytes + kBlockSize - 1) / kBlockSize); }
@@ -42,7 +43,8 @@ uint64_t DiskSpaceManager::cache_bytes() {
 
 Status DiskSpaceManager::start(uint64_t budget_bytes) {
   const MutexLock lock(mutex_);
-  const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;  // Count an adopted cache as free space.
+  // The blocks file may have been taken over from an earlier run. Its space counts as free when the budget is computed.
+  const uint64_t free = free_bytes() + uint64_t{file_.size()} * kBlockSize;
   const int64_t reserved = restore_wal_reserve(cache_dir_fd_, reserve_bytes_);
   if (reserved < 0) return fail_errno(fmt::format("reserve {} bytes for WAL", reserve_bytes_), errno);
   if (static_cast<uint64_t>(reserved) < reserve_bytes_)
@@ -70,7 +72,8 @@ void DiskSpaceManager::clear_disk_full_if_possible() {
   if (disk_full.load() == 0 || refill_wal_reserve() != 0 || free_for_blocks() < full_disk_hysteresis(reserve_bytes_))
     return;
   disk_full.store(0);
-  // A process sets disk_full after it takes from the reserve. If the store above overwrote that, this check notices.
+  // A PostgreSQL process may have just taken space from the WAL reserve and then set disk_full, which the store above
+  // would have overwritten. The reserve is incomplete in that case, so set the flag again.
   if (wal_reserve_size(cache_dir_fd_) < reserve_bytes_) {
     disk_full.store(1);
     return;
@@ -113,7 +116,8 @@ void DiskSpaceManager::refill_free_slots() {
   for (uint32_t size = UINT32_MAX; std::exchange(size, file_.size()) != file_.size(); grow())
     if (missing_free_slots() == 0) return;
   if (missing_free_slots() > 0) evictor_.evict(missing_free_slots(), Evictor::Mode::kCold);
-  if (missing_free_slots() > 0) grow();  // The sweep has updated the count of blocks that cannot be evicted.
+  // Try to grow again. The eviction sweep has recounted the unevictable blocks, which may allow a larger cache.
+  if (missing_free_slots() > 0) grow();
 }
 
 uint32_t DiskSpaceManager::evict_and_shrink(uint64_t slots, Evictor::Mode mode) {
@@ -145,17 +149,18 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   const auto is_available = [&] {
     return slots_.free() > slots_.reserved_above(need) || evictor_.evicted() > evicted || file_.size() > size;
   };
-  // Under a write load, a few blocks are always about to become evictable. A request for an unevictable block ignores
-  // one margin of them, so that it grows the cache instead of waiting.
+  // `enough` is the number of free or soon evictable slots above which waiting is worthwhile. Under a write load, a few
+  // blocks are always about to become evictable. So a request for an unevictable block requires margin_for() more of
+  // them, and otherwise grows the cache instead of waiting.
   const uint32_t enough = slots_.reserved_above(need) + (need == SlotPriority::kUnevictable ? margin_for(budget_) : 0);
   const auto is_available_soon = [&] {
     return need != SlotPriority::kUrgent && slots_.free() + evictor_.sweep_stats().evictable_soon > enough;
   };
   if (!is_available()) refill_free_slots();
   if (is_available()) return SpaceStatus::kAvailable;
-  // Wait for storage to receive the written blocks, unless that has already taken too long. Otherwise evict frequently
-  // read blocks too, because they may be the only evictable ones, and a normal sweep spares them unless they are too
-  // many.
+  // If enough written blocks will be evictable once storage has them, make the caller wait for that, unless it has
+  // already taken too long. Otherwise evict any evictable block. That includes frequently read blocks, which a normal
+  // sweep spares but which may be the only evictable ones.
   if (is_available_soon() && !is_stalled()) return record_wait();
   evictor_.evict(margin_for(budget_), Evictor::Mode::kAny);
   if (is_available()) return SpaceStatus::kAvailable;
@@ -167,7 +172,8 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
   if (!is_available() && need == SlotPriority::kUrgent &&
       wal_reserve_size(cache_dir_fd_) > protected_wal_reserve(reserve_bytes_)) {
     release_wal_reserve(cache_dir_fd_, kSlotsFromReserve * kBlockSize);
-    // Set after the release, so that a concurrent refill cannot clear it unnoticed.
+    // Set disk_full only after taking from the WAL reserve. In the opposite order, clear_disk_full_if_possible() could
+    // find the reserve still complete and clear the flag.
     arena_.header().disk_full.store(1);
     file_.grow(kSlotsFromReserve);
   }
@@ -177,11 +183,12 @@ SpaceStatus DiskSpaceManager::free_slot_for(SlotPriority need) {
 SpaceStatus DiskSpaceManager::free_space_for_file(uint64_t bytes) {
   const MutexLock lock(mutex_);
   const auto shortfall = [&]() REQUIRES(mutex_) {
-    // An incomplete reserve means that no space is left, even if a disk with quotas reports some.
+    // If the WAL reserve cannot be refilled, treat the free space as zero. A file system with quotas may report free
+    // space that cannot be allocated.
     const uint64_t missing_now = refill_wal_reserve();
     return excess_over(missing_now + bytes, missing_now == 0 ? free_bytes() : 0);
   };
-  // Free a little extra, so that the file does not need a request for every block.
+  // Free a little more than is missing, so that a growing file does not cause a request to the agent for every block.
   if (const uint64_t first = shortfall(); first != 0)
     evict_and_shrink(blocks_in(first + 2 * full_disk_hysteresis(reserve_bytes_)), Evictor::Mode::kAny);
   if (const uint64_t remaining = shortfall(); remaining != 0) {
@@ -199,7 +206,8 @@ void DiskSpaceManager::run_maintenance() {
   // Other programs may have filled the disk since temporary files were last allowed to grow (temporary_files.h).
   std::atomic<int64_t>& credit = arena_.header().temporary_credit;
   if (credit.load() > static_cast<int64_t>(unreserved_bytes() / 8)) credit.store(0);
-  // WAL is always written. On a disk that counts as full, frequent checkpoints keep it from using up the disk reserve.
+  // WAL writes are never refused, so they could use up the disk reserve (the free space left for other services). Once
+  // they reach it, mark the disk as full. That triggers frequent checkpoints, which remove old WAL.
   const uint64_t reserve_deficit = excess_over(disk_reserve_bytes_, free_bytes());
   if (reserve_deficit != 0) arena_.header().disk_full.store(1);
   if (arena_.header().disk_full.load() != 0) {

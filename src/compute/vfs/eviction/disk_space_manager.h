@@ -68,13 +68,14 @@ constexpr uint64_t max_wal_size_for(uint64_t free_bytes) {
 
 // Returns the default cache budget, given the free space at startup.
 constexpr uint64_t default_budget(uint64_t free_bytes) { return free_bytes / 4; }
-// Returns the free space to leave for other programs. The cache uses it only for blocks that cannot be evicted, and
-// shrinks when half of it is gone.
+// Returns how many bytes of the disk to leave free for other programs. The cache grows into that space only for blocks
+// that cannot be evicted, and shrinks when less than half of that space is still free.
 constexpr uint64_t bytes_left_for_others(uint64_t free_bytes) {
   return std::min(free_bytes / 4, kLowSpaceThreshold.bytes);
 }
 
-// Returns the part of the WAL reserve that urgent blocks must not use.
+// Returns how many bytes of the WAL reserve are strictly for WAL. The cache may take the rest for urgent blocks, which
+// are those that a read waits for or whose write must not fail.
 constexpr uint64_t protected_wal_reserve(uint64_t reserve_bytes) { return reserve_bytes / 2; }
 // Returns the space that must be free, in addition to a complete WAL reserve, before the disk no longer counts as full.
 constexpr uint64_t full_disk_hysteresis(uint64_t reserve_bytes) { return reserve_bytes / 16; }
@@ -103,8 +104,8 @@ class DiskSpaceManager {
   void run_maintenance();
   // Grows the cache or evicts cold blocks if few slots are free.
   void keep_slots_free();
-  // free_slot_for() and free_space_for_file() try to free space, and never wait for storage or PostgreSQL. An urgent
-  // request never gets kSoon.
+  // free_slot_for() and free_space_for_file() try to free space, and never wait for storage or PostgreSQL. A request
+  // with SlotPriority::kUrgent is never told to wait (SpaceStatus::kSoon).
   SpaceStatus free_slot_for(SlotPriority need);
   SpaceStatus free_space_for_file(uint64_t bytes);  // Frees space for a plain file.
   // Like free_space_for_file(), but leaves the disk reserve free.

@@ -20,18 +20,18 @@ enum class Verdict : uint8_t {
   kUnlogged,
   kMap,                // A free space map, a visibility map or an SLRU.
   kUnreplayable,       // WAL replay would not reproduce the page (block_state.h). Metrics report it as "kept".
-  kHeldByTransaction,  // It must stay until transactions have ended.
+  kHeldByTransaction,  // The block must stay cached until the transactions that may have written it have ended.
   // With these verdicts, the block can be evicted now or soon.
-  kAfterPageMessage,  // After it was sent to storage in a page message (index_page_sender.h).
-  kSoon,              // After storage has caught up.
+  kAfterPageMessage,  // Evictable after it is sent to storage through WAL (index_page_sender.h).
+  kSoon,              // Evictable once storage has received the WAL for the block's last write.
   kWithResidue,
   kNow,
 };
 inline constexpr std::array<const char*, 4> kUnevictableReasons = {"unlogged", "maps", "kept", "held"};
 
-// Decides whether a present block may be evicted. A locally created file may be a copy that PostgreSQL has not written
-// to WAL yet, or may turn out to be unlogged when its init fork is created. So unless the verdict is kNow, the caller
-// must also confirm that storage has such a file.
+// Decides whether a cached block may be evicted. For the verdict kWithResidue on a file that this compute created, the
+// caller must also confirm that storage has the file. Such a file may be a copy that PostgreSQL has not written to WAL
+// yet, or may turn out to be unlogged when its init fork is created.
 inline Verdict eviction_verdict(const EntryKey& file, bool is_unlogged, BlockWord word, uint32_t stamp,
                                 const Horizon& horizon) {
   if (!word.written()) return Verdict::kNow;
@@ -64,8 +64,8 @@ struct SweepStats {
 // Returns the size that the cache needs: the blocks that cannot be evicted, plus a quarter of the budget for other
 // blocks.
 constexpr uint64_t size_needed(uint32_t budget, uint32_t unevictable) { return uint64_t{unevictable} + budget / 4; }
-// Returns the size of one margin, in slots. A margin is the unit in which free slots are held back for requests of
-// higher priority (block_slots.h).
+// Returns how many free slots are held back for each higher SlotPriority (block_slots.h). This amount is called a
+// margin.
 constexpr uint32_t margin_for(uint32_t budget) { return std::clamp(budget / 256, 4u, 256u); }
 
 }  // namespace helium::vfs

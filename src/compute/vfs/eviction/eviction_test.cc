@@ -186,8 +186,10 @@ TEST_F(EvictionRules, BlocksNotCoveredByWalAreNotEvicted) {
 
 TEST_F(EvictionRules, ANewFileStaysUntilStorageHasIt) {
   wal_writer("running 5");
-  write(open("base/5/500"), 0, heap_page({3}, 0));  // A copy, which is logged only when complete.
-  write(open("base/5/600"), 0, heap_page({3}, 0));  // Its init fork is created last.
+  // File 500 simulates a copied relation, which PostgreSQL writes to WAL only when the copy is complete.
+  write(open("base/5/500"), 0, heap_page({3}, 0));
+  // File 600 simulates an unlogged relation, whose init fork is created after its main fork is written.
+  write(open("base/5/600"), 0, heap_page({3}, 0));
   EXPECT_EQ(stay(), 2u);
   put_remote("base/5/500", 1, 'a');
   EXPECT_TRUE(comes_true([&] { return stay() <= 1; }));
@@ -312,7 +314,7 @@ TEST_F(Budget, AWriterWaitsForStorageWhileOthersGoOn) {
   EXPECT_TRUE(comes_true([&] { return cache_->metrics().space_waits > 2; }));
   EXPECT_TRUE(comes_true([&] {
     const std::vector<ProcessWait> waits = cache_->metrics().waits;
-    // The wait spans several pauses.
+    // The writer retries after pauses of up to 20 ms, but all retries must be reported as one long wait.
     return waits.size() == 1 && waits[0].kind == WaitKind::kDiskSpace && waits[0].seconds > 0.05;
   }));
   EXPECT_EQ(size(), kBudget);
@@ -383,8 +385,8 @@ TEST_F(BudgetWithShortTimeout, WithoutSamplesAWriterEvictsHotBlocksInsteadOfWait
   EXPECT_EQ(backend_->receive(), "2097152");
 }
 
-// The arena has 600 chunks, and the large file has 2,048. Each process uses its own blocks of the large file or of a
-// small one, and checks every read.
+// The arena has space for 600 chunks of block states, but the large file needs 2,048, so chunks must be freed (folded)
+// and reused. Each process uses its own blocks of the large file or of a small one, and checks every read.
 TEST_F(Budget, ReadsSeeTheLastWriteDuringEvictionAndFolding) {
   put_remote("base/5/400", 0, 0);
   fs::resize_file(root_ + "/remote/base/5/400", uint64_t{kSegmentBlocks} * kBlockSize);
@@ -404,7 +406,8 @@ TEST_F(Budget, ReadsSeeTheLastWriteDuringEvictionAndFolding) {
     ASSERT_EQ(response, "8192 0");
   }
   EXPECT_GT(cache_->metrics().chunks_folded, 1400u);
-  // After a truncation, folded blocks beyond the new end also read as zeros.
+  // After a truncation and a new extension, the truncated blocks read as zeros instead of being fetched from storage,
+  // even if their chunks of block states had been freed (folded).
   put_remote("base/5/400", 256, 'a');
   EXPECT_EQ(p("truncate " + fd + " 70"), "0");
   EXPECT_EQ(p("allocate " + fd + " 256"), "0");

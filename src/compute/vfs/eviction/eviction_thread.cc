@@ -49,7 +49,8 @@ void EvictionThread::run() {
     evictor_.fold_if_due();
     if (now >= next_maintenance_) run_maintenance(now);
     const milliseconds interval = sample_interval(now);
-    // Each sample costs a WAL flush, so the number of outstanding samples stays small even when writers are waiting.
+    // Each sample of the running transactions (write_clock.h) costs a WAL flush. So once two samples are waiting for
+    // storage to catch up, request further ones at most every kBusyInterval, even if writers are waiting for space.
     if (now - sample_requested_at_ >= (clock_.pending_samples() < 2 ? interval : std::max(interval, kBusyInterval)))
       request_sample(now);
     const milliseconds pause = std::min(interval, clock_.pending_samples() == 0 ? kIdleInterval : kBusyInterval / 2);
@@ -86,8 +87,9 @@ void EvictionThread::collect_sample() {
   if (!is_sample_pending_ || sample.epoch.load() != epoch_) return;
   is_sample_pending_ = false;
   const std::vector<uint64_t> running(sample.running, sample.running + std::min(sample.count.load(), kProcessSlots));
-  // If replay is stuck inside a record, it may be waiting for the very query that waits for cache space. Expire the
-  // deadline now, so that the cache grows instead of deadlocking.
+  // Replay on a standby that is stuck inside a record may be waiting for a query, which in turn waits for cache space
+  // that only further replay can free. To avoid that deadlock, set the deadline for such waits to now, so that the
+  // cache grows instead.
   const bool is_replay_stuck = in_recovery_ && !running.empty() && sample.lsn.load() == replayed_lsn_.load();
   if (is_replay_stuck && clock_.pending_samples() == 0) disk_space_.set_horizon_deadline(Clock::now());
   clock_.add_sample(epoch_, running, Lsn(sample.lsn.load()), sample.oldest_xid.load());
@@ -108,8 +110,9 @@ void EvictionThread::advance_horizon(Clock::time_point now) {
 }
 
 // Checks whether storage has the files that this compute created, so that their blocks can be evicted. An evicted block
-// is fetched again at the horizon's LSN, but storage may have responded from a later LSN. So a file counts as stored
-// only once the horizon has advanced to a sample that was taken after the response.
+// is fetched again at the LSN of the write clock's horizon (write_clock.h), but storage's response to this check may
+// reflect a later LSN. So a file counts as stored only once the horizon has advanced to a sample that was taken after
+// the response.
 void EvictionThread::check_files_in_storage() {
   if (storage_check_.valid()) {
     if (storage_check_.wait_for(milliseconds(0)) != std::future_status::ready) return;

@@ -29,7 +29,8 @@ class EvictionThread {
     // How long written blocks may wait for the write clock's horizon (write_clock.h) to pass them, which allows their
     // eviction. After that time the cache grows instead.
     std::chrono::milliseconds stall_timeout;
-    // If set, samples are taken frequently, and this is called whenever the horizon advances.
+    // Set only in stress mode (cache_stress.h). The thread then samples the running transactions frequently, and calls
+    // this function whenever more written blocks may have become evictable.
     std::function<void()> stress;
     std::function<void()> on_damaged;  // Called when the cache's contents can no longer be trusted.
   };
@@ -75,9 +76,11 @@ class EvictionThread {
   WriteClock clock_;
   uint32_t epoch_ = 0, logged_below_ = 0;
   bool is_sample_pending_ = false, in_recovery_ = true, needs_sample_ = false, was_over_budget_ = false;
-  uint64_t waits_ = 0, evicted_ = 0;                  // Counter values at the previous check.
+  // DiskSpaceManager::waits() and Evictor::evicted() at the previous call of sample_interval().
+  uint64_t waits_ = 0, evicted_ = 0;
   std::future<std::vector<EntryRef>> storage_check_;  // The pending check of which files storage has.
-  std::vector<EntryRef> stored_files_;                // Files that storage reported to have during stored_epoch_.
+  // The files that the last check found in storage. Its response arrived in the write clock's epoch stored_epoch_.
+  std::vector<EntryRef> stored_files_;
   uint32_t stored_epoch_ = 0;
   uint32_t arena_warning_percent_ = 75;
   Clock::time_point sample_requested_at_, last_wait_at_, next_maintenance_, next_count_, next_fold_;

@@ -81,8 +81,8 @@ Verdict Evictor::try_to_evict(const ResidentBlock& block) {
 
 void Evictor::finish_eviction(const ResidentBlock& block, BlockWord evicting, uint32_t residue) {
   BlockCell& cell = *block.snapshot.cell;
-  // An evicted block's stamp holds the number of its residue (residues.h). A block that was not written since its fetch
-  // already has that number there.
+  // While a block is evicted, its `stamp` field holds the number of its saved residue (residues.h) instead of the epoch
+  // of its last write. If the block was not written since its fetch, the field still holds the right number.
   if (evicting.written()) cell.stamp.store(residue);
   cell.slot.store(static_cast<uint32_t>(++evicted_));
   cell.word.store(end_evict(evicting).raw);
@@ -174,8 +174,11 @@ uint32_t Evictor::evict(uint32_t slots, Mode mode) {
   const MutexLock lock(mutex_);
   const Clock::time_point start_time = Clock::now();
   if (mode == Mode::kCold && start_time < backoff_until_) return 0;
-  has_changed_ |= clock_hand_ != 0;            // Slots that the sweep has passed may have changed since the last call.
-  uint32_t freed = saved_cache_.evict(slots);  // Saved blocks that have not been used since the start are the coldest.
+  // If an earlier call left a sweep unfinished, the slots that it has already visited may have changed since.
+  has_changed_ |= clock_hand_ != 0;
+  // First evict the blocks from the previous run's saved cache that this run has not used, because they are the
+  // coldest.
+  uint32_t freed = saved_cache_.evict(slots);
   evicted_ += freed;
   for (int sweeps = 0; freed < slots;) {
     if (clock_hand_ < file_.end()) {
@@ -216,15 +219,15 @@ void Evictor::recount() {
   last_sweep_ = counted;
   last_sweep_.unevictable_by_reason[static_cast<size_t>(Verdict::kUnlogged)] += saved_cache_.unlogged_slots();
   for (size_t i = 0; i < counted.unevictable_by_reason.size(); ++i)
-    // The sweep in progress may have counted its blocks long ago, so cap its counts at the new ones.
+    // The unfinished eviction sweep may have counted its blocks long ago, so cap its counts at those just computed.
     current_sweep_.unevictable_by_reason[i] =
         std::min(current_sweep_.unevictable_by_reason[i], counted.unevictable_by_reason[i]);
 }
 
 void Evictor::advance(const Horizon& horizon) {
   const MutexLock lock(mutex_);
-  // Raise the LSN for fetches before any block is evicted under the new horizon. Otherwise such a block could be
-  // fetched again in an older version.
+  // Raise the LSN at which evicted blocks are fetched again before the new horizon allows more evictions. Otherwise a
+  // newly evicted block could be fetched in a version from before its last write.
   horizon_lsn_.store(std::max(horizon_lsn_.load(), horizon.lsn.bytes()));
   if (horizon.settled_below != horizon_.settled_below) {
     residues_.drop_settled(horizon);

@@ -54,16 +54,16 @@ class Evictor {
   void advance(const Horizon& horizon);
   // Returns whether, since the last call, a sweep has found a block that a later horizon might make evictable.
   bool needs_newer_horizon() { return needs_newer_horizon_.exchange(false); }
-  // files_to_check() returns the locally created files whose existence in storage, at the horizon, must be checked.
-  // record_storage_check() records the result.
+  // files_to_check() returns the files created by this compute whose blocks cannot be evicted until storage is known to
+  // have the file. The caller looks each one up in storage, and reports the result with record_storage_check().
   std::vector<Arena::KeyedEntry> files_to_check() const;
   void record_storage_check(EntryRef file, bool is_stored);
 
   // --- Called by IndexPageSender ---
   // Sets whether IndexPageSender is able to send pages. If so, writers wait for it instead of growing the cache.
   void set_sender_active(bool is_active) { is_sender_active_.store(is_active); }
-  // Returns true if the block can be evicted only after a page message, and has not been tried since its last write.
-  // Records the attempt.
+  // Returns true if the block must be sent to storage through WAL before it can be evicted, and IndexPageSender has not
+  // tried that since the block's last write. Marks the block as tried.
   bool claim_for_sending(const ResidentBlock& block);
   // Evicts the block if it equals `stored`, the page that storage serves at `lsn`.
   void evict_if_equal(const ResidentBlock& block, ByteView stored, Lsn lsn);
@@ -72,8 +72,8 @@ class Evictor {
   // Returns the not_modified_since LSN with which to fetch an evicted block again. Read the block's state before this
   // call.
   Lsn horizon_lsn() const { return Lsn(horizon_lsn_.load()); }
-  // Returns the initial read count (Heat) of a block that is being fetched. If a cache 1.5 times as large would still
-  // have had the block, the coming read counts as its second one.
+  // Returns the initial read count (Heat) of a block that is being fetched. If the block was evicted so recently that a
+  // cache 1.5 times as large would still have it, the coming read counts as its second one.
   Heat heat_on_refetch(const BlockSnapshot& absent) const;
   uint64_t chunks_folded() const { return chunks_folded_.load(); }
   uint64_t evicted() const { return evicted_.load(); }
@@ -107,9 +107,10 @@ class Evictor {
   uint32_t clock_hand_ GUARDED_BY(mutex_) = 0;
   SweepStats last_sweep_ GUARDED_BY(mutex_);     // The counts of the last full sweep.
   SweepStats current_sweep_ GUARDED_BY(mutex_);  // The counts of the sweep in progress.
-  bool has_changed_ GUARDED_BY(mutex_) = false;  // The current sweep has changed something.
-  bool is_cooling_ GUARDED_BY(mutex_) = false;   // The current sweep lowers the heat of hot blocks.
-  bool is_aging_ GUARDED_BY(mutex_) = false;     // The current sweep makes fetched but unread blocks evictable.
+  // The current sweep has changed a slot, so another sweep may find more to evict.
+  bool has_changed_ GUARDED_BY(mutex_) = false;
+  bool is_cooling_ GUARDED_BY(mutex_) = false;  // The current sweep lowers the heat of hot blocks.
+  bool is_aging_ GUARDED_BY(mutex_) = false;    // The current sweep makes fetched but unread blocks evictable.
   Clock::time_point aged_at_ GUARDED_BY(mutex_) = Clock::now();  // When a sweep last made unread blocks cold.
   Clock::time_point backoff_until_ GUARDED_BY(mutex_);           // No sweep for cold blocks starts before this time.
 };

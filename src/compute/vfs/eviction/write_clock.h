@@ -31,11 +31,12 @@ namespace helium::vfs {
 
 constexpr bool epoch_before(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
 
-// Says which written blocks storage can return, by the epochs in which they were written.
+// A horizon is the point up to which storage has caught up with PostgreSQL's writes. It tells from the epoch of a
+// block's last write whether storage can return that version of the block.
 struct Horizon {
   uint32_t logged_below = 0;
   uint32_t settled_below = 0;
-  Lsn lsn;                  // not_modified_since for blocks that are evicted under this horizon.
+  Lsn lsn;  // The not_modified_since LSN with which to fetch a block that this horizon allowed to be evicted.
   uint32_t oldest_xid = 0;  // The oldest transaction id that may still be running.
 
   bool is_logged(uint32_t stamp) const { return epoch_before(stamp, logged_below); }
@@ -47,8 +48,8 @@ class WriteClock {
   // Adds the sample of an epoch. Call it for every epoch in order. `running` lists the virtual transaction ids, and
   // `lsn` is the end of WAL. An `oldest_xid` of 0 means that the server is in recovery.
   void add_sample(uint32_t epoch, const std::vector<uint64_t>& running, Lsn lsn, uint32_t oldest_xid);
-  // Returns the horizon of the latest sample whose LSN storage can serve, or nothing if storage has reached no further
-  // sample.
+  // Returns the horizon of the latest sample for whose LSN `can_serve` returns true. Returns nothing if storage has not
+  // reached the LSN of any new sample since the previous call.
   std::optional<Horizon> advance(const std::function<bool(Lsn)>& can_serve);
 
   size_t pending_samples() const { return pending_.size(); }

@@ -1,5 +1,6 @@
-// Goal: If the clock considers a block settled, the transaction that wrote it has ended, and all of that transaction's
-// WAL lies before the horizon. If the clock considers it logged, the record of the change lies before the horizon.
+// Goal: If WriteClock reports a block as settled, the transaction that wrote it has ended, and all of that
+// transaction's WAL lies before the horizon's LSN. If it reports the block as logged, the WAL record of the change lies
+// before that LSN.
 // Method: Runs the real WriteClock through every interleaving of one transaction with two samples, with the same steps
 // as the production code. The same search must find deliberately injected bugs.
 
@@ -23,11 +24,12 @@ enum class ClockBug {
 };
 
 struct ClockWorld {
-  // The transaction begins, logs its change, writes the block, logs more (a copied file is logged only now), and ends.
+  // How many of its five steps the transaction has done: begin, log its change, write the block, log more (as for a
+  // copied file, which is logged only after it is written), and end.
   int step = 0;
-  bool is_shown = false;  // Its id has left the processor's store buffer and is visible.
+  bool is_shown = false;  // The transaction's id has left the CPU's store buffer, so other processes can see it.
   uint32_t stamp = 0;
-  // The agent, and the PostgreSQL process that takes the sample.
+  // How many steps of taking samples the agent and PostgreSQL have done. Each sample has four steps.
   int sampler = 0;
   uint32_t epoch = 0;
   bool saw_it = false;

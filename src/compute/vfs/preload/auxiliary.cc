@@ -19,7 +19,7 @@ using pg::AuxiliaryKind;
 
 constexpr uint8_t kRmgrLogicalMessage = 21;
 constexpr uint8_t kMarkUnimportant = 0x02;  // XLOG_MARK_UNIMPORTANT: the record does not trigger a checkpoint.
-constexpr uint32_t kInProduction = 6;       // DBState
+constexpr uint32_t kInProduction = 6;       // DB_IN_PRODUCTION, a value of the state field in pg_control.
 constexpr off_t kControlStateAt = 16;
 constexpr size_t kPathSize = 4096;
 
@@ -62,7 +62,7 @@ uint64_t insert(const pg::AuxiliaryMessage& message) {
   const Sha256::Digest mac = pg::auxiliary_hmac(key, head.view(), message.content);
   constexpr size_t kPrefixSize = pg::kAuxiliaryPrefix.size() + 1;
   const auto record_head = pg::logical_message_header(kPrefixSize, head.size + message.content.size() + mac.size());
-  // A string literal, so its terminating zero is readable.
+  // kAuxiliaryPrefix refers to a string literal, so the view may safely include the terminating zero byte.
   const ByteView prefix = as_bytes(std::string_view(pg::kAuxiliaryPrefix.data(), kPrefixSize));
   return insert_logical_message({record_head, prefix, head.view(), message.content, mac});
 }
@@ -121,7 +121,8 @@ int log_file_contents(const char* path, int fd) {
   if (content != nullptr) munmap(content, size);
   postgres_symbols<WalFunctions>().flush(end);
   const timespec times[2] = {{0, UTIME_OMIT}, pg::auxiliary_mark(file.st_size)};
-  // The special mtime records that these contents are in WAL. If this fails, the next sync only logs them again.
+  // Set the file's mtime to a special value, which means that these contents are already in WAL. A failure is harmless,
+  // because the next sync then only writes them to WAL again.
   futimens(fd, times);
   return 0;
 }
@@ -185,8 +186,8 @@ void on_renamed(const char* from) {
   errno = saved_errno;
 }
 
-// Logs the removal of an old snapshot or mapping. The record is not flushed, because the next checkpoint removes a
-// leftover file again.
+// Writes the removal of a logical decoding snapshot or rewrite mapping file to WAL. The record is not flushed. If it is
+// lost, the file reappears at the next start, and a checkpoint removes it again.
 void on_unlinked(const char* name) {
   if (strncmp(name, "pg_logical/", 11) != 0 || pg::auxiliary_kind(name) == AuxiliaryKind::kNone) return;
   const int saved_errno = errno;

@@ -25,8 +25,8 @@ namespace helium::vfs {
 // Returns whether the postmaster has begun a shutdown.
 bool postmaster_is_stopping();
 
-// may_write_wal() returns whether this process may call the other two functions now. insert_logical_message() returns
-// the end LSN of the record.
+// may_write_wal() returns whether this process may call insert_logical_message() and flush_wal() now.
+// insert_logical_message() inserts a logical message record into WAL, and returns its end LSN.
 bool may_write_wal();
 uint64_t insert_logical_message(std::initializer_list<ByteView> main_data);
 void flush_wal(uint64_t lsn);

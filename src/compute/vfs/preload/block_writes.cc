@@ -24,13 +24,15 @@ struct BlockWrite {
 };
 
 // Records the current epoch (write_clock.h) as the time of the block's last write. The caller must be in the middle of
-// that write. The fence ensures that the sample for any later epoch sees the transaction that produced these bytes.
+// that write. The memory fence ensures that the writing transaction is visible to the process that samples the running
+// transactions for any later epoch.
 void stamp_with_epoch(BlockCell& cell) {
   const std::atomic<uint32_t>& epoch = g_process.arena.header().epoch;
   std::atomic_thread_fence(std::memory_order_seq_cst);
   for (uint32_t now = epoch.load();; now = epoch.load()) {
     cell.stamp.store(now);
-    if (epoch.load() == now) return;  // Otherwise the store may have replaced another writer's later stamp.
+    // Repeat if the epoch has advanced, because the store may then have overwritten another writer's later epoch.
+    if (epoch.load() == now) return;
   }
 }
 
@@ -62,7 +64,7 @@ int write_slot(const BlockWrite& write, const BlockSnapshot& snapshot, WriteStep
   return error;
 }
 
-// Returns 0 or an errno.
+// Writes one block to the cache. Returns 0 or an errno.
 int write_block(const BlockWrite& write, bool is_full_page = true) {
   const Arena& arena = g_process.arena;
   Entry& entry = arena.entry(write.file.index);
@@ -72,14 +74,15 @@ int write_block(const BlockWrite& write, bool is_full_page = true) {
   const pg::PageClass page = is_full_page && !arena.is_unlogged(key)
                                  ? pg::page_class({write.page, kBlockSize}, first_blkno(key) + write.blkno)
                                  : pg::PageClass::kMayDifferFromWal;
-  // Index builds and unlogged relations grow without bound. Other pages that cannot be evicted are few.
+  // Only index builds and growing unlogged relations can produce an unlimited number of unevictable blocks. So only
+  // their writes request a slot with the lowest priority.
   const bool may_accumulate = page == pg::PageClass::kNeverLogged || write.size > arena.size(write.file);
   SlotPriority need = slot_priority_of_write(
       key, key.sub == 0 && may_accumulate && is_unreplayable_write(page, origin_of(write.blkno, entry.limit.load())));
   for (int pauses = 0; arena.is_alive(write.file);) {
     const BlockSnapshot snapshot = arena.touch_state(entry, write.blkno);
-    // A removed file's cells are reused, so the snapshot is this file's only if the file still exists after it was
-    // taken.
+    // The memory for a removed file's block states is reused for other files. So `snapshot` is known to describe this
+    // file's block only if the file still exists now, after the snapshot was taken.
     if (!arena.is_alive(write.file)) break;
     if (snapshot.cell == nullptr) return ENOSPC;
     const WriteStep step = begin_write(snapshot.word, snapshot.side, page);

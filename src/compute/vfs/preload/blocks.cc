@@ -57,7 +57,7 @@ ssize_t read_run(EntryRef file, const BlockSnapshot& first, const RemainingRead&
     if (next.plan() != ReadPlan::kRead || next.slot != first.slot + blocks) break;
     run[blocks] = {next.cell, next.word.raw};
   }
-  // record_reads() needs this byte, and the CPU can load it during the system call.
+  // Prefetch the slot's read count into the CPU cache, because record_reads() updates it after the system call.
   __builtin_prefetch(&g_process.arena.block_slots().heat(first.slot));
   iovec pieces[kRunBlocks];
   int count = 0;
@@ -129,7 +129,8 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
       pause_briefly(pauses++);
       continue;
     }
-    // Checked after `resize_seq`, so that at least one of the two shows a removal.
+    // Check for a removal only after loading `resize_seq`. A concurrent removal is then detected either here or by a
+    // later change of `resize_seq`.
     if (!g_process.arena.is_alive(file)) {
       if (is_backup_read()) break;  // The backup pads the file with zeros, and replay of its WAL removes the file.
       return fail_with_errno(EIO);

@@ -70,7 +70,8 @@ HOOK_AS(int, ioctl, (int fd, unsigned long request, ...)) {
       other = static_cast<int>(static_cast<file_clone_range*>(argument)->src_fd);
     if (g_process.is_tracked(fd) || g_process.is_tracked(other)) return fail_with_errno(EOPNOTSUPP);
   }
-  // Keep FD_CLOEXEC, because another program would see an empty file.
+  // Ignore a request to clear FD_CLOEXEC on a relation or SLRU file. A program that inherited the descriptor would run
+  // without the file layer and see an empty file.
   if (request == FIONCLEX && g_process.is_block_fd(fd)) return 0;
   return REAL(ioctl)(fd, request, argument);
 }

@@ -19,7 +19,8 @@ struct FdName {
   char relative_path[1024] = {};  // The path relative to `location`. Empty for the directory itself.
 };
 
-// Records the two directories. The library's constructor calls it with the data directory's real path.
+// Records the paths of the data directory and the cache directory, with which name_of_fd() compares file names. The
+// library's constructor calls it with the data directory's real path.
 void set_known_directories(const char* data_directory, int cache_fd);
 
 FdName name_of_fd(int fd);

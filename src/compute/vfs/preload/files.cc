@@ -50,8 +50,8 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
   if (!g_process.arena.is_alive(ref)) return fail_with(EEXIST);
   int fd = REAL(openat)(g_process.cache_fd, name, (flags & ~O_TRUNC) | O_CREAT | O_EXCL, mode);
   if (fd < 0 && errno == ENOENT) {
-    // So far, the database's directory exists only in pgdata. (In a tablespace it exists in both places from the
-    // start.)
+    // The database's directory may so far exist only in pgdata. If so, create it in the cache directory too, and retry.
+    // (The directory of a database in a tablespace is always created in both places.)
     MappedPath dir = path;
     dir.kind = path.kind == PathKind::kSlruFile ? PathKind::kSlruDir : PathKind::kRelDir;
     char dir_name[kCachePathMax];
@@ -65,7 +65,7 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
     return fd;
   }
   const int saved_errno = errno;
-  // The file may never be created, so free its entry.
+  // The creation failed. If the file does not exist, free its arena entry, because nothing may ever create the file.
   if (REAL(faccessat)(g_process.cache_fd, name, F_OK, 0) != 0 && errno == ENOENT) {
     entry.incarnation.fetch_add(1);
     g_process.arena.free(ref.index);
@@ -75,7 +75,7 @@ int create_file(EntryRef ref, const MappedPath& path, const char* name, int flag
 }
 
 int track_fd(int fd, FdKind kind, uint32_t entry, uint32_t incarnation) {
-  // Between vfork and exec, the descriptor table in memory belongs to the parent.
+  // A child between vfork and exec shares its parent's memory, so it must not change g_process.fds.
   const bool is_vfork_child = static_cast<uint32_t>(getpid()) != g_process.pid;
   if (fd >= Process::kFds || is_vfork_child) {
     REAL(close)(fd);
@@ -281,7 +281,9 @@ int unlink_blocks(const MappedPath& path) {
       g_process.arena.free(found.entry.index);
     } else {
       entry.flags.fetch_and(~(kFlagUnlogged | kFlagInStorage));
-      entry.flags.fetch_or(kFlagLocal);  // The file still exists, but has lost its blocks.
+      // The unlink failed, so the file still exists, but its blocks are already discarded. Mark it as locally created,
+      // because it no longer matches the file in storage.
+      entry.flags.fetch_or(kFlagLocal);
       entry.incarnation.fetch_add(1);
     }
     errno = saved_errno;
@@ -354,7 +356,8 @@ int remove_tablespace_dir(const char* name, const MappedPath& path) {
 DIR* open_merged(const char* name, const MappedPath& path) {
   note_listing_database(path);
   DIR* stream = REAL(opendir)(name);
-  // The postmaster only searches for temporary files, which are in pgdata.
+  // Some processes need not see the relation files in the cache directory. The postmaster only searches for temporary
+  // files, which are in pgdata. Before replay, the startup process only searches for unlogged relations.
   if (stream == nullptr || is_postmaster() || is_before_replay()) return stream;
   const int error = list_database(path);
   DIR* second = error == 0 ? open_cache_dir(path) : nullptr;

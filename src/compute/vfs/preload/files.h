@@ -35,8 +35,8 @@ int link_tablespace(const char* location, const char* name, const MappedPath& pa
 ssize_t read_tablespace_link(const char* name, const MappedPath& path, char* buffer, size_t size);
 int unlink_tablespace(const char* name, const MappedPath& path);
 int remove_tablespace_dir(const char* name, const MappedPath& path);  // For an in-place tablespace.
-// PostgreSQL creates LOCATION/PG_… before the link. This records the directory's name, so that this process's next
-// link_tablespace() creates it.
+// CREATE TABLESPACE creates the directory LOCATION/PG_<version> before the link in pg_tblspc. This function only
+// remembers the directory's name. This process's next link_tablespace() then creates it in the cache directory.
 int remember_version_dir(const char* dir);
 
 // A merged stream lists a directory of pgdata followed by its counterpart in the cache directory.

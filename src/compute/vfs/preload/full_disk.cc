@@ -48,7 +48,8 @@ bool take_from_reserve(uint64_t bytes) {
   const auto take = [bytes] {
     const SignalBlocker blocker;  // A signal handler that also needs space would deadlock on the reserve's lock.
     const bool taken = release_wal_reserve(g_process.cache_fd, bytes);
-    // Must come after the release. See DiskSpaceManager::clear_disk_full_if_possible().
+    // Set disk_full only after taking from the WAL reserve. In the opposite order, the agent could find the reserve
+    // still complete and clear the flag (DiskSpaceManager::clear_disk_full_if_possible()).
     g_process.arena.header().disk_full.store(1);
     return taken;
   };
@@ -96,7 +97,8 @@ bool grant_temporary_write(int fd, off_t offset, uint64_t bytes) {
   const int saved_errno = errno;
   struct stat file;
   const bool grows = offset < 0 || REAL(fstat)(fd, &file) != 0 || offset + amount > file.st_size;
-  // A query that is being canceled may write: PostgreSQL ends it with its own error.
+  // Only ENOSPC refuses the write. If a query cancel ends the wait, the write is allowed, so that PostgreSQL reports
+  // the cancel instead of a write error.
   const bool is_refused = grows && request_with_retry(MailKind::kTemporary, blocks_for(bytes)) == ENOSPC;
   errno = is_refused ? ENOSPC : saved_errno;
   return !is_refused;
@@ -110,7 +112,7 @@ bool truncate_log_message(const void* message, size_t size) {
   if (!g_process.active() || REAL(fstat)(STDERR_FILENO, &log) != 0 || !S_ISREG(log.st_mode)) return false;
   const uint64_t bytes_left = kLogBytesMax - std::min<uint64_t>(log.st_size, kLogBytesMax);
   if (size < bytes_left && size <= kMessageBytesMax) return false;
-  // A program that PostgreSQL runs may have another file as its stderr.
+  // Limit only postgres.log. A program that PostgreSQL runs may have another file as its stderr.
   char path[PATH_MAX];
   const ssize_t length = REAL(readlink)("/proc/self/fd/2", path, sizeof path);
   if (length < 0 || !std::string_view(path, length).ends_with("/postgres.log")) return false;

@@ -29,14 +29,16 @@ SlotPriority slot_priority_of_write(const EntryKey& file, bool is_unevictable);
 // caller must not be in the middle of writing a block, or hold a ResizeLock.
 int wait_for_slot(SlotPriority& need);
 
-inline constexpr int kMaxSpaceRequests = 3;  // Requests per write. Another process may take the space first.
+// How often one write may request disk space from the agent. One request may not be enough, because another process may
+// take the freed space first.
+inline constexpr int kMaxSpaceRequests = 3;
 
 // Returns whether a write of `bytes` ran out of space, either by failing with such an errno or by being short.
 bool hit_full_disk(long result, uint64_t bytes);
 
-// write_with_reserve() repeats the whole `write` with space from the WAL reserve while it runs out of space. It gives
-// up after kMaxReserveAttempts attempts, which is more than the whole reserve, because then something else is lacking,
-// such as inodes.
+// While `write` fails for lack of disk space, write_with_reserve() releases space from the WAL reserve and calls it
+// again. It gives up after kMaxReserveAttempts attempts. That many would release more than the whole reserve, so
+// something other than space must be lacking, such as inodes.
 inline constexpr int kMaxReserveAttempts = 1024;
 template <typename Write>
 auto write_with_reserve(uint64_t bytes, Write write) {

@@ -375,7 +375,7 @@ HOOK_ALIAS(posix_fadvise64, posix_fadvise)
 
 HOOK_AS(void*, mmap, (void* address, size_t size, int protection, int flags, int fd, off_t offset)) {
   if (g_process.is_block_fd(fd)) {
-    errno = ENODEV;  // Absent blocks would appear as zeros.
+    errno = ENODEV;  // The file on disk is empty, so a mapping of it would not show the blocks' contents.
     return MAP_FAILED;
   }
   return REAL(mmap)(address, size, protection, flags, fd, offset);
@@ -487,8 +487,9 @@ HOOK_AS(int, link, (const char* from, const char* to)) {
 HOOK_AS(int, chmod, (const char* name, mode_t mode)) {
   const ResolvedPath resolved(name);
   if (resolved.is_file()) return 0;  // Files in the cache belong to the agent.
-  // CREATE TABLESPACE calls chmod() to check that LOCATION exists. The directory must not be changed.
-  // In replay, LOCATION was on the primary's machine.
+  // CREATE TABLESPACE calls chmod() on LOCATION, which also checks that the directory exists. Helium stores nothing
+  // there, so the hook reports success without changing the directory. During replay it does not even check that the
+  // directory exists, because LOCATION is a path on the primary's machine.
   if (resolved.is_absolute() && process_kind() == ProcessKind::kStartup) return 0;
   struct stat dir;
   if (resolved.is_absolute() && REAL(stat)(resolved.name, &dir) == 0 && S_ISDIR(dir.st_mode)) return 0;

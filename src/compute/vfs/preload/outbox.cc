@@ -26,8 +26,8 @@ bool insert_messages(size_t bytes) {
   return true;
 }
 
-// Returns whether a truncation may be between its WAL record and the truncation of its files. Only such a truncation
-// delays the completion of checkpoints.
+// Returns whether some process may have logged the truncation of a relation but not yet truncated its files. Such a
+// process is recognized by its flag that delays the completion of checkpoints, which nothing else sets.
 bool may_be_truncating() {
   constexpr int kDelayComplete = 2;  // DELAY_CHKPT_COMPLETE. PostgreSQL 14 has a separate function for it.
   void* (*delaying)(int* count, int type);

@@ -29,7 +29,8 @@ constexpr uint32_t kTickMicros = 50'000;
 constexpr uint64_t kCancelAfterMicros = 200'000;
 constexpr uint64_t kAgentCheckMicros = 500'000;
 
-// The constructor copies these, because PostgreSQL overwrites the memory that environ points to.
+// Other names of the data directory. The library's constructor copies them from the environment, because PostgreSQL
+// later overwrites the memory that environ points to.
 constexpr int kAliases = 8;
 char g_aliases[kAliases][PATH_MAX];
 int g_alias_count = 0;
@@ -87,10 +88,11 @@ void acquire_process_slot() {
   if (!try_acquire_process_slot()) exit_with_error("too many PostgreSQL processes", "lower max_connections");
 }
 
-// Returns whether the holder of a file's lock has ended. A live holder is the agent or has a process slot.
+// Returns whether the process `pid`, which holds a file's ResizeLock, has exited. Every live holder is either the agent
+// or registered in one of the arena's process slots.
 bool has_lock_owner_exited(uint32_t pid) {
   const ArenaHeader& header = g_process.arena.header();
-  if (pid == header.agent_pid) return false;  // check_alive() monitors the agent.
+  if (pid == header.agent_pid) return false;  // The agent's exit is detected separately, by check_alive().
   for (uint32_t index = 0; index < header.slots_used.load(); ++index) {
     if (const ProcessIdentity owner = g_process.arena.slot(index).owner(); owner.pid == pid && !has_exited(owner))
       return false;
@@ -148,7 +150,8 @@ void load_postgres_symbols() {
   find_symbol(g_postgres.request_checkpoint, "RequestCheckpoint");
   if (g_postgres.query_cancel_pending == nullptr || g_postgres.proc_die_pending == nullptr)
     g_postgres.crit_section_count = nullptr;
-  // Without these symbols, a commit that follows an incomplete record would be acknowledged
+  // The file layer must know whether this process holds WALWriteLock. Without these symbols, a sync would not wait for
+  // a partly copied WAL record, so a commit after that record would be acknowledged before it is durable
   // (docs/internals/file-layer.md, "WAL").
   if (g_postgres.insert_lsn != nullptr &&
       (g_postgres.lwlock_held_by_me == nullptr || g_postgres.main_lwlocks == nullptr))
@@ -158,8 +161,8 @@ void load_postgres_symbols() {
 
 // Verifies that the program's calls reach this library, by checking that each symbol resolves to it.
 void verify_interception() {
-  // The union of what PostgreSQL 14 to 18 use: preadv from 17 on, copy_file_range from 18 on, link until 15, the __x…
-  // names in builds for an old libc, the others everywhere.
+  // The libc functions through which PostgreSQL 14 to 18 access files. Some are not used by every build: preadv is used
+  // from 17 on, copy_file_range from 18 on, link until 15, and the names starting with __x only with an old libc.
   static constexpr const char* kNames[] = {"open",
                                            "close",
                                            "read",
@@ -337,7 +340,8 @@ void die() {
 
 void check_alive() {
   check_fence();
-  // Every commit comes here, and has_exited() is too slow for that.
+  // Check that the agent is alive only every kAgentCheckMicros, because every commit calls this function and
+  // has_exited() is slow.
   static uint64_t next_check = 0;
   const uint64_t now = now_micros();
   if (now < next_check) return;
@@ -375,15 +379,16 @@ int send_request(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, c
   ArenaHeader& header = g_process.arena.header();
   ProcessSlot& slot = g_process.arena.slot(g_process.slot);
 
-  // A signal handler may post its own request while this one waits, or may abandon this one by never returning. The
-  // ticket shows whether the mail word still refers to this request.
+  // A signal handler may post its own request while this one waits, or may abandon this one by never returning. So each
+  // request gets a new number (its ticket) in slot.mail, which shows whether the mailbox still holds this request.
   MailWord posted;
   {
     SignalBlocker blocker;
     uint32_t raw = slot.mail.load(std::memory_order_acquire);
     const MailWord before{raw};
     const auto ticket = static_cast<uint16_t>(before.ticket() + 1);
-    // First set the word to idle under the new ticket, so that the agent discards any fields that it is reading.
+    // Before overwriting the request's fields, set slot.mail to idle with the new ticket. If the agent is reading the
+    // previous request's fields at this moment, it notices the change and discards them.
     while (!slot.mail.compare_exchange_weak(raw, MailWord::make(ticket, MailState::kIdle).raw)) {
     }
     slot.kind.store(static_cast<uint32_t>(kind), std::memory_order_relaxed);
@@ -474,8 +479,8 @@ int blocks_file_fd() {
 uint64_t insert_position() { return g_postgres.insert_lsn != nullptr ? g_postgres.insert_lsn() : UINT64_MAX; }
 
 bool holds_wal_write_lock() {
-  // The lock is number 8 in lwlocknames.txt and lwlocklist.h of PostgreSQL 14 to 18. LWLOCK_PADDED_SIZE equals
-  // PG_CACHE_LINE_SIZE.
+  // WALWriteLock is element 8 of MainLWLockArray (lwlocknames.txt or lwlocklist.h of PostgreSQL 14 to 18). Each element
+  // takes LWLOCK_PADDED_SIZE bytes, which equals PG_CACHE_LINE_SIZE.
   constexpr size_t kWalWriteLock = 8, kPaddedSize = 128;
   return g_postgres.lwlock_held_by_me != nullptr && g_postgres.main_lwlocks != nullptr &&
          *g_postgres.main_lwlocks != nullptr &&

@@ -24,10 +24,16 @@ namespace helium::vfs {
 enum class FdKind : uint8_t { kNone = 0, kBlocks = 1, kWal = 2, kWalTemp = 3, kSlots = 4, kWakeup = 5 };
 struct OpenFile {
   FdKind kind = FdKind::kNone;
-  uint32_t entry = 0;         // For kBlocks, the file's entry. For kWal, the segment number's low half.
-  uint32_t incarnation = 0;   // For kBlocks, the incarnation at open. For kWal, the segment number's high half.
-  bool is_writable = false;   // For kBlocks. The underlying descriptor is always read-only.
-  bool is_temporary = false;  // For kNone: a temporary file that is open for writing.
+  // If `kind` is kBlocks, the index of the file's arena entry. If it is kWal, the low 32 bits of the WAL segment
+  // number.
+  uint32_t entry = 0;
+  // If `kind` is kBlocks, the entry's incarnation (which changes when the file is removed) at the time of open(). If it
+  // is kWal, the high 32 bits of the WAL segment number.
+  uint32_t incarnation = 0;
+  // If `kind` is kBlocks, whether the caller opened the file for writing. The kernel's descriptor is always read-only.
+  bool is_writable = false;
+  // If `kind` is kNone, whether this is one of PostgreSQL's temporary files and is open for writing.
+  bool is_temporary = false;
   EntryRef ref() const { return {entry, incarnation}; }
 };
 
@@ -92,7 +98,7 @@ int resolve_relation(const EntryKey& file, Cancel cancel);
 // PostgreSQL may instead raise its own ERROR from inside this call. `caller` must be a return address at which that is
 // safe: PostgreSQL is reading a block, nothing is held, and a read error would unwind the same way.
 int send_request(MailKind kind, EntryRef entry, uint32_t blkno, Cancel cancel, const void* caller = nullptr);
-// Sends a prefetch hint to the agent. The hint is dropped if the ring is full.
+// Sends a prefetch hint to the agent. The hint is dropped if the ring buffer for hints in the arena is full.
 void send_prefetch_hint(uint32_t entry, BlockRange blocks);
 
 // Returns PostgreSQL's WAL insert position, in any process, or UINT64_MAX if the program does not export it.

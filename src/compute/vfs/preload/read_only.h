@@ -19,8 +19,8 @@ bool is_hidden(const char* name);
 void reject_if_primary_only(const char* name);
 // Replaces a sync of WAL. There is nothing to wait for, because the WAL that a standby receives is already committed.
 int sync_received_wal();
-// Returns true in the startup process before replay begins. It then lists every database to find unlogged relations, of
-// which it has none.
+// Returns true in the startup process before replay begins. At that stage PostgreSQL lists every database directory to
+// find unlogged relations to reset. A read-only endpoint has none, so these listings need no lookup in storage.
 bool is_before_replay();
 
 }  // namespace helium::vfs

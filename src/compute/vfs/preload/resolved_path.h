@@ -24,7 +24,8 @@ class ResolvedPath {
   bool is_file() const { return is(PathKind::kRelFile) || is(PathKind::kSlruFile); }
   bool is_wal() const { return is(PathKind::kWalFile) || is(PathKind::kWalTemp); }
   bool is_database() const { return is(PathKind::kRelDir) && path.dbnode != 0; }
-  bool is_absolute() const { return absolute_; }  // True only for an unrecognized absolute path.
+  // Returns true for an absolute path that the file layer does not manage, and false for every other path.
+  bool is_absolute() const { return absolute_; }
   // If the path is LOCATION/PG_15_… of a tablespace that is being created, returns the name of that directory, or else
   // null. The directory is never created at LOCATION.
   const char* new_version_dir() const;

@@ -16,11 +16,12 @@ namespace {
 
 constexpr uint32_t kTickMicros = 50'000;
 constexpr uint32_t kWalPageSize = 8192;
-constexpr size_t kPageAddressAt = 8;  // xlp_pageaddr
-constexpr size_t kContinuedAt = 16;   // xlp_rem_len
+constexpr size_t kPageAddressAt = 8;  // Byte offset of xlp_pageaddr in a WAL page header.
+constexpr size_t kContinuedAt = 16;   // Byte offset of xlp_rem_len in a WAL page header.
 constexpr size_t kShortPageHeader = 24, kLongPageHeader = 40, kRecordHeader = 24;
 constexpr uint64_t kWalPerCheckpoint = kWalReserveBytes / 8;
-// Wake the agent at this interval too, because a bulk load writes WAL without syncing it.
+// The agent is woken at every sync, and also after every this many bytes of WAL, because a bulk load writes WAL without
+// syncing it.
 constexpr uint64_t kWalBytesPerWakeup = 512 * 1024;
 
 uint64_t segment_start(const OpenFile& file) {
@@ -92,9 +93,10 @@ bool write_last_page_again(int fd) {
   return true;
 }
 
-// Spins until the agent responds, for as long as the agent allows (compute/agent/pages/spin_policy.h). Only the holder
-// of WALWriteLock spins, and the others wait for that lock. A spin also counts as wasted if the response came while
-// another process had the core, because a sleeping process would have been woken instead.
+// Busy-waits until the agent reports the outcome of WAL write `seq`, for at most the time that the agent allows
+// (compute/agent/pages/spin_policy.h). Only the holder of WALWriteLock spins, and other committing processes wait for
+// that lock. A spin is also counted as timed out if the response came while this process was descheduled past the
+// limit, because a sleeping process would have been woken at once.
 void spin_until_flushed(ArenaHeader& header, uint64_t seq) {
   const uint32_t micros = header.spin_micros.load(std::memory_order_relaxed);
   if (micros == 0 || !holds_wal_write_lock() || process_kind() == ProcessKind::kWalWriter) return;
@@ -119,7 +121,8 @@ ssize_t write_wal(int fd, const iovec* iov, int count, off_t offset) {
   if (written <= 0) return written;
   if (advances_position) REAL(lseek)(fd, offset + written, SEEK_SET);
 
-  if (!g_process.is_wal_fd(fd)) return written;  // A segment that is still being created.
+  // The write only initializes a new segment under its temporary name, so it is not reported to the agent.
+  if (!g_process.is_wal_fd(fd)) return written;
   ArenaHeader& header = g_process.arena.header();
   const uint64_t upto = segment_start(g_process.file(fd)) + static_cast<uint64_t>(offset + written);
   uint64_t current = header.wal_written_upto.load(std::memory_order_relaxed);
@@ -154,8 +157,8 @@ int sync_wal(int fd) {
     const uint64_t flushed = header.flushed_seq.load();
     if (flushed >= target_seq) break;
     if (header.incomplete_seq.load() >= target_seq) {
-      // A process without the lock is syncing a rename (durable_rename) or changing wal_sync_method, so no commit
-      // depends on this sync.
+      // A process that does not hold WALWriteLock is syncing a rename (durable_rename) or changing wal_sync_method. No
+      // commit depends on such a sync, so it need not wait for the incomplete record.
       if (!holds_wal_write_lock()) break;
       if (round != 0) pause_briefly(round);
       ++round;

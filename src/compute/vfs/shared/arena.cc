@@ -164,7 +164,8 @@ Arena::KeyedEntry Arena::keyed_entry(uint32_t index) const {
 uint32_t Arena::flags_of(const EntryKey& key) const {
   for (;;) {
     const EntryRef ref = find(key);
-    if (!ref || ref.incarnation % 2 != 0) return 0;  // Odd means being removed, or not yet initialized.
+    // An odd incarnation number means that the entry is being removed or is not initialized yet.
+    if (!ref || ref.incarnation % 2 != 0) return 0;
     const uint32_t flags = entry(ref.index).flags.load(std::memory_order_acquire);
     if (entry(ref.index).incarnation.load(std::memory_order_acquire) == ref.incarnation) return flags;
   }
@@ -172,7 +173,9 @@ uint32_t Arena::flags_of(const EntryKey& key) const {
 
 bool Arena::is_database_known(const EntryKey& key) const {
   const EntryRef database = find(database_key(key.spcnode, key.dbnode));
-  if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;  // Created here, or dropped.
+  // Once every database in storage has an entry, a database without one was either dropped or created on this compute,
+  // so storage has no further files for it.
+  if (!database) return header().databases_known.load(std::memory_order_acquire) != 0;
   return (entry(database.index).flags.load(std::memory_order_acquire) & (kFlagResolved | kFlagLocal)) != 0;
 }
 
@@ -219,14 +222,17 @@ void Arena::free(uint32_t index) const {
   ArenaHeader& shared = header();
   if (directory != 0) {
     removed.directory.store(0);
-    directory_slot(directory, 0).store(shared.free_directory.load());  // Unused otherwise: chunk 0 is in the entry.
+    // Link the chunk directory into the free list through its element 0. That element is otherwise unused, because
+    // Entry::first_chunk refers to chunk 0.
+    directory_slot(directory, 0).store(shared.free_directory.load());
     shared.free_directory.store(directory);
     shared.units_free.fetch_add(kDirectoryUnits);
   }
   std::atomic<uint32_t>* link = &bucket_head(removed.key.load());
   while (link->load() != index && link->load() != 0) link = &entry(link->load()).next;
   if (link->load() == index) link->store(removed.next.load());
-  // Must happen before `next` changes, so that a search that follows the new `next` restarts.
+  // Count the removal before the entry's `next` is pointed at the free list. A concurrent find() that follows the new
+  // `next` then sees the changed counter and restarts.
   shared.removals.fetch_add(1);
   removed.key.store({});
   removed.next.store(shared.free_entry.load());

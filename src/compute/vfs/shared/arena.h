@@ -54,22 +54,27 @@ inline constexpr uint32_t kSlruSegmentBlocks = 32;
 inline constexpr uint32_t kProcessSlots = 4096;
 inline constexpr uint32_t kChunkBlocks = 64;
 inline constexpr uint32_t kUnitSize = 1024;
-inline constexpr uint32_t kChunksPerFile = kSegmentBlocks / kChunkBlocks;  // 2048, so a directory is 8 KiB
+// A segment file has 2048 chunks. Its chunk directory holds a u32 for each of them, and so takes 8 KiB.
+inline constexpr uint32_t kChunksPerFile = kSegmentBlocks / kChunkBlocks;
 inline constexpr uint32_t kDirectoryUnits = kChunksPerFile * 4 / kUnitSize;
 
-// --- Mailbox: one word = ticket << 16 | errno << 8 | MailState ---
+// --- Mailboxes ---
+// A PostgreSQL process sends requests to the agent through its mailbox. The mailbox's state is one 32-bit word: request
+// number (ticket) << 16 | errno of the response << 8 | MailState.
 enum class MailState : uint8_t { kIdle = 0, kPosted = 1, kTaken = 2, kDone = 3 };
 enum class MailKind : uint32_t {
   kResolve = 1,  // Look up all forks of the relation `entry`.
-  // Fetch the packed BlockRange `blkno` of the file `entry`, or at least its first block. EAGAIN means retry.
+  // Fetch a range of blocks of the file `entry` from storage, or at least the first of them. The request's `blkno`
+  // field holds BlockRange::packed(). EAGAIN means retry.
   kFetch = 2,
   kList = 3,       // Look up all relations of the database `entry`.
   kDiskSpace = 4,  // Free disk space so that a plain file can grow by `blkno` blocks. EAGAIN means retry soon.
   kTemporary = 5,  // Allow a temporary file to grow by `blkno` blocks (temporary_files.h). EAGAIN means retry soon.
   kFetchForBackup = 6,  // Like kFetch, but a block that storage does not have gives ENOENT and is not logged.
-  kWalToRead = 8,       // Fetch WAL segment `blkno` (wal_request.h).
+  kWalToRead = 8,       // Fetch the WAL segment whose number is in the `blkno` field (wal_request.h).
   kWalToArchive = 9,
-  kSlot = 16,  // Free a block slot. `blkno` holds the SlotPriority. EAGAIN means retry soon.
+  // Free space for one block in the cache. The `blkno` field holds the request's SlotPriority. EAGAIN means retry soon.
+  kSlot = 16,
 };
 struct MailWord {
   uint32_t raw = 0;
@@ -87,9 +92,10 @@ struct alignas(64) ProcessSlot {
   std::atomic<uint32_t> kind;  // MailKind. This field, `entry`, `blkno` and `incarnation` describe the posted request.
   std::atomic<uint32_t> entry;
   std::atomic<uint32_t> blkno;
-  std::atomic<uint32_t> incarnation;   // Incarnation of `entry`.
-  std::atomic<uint64_t> hits, misses;  // Blocks read by all owners so far. Only the current owner writes them.
-  std::atomic<uint64_t> start_ticks;   // Owner's start time (process_identity.h), or 0 while the owner changes.
+  std::atomic<uint32_t> incarnation;  // Incarnation of `entry`.
+  // Cache hits and misses, in blocks, of all processes that have used this slot. Only the current owner updates them.
+  std::atomic<uint64_t> hits, misses;
+  std::atomic<uint64_t> start_ticks;  // Owner's start time (process_identity.h), or 0 while the owner changes.
 
   ProcessIdentity owner() const { return {pid.load(), start_ticks.load()}; }
   // Frees the slot if `owner_pid` still has it.
@@ -105,7 +111,7 @@ static_assert(sizeof(ProcessSlot) == 64);
 enum class EntryKind : uint8_t { kNone = 0, kRelFile = 1, kSlruFile = 2, kRelation = 3, kDatabase = 4 };
 struct EntryKey {
   EntryKind kind{};
-  uint8_t sub = 0;  // fork or SLRU kind
+  uint8_t sub = 0;  // The fork number of a relation file, or the pg::SlruKind of an SLRU file.
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
   uint32_t relnode = 0;
@@ -143,8 +149,10 @@ struct EntryRef {
 
 // All forks of the relation, or all relations of the database, have been looked up in storage.
 inline constexpr uint32_t kFlagResolved = 1;
-inline constexpr uint32_t kFlagLocal = 2;       // The file or database was created here. Storage is not queried for it.
-inline constexpr uint32_t kFlagUnlogged = 4;    // The file is a main fork that was created from the init fork.
+// The file or database was created on this compute, so it is not looked up in storage.
+inline constexpr uint32_t kFlagLocal = 2;
+// The file is the main fork of an unlogged relation, and was created from that relation's init fork.
+inline constexpr uint32_t kFlagUnlogged = 4;
 inline constexpr uint32_t kFlagHasFile = 8;     // The file's name exists in the cache directory.
 inline constexpr uint32_t kFlagInStorage = 16;  // Storage is known to have blocks of this locally created file.
 
@@ -160,21 +168,29 @@ struct alignas(64) Entry {
   // Incarnation number. It is odd while the entry is being removed or is free. A descriptor of an earlier incarnation
   // is stale.
   std::atomic<uint32_t> incarnation;
-  std::atomic<uint32_t> resize_seq;   // Odd while the file is being truncated or removed. Readers wait meanwhile.
-  std::atomic<uint32_t> limit;        // Number of leading blocks that storage provides. It only decreases.
-  std::atomic<uint32_t> first_chunk;  // Unit of the chunk for blocks 0..63.
-  std::atomic<uint32_t> directory;    // First unit of the directory, which has a u32 for each of the other chunks.
-  std::atomic<uint64_t>
-      size;  // `incarnation` << 32 | bytes, so that an update for an earlier incarnation has no effect.
+  std::atomic<uint32_t> resize_seq;  // Odd while the file is being truncated or removed. Readers wait meanwhile.
+  // Blocks with a number below `limit` can be fetched from storage. Later blocks are zeros until they are written. The
+  // value only decreases.
+  std::atomic<uint32_t> limit;
+  // Index of the arena unit (1 KiB) that holds the states of the file's blocks 0..63.
+  std::atomic<uint32_t> first_chunk;
+  // Index of the first arena unit of the file's chunk directory: an array with the unit index (u32) of each further
+  // chunk of 64 blocks.
+  std::atomic<uint32_t> directory;
+  // The file's size in bytes, in the low 32 bits. The high 32 bits hold `incarnation`, so that a late update for a
+  // removed file cannot change the size of the file that reuses this entry.
+  std::atomic<uint64_t> size;
 };
 static_assert(sizeof(Entry) == 64);
 
 struct BlockCell {
   std::atomic<uint64_t> word;  // BlockWord
-  // For a cached block, its slot in the blocks file. For an evicted block, the total number of evictions at that time.
+  // For a cached block, its slot in the blocks file. For an evicted block, the value that the cache's eviction counter
+  // had when this block was evicted.
   std::atomic<uint32_t> slot;
-  // For a written block, the epoch of the last write (write_clock.h). Otherwise the number of its residue (residues.h),
-  // or 0 if it has none.
+  // For a block that PostgreSQL has written, the epoch (a coarse logical time, write_clock.h) of the last write. For
+  // any other block, the number of its residue (what eviction saved because storage's page lacks it, residues.h), or 0
+  // if it has none.
   std::atomic<uint32_t> stamp;
 };
 static_assert(sizeof(BlockCell) * kChunkBlocks == kUnitSize);
@@ -210,18 +226,21 @@ struct ArenaHeader {
   uint32_t agent_pid;
   uint64_t arena_bytes;
   uint64_t slots_offset, heads_offset, entries_offset, units_offset;
-  uint32_t bucket_count, entry_count, unit_count;  // capacities
+  // The numbers of hash buckets, entries and 1 KiB units that the arena has space for.
+  uint32_t bucket_count, entry_count, unit_count;
   uint32_t wal_segment_bytes;
   uint32_t expect_parent;
-  uint32_t block_slot_count;  // capacity
+  uint32_t block_slot_count;  // The maximum number of 8 kB slots in the blocks file.
   uint64_t sample_offset, block_slots_offset;
-  uint64_t agent_start_ticks;  // see process_identity.h
+  uint64_t agent_start_ticks;  // The agent's start time in clock ticks since boot, to detect a reused pid.
 
   alignas(64) std::atomic<uint32_t> fence;  // If nonzero, every process must terminate itself.
   std::atomic<uint32_t>
       interception_verified;        // Nonzero once a postgres process has verified that its calls are intercepted.
   std::atomic<uint32_t> disk_full;  // Nonzero while the WAL reserve is incomplete. The cache does not grow then.
-  std::atomic<uint32_t> epoch;      // Writes are stamped with this value. An increment requests a new sample.
+  // A coarse logical clock (write_clock.h). Each write of a block records the current value. The agent increments it to
+  // request a new Sample from PostgreSQL.
+  std::atomic<uint32_t> epoch;
   std::atomic<uint32_t>
       task_runner_pids[2];                // The WAL writer and the background writer. SIGURG makes them check for work.
   std::atomic<uint32_t> flush_requested;  // Nonzero while a backend waits for the WAL writer to flush all WAL.
@@ -233,16 +252,20 @@ struct ArenaHeader {
   alignas(64) std::atomic<uint64_t> wal_seq;  // Number of writes to WAL.
   std::atomic<uint64_t> wal_written_upto;
   std::atomic<uint32_t> wal_seq_waiters;  // Nonzero while the agent sleeps on its wakeup eventfd (wal_channel.h).
-  std::atomic<uint64_t> wal_insert_upto;  // PostgreSQL's insert position before the last write
+  std::atomic<uint64_t> wal_insert_upto;  // PostgreSQL's WAL insert LSN, read just before the latest WAL write.
   // Address of the last written page in PostgreSQL's WAL buffers, or 0 if unknown.
   std::atomic<uint64_t> wal_page_address;
   std::atomic<uint64_t> wal_page_lsn;
-  alignas(64) std::atomic<uint64_t> flushed_seq;  // Processes in fdatasync wait on the low half as a futex.
+  // The number of the latest WAL write (counted by `wal_seq`) that the agent has reported as durable. Processes in
+  // fdatasync wait on its low 32 bits as a futex.
+  alignas(64) std::atomic<uint64_t> flushed_seq;
   std::atomic<uint64_t> requested_flush_seq;
   std::atomic<uint32_t> flushed_waiters;
   std::atomic<uint64_t> wal_syncs;
-  std::atomic<uint64_t> incomplete_seq;  // The last write that left a record incomplete which the flush may need.
-  std::atomic<uint32_t> spin_micros;     // How long a commit may spin before it sleeps.
+  // The number of the latest WAL write (counted by `wal_seq`) that left a record incomplete which a flush may need. The
+  // process that waits in fdatasync then writes the last WAL page again.
+  std::atomic<uint64_t> incomplete_seq;
+  std::atomic<uint32_t> spin_micros;  // How long a commit may spin before it sleeps.
   std::atomic<uint64_t> wal_spins, wal_spin_timeouts;
 
   alignas(64) std::atomic<uint32_t> entries_used;  // Number of leading entries that have ever been used.
@@ -254,9 +277,9 @@ struct ArenaHeader {
 
   alignas(64) std::atomic<uint64_t> mail_bits[kProcessSlots / 64];
 
-  // A ring of prefetch hints. Each is entry << 32 | packed BlockRange, or 0 if empty. Hints are lost when the ring is
-  // full. An empty range reports that a scan has read block `first`, which triggers the next readahead window
-  // (kReadaheadMark).
+  // A ring buffer of prefetch hints for the agent. A hint is the file's entry index << 32 | BlockRange::packed(), and 0
+  // marks an unused element. Hints are lost when the ring is full. A hint with an empty range reports that a scan has
+  // read the block BlockRange::first, which had kReadaheadMark, so the agent should continue the readahead.
   static constexpr uint32_t kHints = 256;
   alignas(64) std::atomic<uint32_t> hint_head;
   std::atomic<uint64_t> hints[kHints];
@@ -388,7 +411,7 @@ class Arena {
     return packed >> 32 == file.incarnation ? static_cast<uint32_t>(packed) : 0;
   }
   void raise_size(EntryRef file, uint32_t bytes) const;
-  // The caller must hold the entry's lock, unless no other process knows the file yet.
+  // Sets the file's size. The caller must hold Entry::lock, unless no other process knows the file yet.
   void set_size(EntryRef file, uint32_t bytes) const {
     entry(file.index).size.store(uint64_t{file.incarnation} << 32 | bytes);
   }
@@ -425,7 +448,8 @@ class Arena {
   }
   std::atomic<uint32_t>& bucket_head(const EntryKey& key) const;
   std::atomic<uint32_t>& directory_slot(uint32_t unit, uint32_t chunk) const;
-  // Where a chunk's unit index is stored, or null.
+  // Returns the field (Entry::first_chunk or an element of the chunk directory) that holds the unit index of the file's
+  // chunk number `chunk`. Returns null if that field does not exist.
   std::atomic<uint32_t>* chunk_link(const Entry& entry, uint32_t chunk) const;
   uint32_t unit_of(const Entry& entry, uint32_t blkno) const;
   BlockCell* add_cell(Entry& entry, uint32_t blkno) const;
@@ -486,7 +510,8 @@ inline BlockSnapshot Arena::read_state(const Entry& entry, uint32_t blkno) const
       snapshot.cell = chunk_cells(unit) + blkno % kChunkBlocks;
       snapshot.word = {snapshot.cell->word.load()};
       snapshot.slot = snapshot.cell->slot.load();
-      // The chunk may have been folded and reused for other blocks meanwhile.
+      // Retry if the block's state has changed, or if its chunk was freed (by fold()) and possibly reused for other
+      // blocks, while the cell was being read.
       if (unit_of(entry, blkno) != unit || snapshot.cell->word.load() != snapshot.word.raw) continue;
     }
     snapshot.side = origin_of(blkno, entry.limit.load());

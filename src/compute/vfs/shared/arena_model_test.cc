@@ -19,11 +19,12 @@ namespace {
 
 enum class ReuseBug {
   kNone,
-  kIncarnationNotRechecked,  // The incarnation is checked only at the start of the call, not after reading the word.
-  kIncarnationReused,        // The entry is reused with the same incarnation.
-  kGenerationReset,          // A freed chunk repeats earlier word values.
-  kHeldChunkFreed,           // A chunk is freed while one of its blocks is held.
-  kFillFindsCellAgain,       // A fill finds its cell through the entry again, instead of using the saved cell.
+  // The entry's incarnation is checked only at the start of a call, and not again after reading the block's state word.
+  kIncarnationNotRechecked,
+  kIncarnationReused,   // The entry is reused with the same incarnation.
+  kGenerationReset,     // Freeing a chunk resets the generations of its blocks, so earlier state words can recur.
+  kHeldChunkFreed,      // A chunk is freed while a process is still filling or writing one of its blocks.
+  kFillFindsCellAgain,  // A fill finds its cell through the entry again, instead of using the saved cell.
 };
 
 // One entry is used first for file A and later for file B. Storage has both files, with one block each. There are two
@@ -48,7 +49,7 @@ struct ReuseState {
   uint8_t incarnation, resize_seq, limit, name;
   bool exists[3];
   uint8_t content[3];  // Contents of each inode, whether linked or not.
-  bool known;          // B may be opened
+  bool known;          // True once file B has its entry and may be opened.
   uint8_t chunk_of_c;
   struct {
     uint8_t pc;
@@ -368,9 +369,9 @@ TEST(ArenaModel, TheSearchFindsPlantedBugs) {
 
 enum class ChainBug { kNone, kRemovalsIgnored, kIncarnationIgnored };
 
-// A key has two words, which are written and read one after the other. The first chain has entry 1 (key XX) followed by
-// entry 2 (KK). The second chain has entry 3 (ZZ). Then XX is removed, and its entry is reused for YY in the second
-// chain.
+// A model of two hash buckets, each with a linked list (chain) of entries. A key consists of two letters, which are
+// written and read one at a time. The first bucket has entry 1 (key XX) followed by entry 2 (key KK). The second has
+// entry 3 (key ZZ). During a lookup, XX is removed, and its entry is reused for key YY in the second bucket.
 #pragma pack(push, 1)
 struct ChainState {
   uint8_t first[2], next[4], incarnation[4];
@@ -435,7 +436,8 @@ LookupResults search_chains(const char* wanted, int chain, ChainBug bug) {
       case 5: {
         const bool is_it = std::memcmp(f.name, wanted, 2) == 0;
         const bool is_same = s.incarnation[f.index] == f.incarnation || bug == ChainBug::kIncarnationIgnored;
-        responses.found |= is_it && is_same && f.incarnation % 2 == 0;  // If it is odd, the caller retries.
+        // An entry with an odd incarnation does not count as found, because the caller of find() retries in that case.
+        responses.found |= is_it && is_same && f.incarnation % 2 == 0;
         f.pc = is_same && !is_it ? 6 : 0;
         break;
       }

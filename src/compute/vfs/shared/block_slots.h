@@ -25,17 +25,20 @@ inline constexpr const char* kBlocksFileName = "blocks";
 // request must leave for requests of higher priority.
 enum class SlotPriority : uint32_t {
   kUrgent = 0,     // A read waits for the slot, or the writer can neither fail nor wait for storage.
-  kEvictable = 1,  // The block will be evictable later.
+  kEvictable = 1,  // The slot is for a block that can be evicted later.
   kUnevictable = 2,
 };
-inline constexpr uint32_t kLowMargins = 3;     // At this many margins of free slots, the eviction thread is woken.
-inline constexpr uint32_t kTargetMargins = 4;  // The eviction thread frees slots up to this many margins.
+// The eviction thread is woken when the number of free slots falls to kLowMargins * Head::margin.
+inline constexpr uint32_t kLowMargins = 3;
+// The eviction thread evicts blocks until kTargetMargins * Head::margin slots are free.
+inline constexpr uint32_t kTargetMargins = 4;
 
 // How often a block was read. PostgreSQL's shared buffers absorb repeated accesses, so a scan reads each block once.
 enum Heat : uint8_t { kUnread = 0, kCold = 1, kHot = 2, kHottest = 3 };
 inline constexpr uint8_t kHeatMask = 3;
-// Set when an attempt to evict this version of the page has failed, because its residue (residues.h) could not be
-// saved, or when IndexPageSender has already tried to send it. It prevents further attempts until the next write.
+// A flag in a slot's heat byte that prevents repeated attempts on the same page version until the block is next
+// written. It is set when an eviction has failed because the page's residue (the data that storage's copy lacks,
+// residues.h) could not be saved, or when IndexPageSender has tried to send the page to storage.
 inline constexpr uint8_t kTriedMark = 4;
 inline constexpr uint8_t kFetchedMark = 8;  // The block was fetched and has not been read yet.
 // Reading this block triggers the next readahead window (read_streams.h).

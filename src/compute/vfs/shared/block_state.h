@@ -42,7 +42,8 @@
 namespace helium::vfs {
 
 enum class BlockState : uint8_t {
-  // Not yet fetched or written. Storage has it if it is below the file's limit. Otherwise it is all zeros.
+  // The block has not been fetched or written since the compute started. If its number is below the file's
+  // Entry::limit, it must be fetched from storage. Otherwise it is all zeros.
   kUntouched = 0,
   kAbsent = 1,    // Evicted. Storage has the block.
   kFilling = 2,   // One process owns the block and writes its bytes. All others wait.
@@ -73,7 +74,8 @@ struct BlockWord {
   friend constexpr bool operator==(BlockWord, BlockWord) = default;
 };
 
-// Says whether storage provides a block, according to the file's limit at the time of the check.
+// Says where the contents of a block that was never fetched or written come from. `limit` is the number of leading
+// blocks of the file that storage provides, as read at the time of the check.
 enum class BlockOrigin : uint8_t { kStorage, kLocal };  // blkno < limit, blkno >= limit
 constexpr BlockOrigin origin_of(uint32_t blkno, uint32_t limit) {
   return blkno < limit ? BlockOrigin::kStorage : BlockOrigin::kLocal;
@@ -103,14 +105,15 @@ constexpr bool still_valid(BlockWord before, BlockWord after) {
   return after.state() == BlockState::kPresent && before.generation() == after.generation();
 }
 
-// Returns whether a write of this page sets the unreplayable bit. A page without an LSN does not set it if the block
-// came from storage, because it can then differ from storage's page only in hint bits.
+// Returns whether writing this page marks the block as unreplayable, which means that storage could not reproduce it
+// from WAL. A page without an LSN is replayable if the block came from storage, because it can then differ from
+// storage's page only in hint bits.
 constexpr bool is_unreplayable_write(pg::PageClass page, BlockOrigin origin) {
   return page == pg::PageClass::kNeverLogged ? origin == BlockOrigin::kLocal : page != pg::PageClass::kLogged;
 }
 
 enum class WritePlan : uint8_t {
-  kInPlace,  // Swap in `next`, write the bytes, and call end_write().
+  kInPlace,  // Install WriteStep::next by compare-and-swap, overwrite the block's slot, and call end_write().
   kNewSlot,  // Like kInPlace, but into a free slot, which stays invisible until it is written.
   kZeros,    // Only swap in `next`.
   kWait,
@@ -129,12 +132,14 @@ constexpr WriteStep begin_write(BlockWord word, BlockOrigin origin, pg::PageClas
   if (page == pg::PageClass::kZeros) return {WritePlan::kZeros, word.with(BlockState::kZero).next_generation()};
   return {WritePlan::kNewSlot, written_word.with(BlockState::kFilling).next_generation()};
 }
-// Completes a write. `current` must be the current word.
+// Returns the block's state word after a write has finished. `current` must be freshly loaded, because other writers
+// may have changed the word since begin_write().
 constexpr BlockWord end_write(BlockWord current) {
   return current.state() == BlockState::kFilling ? current.with(BlockState::kPresent)
                                                  : BlockWord{current.raw - BlockWord::kPinOne};
 }
-// Restores the state `before` when a write to a new slot has failed. In particular, a zero block never becomes absent.
+// Returns the state word to install when a write to a new slot has failed: the state `before` the write, with a newer
+// generation. So a block that was all zeros stays so, and is not fetched from storage.
 constexpr BlockWord abort_write(BlockWord before) { return before.next_generation().next_generation(); }
 
 // Returns whether the block should be requested from storage. If so, `word` must be saved and passed to begin_fill()

@@ -26,7 +26,8 @@ enum class Op : uint8_t { kWrite, kWriteZeros, kFailedWrite, kTruncate, kExtend 
 enum class Bug {
   kNone,
   kNoRecheckAfterRead,  // The reader does not check the word again after the read.
-  kFillTakesAnyWord,    // The fill does not require the word that it saw when it sent the request.
+  // A fetched page is stored even if the block's state word has changed since the page was requested.
+  kFillTakesAnyWord,
   kEvictIgnoresPins,
   kTruncateLimitLast,     // The truncation lowers the limit only after it has discarded the blocks.
   kNoGenerations,         // The reader's second check compares only the states.
@@ -37,7 +38,8 @@ enum class Bug {
   kSlotFreedEarly,        // The slot is freed before the generation is incremented.
   kJudgedBeforeEvicting,  // The evictor decides before begin_evict(), and so can miss a write in place.
   kFailedWriteIsAbsent,   // A failed write makes the block absent, whatever its earlier state.
-  kZerosMayLeave,         // Zeros written over a present block can be evicted.
+  // A cached block that was overwritten with zeros can be evicted, although storage cannot reproduce that write.
+  kZerosMayLeave,
 };
 
 constexpr uint8_t kZeroPage = 0xFE;
@@ -60,7 +62,8 @@ struct Scenario {
 struct State {
   // Shared memory and disk.
   uint64_t word;
-  uint8_t slot, stamp;  // The model uses the version as the stamp.
+  // `stamp` is the time of the block's last write. The model uses the block's version as that time.
+  uint8_t slot, stamp;
   uint8_t limit, resize_seq, size;
   bool chunk;  // Whether the block's cell exists. A truncation skips blocks without a cell.
   bool is_taken[kSlots];
@@ -323,7 +326,9 @@ class Explorer {
           s.word = e.word = next->raw, --s.evictions_left;
         break;
       }
-      case 2: {  // Storage may or may not have the stamped version.
+      // Explore both outcomes: storage lacks the block's latest version and the eviction is canceled, or storage has
+      // it.
+      case 2: {
         State canceled = s;
         canceled.word = cancel_evict({e.word}).raw;
         canceled.evicter = {};

@@ -16,10 +16,11 @@ enum class OutboxTask : uint32_t { kDeliver = 1, kCopyPosition = 2, kWriteStatis
 
 struct OutboxState {
   std::atomic<uint32_t> requested;
-  std::atomic<uint32_t> done;  // The agent waits on it as a futex.
+  std::atomic<uint32_t> done;  // The value of `requested` for the last finished task. The agent waits on it as a futex.
   std::atomic<OutboxTask> task;
   std::atomic<uint64_t> bytes;  // Number of valid bytes in the file.
-  std::atomic<uint64_t> lsn;    // A committed LSN, or 0 if the task failed.
+  // The LSN up to which the task flushed WAL, or 0 if the task failed.
+  std::atomic<uint64_t> lsn;
 };
 
 }  // namespace helium::vfs

@@ -30,7 +30,8 @@ struct MappedPath {
   uint32_t spcnode = 0;
   uint32_t dbnode = 0;
   uint32_t relnode = 0;
-  uint32_t segno = 0;    // Segment number of a relation fork or an SLRU. For WAL, its low part.
+  // Segment number of a relation fork or an SLRU. For a WAL file, the last 8 hex digits of its name.
+  uint32_t segno = 0;
   uint32_t wal_log = 0;  // High part of a WAL segment number.
 };
 

@@ -47,7 +47,7 @@ struct linux_dirent {  // The record that getdents64 fills in.
   char name[];
 };
 
-// Calls visit(oid) for every "OID.location" until it returns false.
+// Calls visit(oid) for each tablespace that has a link cache/tablespaces/OID.location, until `visit` returns false.
 template <typename Visit>
 void for_each_tablespace(int cache_fd, Visit visit) {
   const int fd = open_dir(cache_fd, kDir);

@@ -28,7 +28,8 @@ int make_tablespace(int cache_fd, uint32_t oid, const char* location, const char
 // Removes what make_tablespace() created in the cache directory. Directories are removed only if they are empty. For an
 // in-place tablespace, removes the directories that held its relation files.
 void remove_tablespace_files(int cache_fd, uint32_t oid);
-// Reads LOCATION like readlink(). Stores at most `size` bytes without a terminating zero, and returns their number.
+// Reads the path that CREATE TABLESPACE gave as LOCATION. Like readlink(), it stores at most `size` bytes without a
+// terminating zero, and returns their number.
 long tablespace_location(int cache_fd, uint32_t oid, char* buffer, size_t size);
 // Returns the OID of the tablespace with exactly this location, or 0 if there is none.
 uint32_t find_tablespace_by_location(int cache_fd, const char* location, size_t size);

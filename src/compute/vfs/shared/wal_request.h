@@ -11,9 +11,10 @@ namespace helium::vfs {
 struct WalRequest {
   uint64_t segno = 0;
   bool to_archive = false;
-  // Call it with 0 or an errno, at most once, from any thread, while the cache exists.
+  // Completes the request with 0 for success or with an errno. Any thread may call it, at most once, and only while the
+  // cache exists.
   std::function<void(int error)> respond;
 };
-using WalRequestHandler = std::function<void(WalRequest)>;  // It must not block.
+using WalRequestHandler = std::function<void(WalRequest)>;  // A handler must not block.
 
 }  // namespace helium::vfs

@@ -35,7 +35,7 @@ std::string by_fd(int fd) {
   close(fd);
   return outcome;
 }
-// Appends the result of reading the file afterwards.
+// Reads the first block of `fd`, and returns `outcome` with the result of that read appended.
 std::string and_after(std::string outcome, int fd) {
   return std::move(outcome) + ", " + format_result(pread(fd, g_block, kBlock, 0));
 }

@@ -28,7 +28,8 @@ class DirectorySource : public PageSource {
   // Returns every SLRU segment of the directory, with its size in pages.
   std::vector<std::pair<pg::SlruSegment, uint32_t>> slru_segments() const;
 
-  // `schedule` runs the response to a request, either immediately or later.
+  // The kinds of request that are passed to `schedule`. A test can replace that function to delay responses. By default
+  // it responds immediately.
   enum class RequestKind : uint8_t { kSizes, kListing, kAwaited, kPrefetch };
   using Responder = std::function<void()>;
   std::function<void(RequestKind, const Responder&)> schedule = [](RequestKind, const Responder& response) {
@@ -39,7 +40,9 @@ class DirectorySource : public PageSource {
   std::atomic<int> delay_micros = 0;
   std::atomic<int> rel_infos = 0;
   std::atomic<int> pages = 0;
-  std::atomic<uint64_t> served_lsn = 0;            // A test that raises it must keep the directory up to date.
+  // can_serve() returns true up to this LSN. A test that raises it must first write the pages as of that LSN to the
+  // source directory.
+  std::atomic<uint64_t> served_lsn = 0;
   std::atomic<uint64_t> newest_requested_lsn = 0;  // The highest not_modified_since of any page request.
 
  private:

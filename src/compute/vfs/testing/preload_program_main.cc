@@ -115,7 +115,8 @@ void* GetVirtualXIDsDelayingChkpt(int* count, int) { return *count = g_truncatin
 void pfree(void* memory) { free(memory); }
 #pragma GCC visibility pop
 
-// PostgreSQL's interrupts. An ERROR aborts the current command.
+// Stand-ins for PostgreSQL's interrupt handling. ProcessInterrupts() simulates an ERROR by aborting the current test
+// command.
 __attribute__((visibility("default"))) volatile sig_atomic_t QueryCancelPending = 0, ProcDiePending = 0;
 __attribute__((visibility("default"))) volatile uint32_t CritSectionCount = 0, InterruptHoldoffCount = 0,
                                                          QueryCancelHoldoffCount = 0;
@@ -127,7 +128,8 @@ __attribute__((visibility("default"))) bool LWLockHeldByMe(void* lock) {
   return lock == g_lwlocks + 8 * 128 && g_holds_wal_write_lock;
 }
 
-// WAL insertion only records the registered data. Each record advances the insert position by one.
+// Stand-ins for PostgreSQL's WAL insertion functions. They only save each record's data for the test to inspect, and
+// advance the insert LSN by one per record.
 __attribute__((visibility("default"))) bool am_walsender = false;
 __attribute__((visibility("default"))) void XLogBeginInsert() { g_record.clear(); }
 __attribute__((visibility("default"))) void XLogRegisterData(const char* data, uint32_t size) {
@@ -181,9 +183,9 @@ double now(clockid_t clock = CLOCK_MONOTONIC) {
   return static_cast<double>(t.tv_sec) + static_cast<double>(t.tv_nsec) * 1e-9;
 }
 
-// Writes and reads every STEP-th block from FIRST on, as a series of backends would. Each write fills the block with
-// the insert position as its version, and goes to storage first. Every word of a block that is read must hold the
-// version written last.
+// A stress test that writes and reads every `step`-th block, starting at block `first`. Each write fills the block with
+// the current WAL insert LSN as a version number, and updates storage's copy of the file first. Each read checks that
+// the whole block holds the version that was written last.
 int storm(const std::string& path, uint32_t blocks, uint32_t first, uint32_t step, double seconds) {
   const int fd = open(path.c_str(), O_RDWR), storage = open(("../remote/" + path).c_str(), O_RDWR);
   if (fd < 0 || storage < 0) return 1000000 + errno;
@@ -516,7 +518,7 @@ std::string run(std::istringstream& in) {
   }
   if (verb == "churn" || verb == "late") {
     uint32_t first, number;
-    double last;  // BLOCKS for "churn", SECONDS for "late".
+    double last;  // The last argument: a number of blocks for "churn", or a duration in seconds for "late".
     in >> path >> first >> number >> last;
     return std::to_string(verb == "churn" ? churn(path, first, number, static_cast<uint32_t>(last))
                                           : late(path, first, number, last));

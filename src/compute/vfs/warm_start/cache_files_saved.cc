@@ -39,7 +39,8 @@ void CacheFiles::adopt_logged(const SavedRelation& saved) {
   });
 }
 
-// Adopts all blocks or none, by running the steps that can fail first.
+// Puts the saved blocks of an unlogged relation into the cache. The steps that can fail run first, so that the relation
+// gets either all of its blocks or none.
 Status CacheFiles::adopt_unlogged(const SavedRelation& saved) {
   for (size_t fork = 0; fork < saved.unlogged_sizes.size(); ++fork) {
     const std::optional<uint32_t> nblocks = saved.unlogged_sizes[fork];
@@ -77,8 +78,8 @@ Result<bool> CacheFiles::adopt(const EntryKey& relation, bool is_unlogged) {
                                                    adopt_logged(saved);
                                                    return {};
                                                  });
-  // After an error, a logged relation can be fetched from storage. An unlogged one must fail, because otherwise a table
-  // could be empty while its index is not.
+  // If the saved blocks could not be used, a logged relation is simply fetched from storage. For an unlogged relation,
+  // return the error. Treating it as empty could leave an empty table with an index that still has entries.
   if (status || !is_unlogged) return has_main;
   if (status.error().code == ErrorCode::kCorrupt)
     status.error().hint = "Restart the endpoint. This empties its unlogged tables.";

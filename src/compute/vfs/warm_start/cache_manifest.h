@@ -21,8 +21,9 @@
 
 namespace helium::vfs {
 
-// Identifies one state of one timeline. The token is a random number that is also stored in the last WAL before `lsn`.
-// It is needed because storage that was rebuilt without its newest WAL may reach the same LSN by a different history.
+// Identifies the state of the timeline for which a saved cache is valid. `token` is a random number that the compute
+// also wrote at the end of its WAL, just before `lsn`. The LSN alone is not enough, because storage that has lost its
+// newest WAL may reach the same LSN again with different changes.
 struct CacheSeal {
   TimelineId timeline;
   Lsn lsn;

@@ -48,7 +48,8 @@ void add_runs(const Arena& arena, const Arena::KeyedEntry& file, bool is_unlogge
 
 Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const CacheInspector& inspector,
                                                      const SavedCache& adopted) {
-  // PostgreSQL cannot have changed or dropped a relation that it has never accessed.
+  // Start with the relations of the previously saved cache that PostgreSQL has not accessed in this run. They cannot
+  // have been changed or dropped, so their blocks are still valid.
   HELIUM_ASSIGN(std::vector<SavedRelation> relations, adopted.remaining_relations());
   std::erase_if(relations,
                 [&](const SavedRelation& each) { return inspector.is_known(each.id.fork(pg::Fork::kMain)); });
@@ -59,7 +60,8 @@ Result<std::vector<SavedRelation>> relations_to_save(const Arena& arena, const C
     const RelationId id{file.key.dbnode, file.key.spcnode, file.key.relnode};
     const auto fork = static_cast<pg::Fork>(file.key.sub);
     const bool is_unlogged = arena.is_unlogged(file.key);
-    // Storage truncates a free space map to match the relation size that it knows.
+    // Skip init forks and the free space maps of logged relations. Storage truncates a free space map to match the
+    // relation size that it knows, so the cached map may differ from storage's.
     if (fork >= pg::Fork::kInit || (fork == pg::Fork::kFsm && !is_unlogged)) continue;
     SavedRelation& relation = known.try_emplace(id, SavedRelation{id}).first->second;
     if (is_unlogged) relation.unlogged_sizes[file.key.sub] = inspector.nblocks(id.fork(fork));

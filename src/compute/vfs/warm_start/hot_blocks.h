@@ -15,7 +15,8 @@ namespace helium::vfs {
 struct HotFork {
   RelationId id;
   pg::Fork fork{};
-  // False for blocks that were read at most once, which includes those that stay in PostgreSQL's shared buffers.
+  // True if the listed blocks were read from the cache more than once. A block that stays in PostgreSQL's shared
+  // buffers is read only once, so it does not count as hot.
   bool is_hot = false;
   std::vector<std::pair<uint32_t, uint64_t>> chunks{};
   friend bool operator==(const HotFork&, const HotFork&) = default;
@@ -23,7 +24,7 @@ struct HotFork {
 
 struct HotBlocks {
   TimelineId timeline;           // The timeline of the compute that made the list. Branches inherit the list.
-  std::vector<HotFork> forks{};  // Hot ones come first.
+  std::vector<HotFork> forks{};  // The elements with `is_hot` set come first.
 
   uint64_t blocks() const;
   friend bool operator==(const HotBlocks&, const HotBlocks&) = default;

@@ -95,7 +95,8 @@ void SavedCache::drop_remaining_relations(uint32_t spcnode, uint32_t dbnode) {
     if (is_released_[index]) continue;
     const Result<SavedRelation> saved = relation(index);
     if (!saved || saved->id < RelationId{dbnode, spcnode, 0}) continue;
-    if (saved->id.dbnode != dbnode || saved->id.spcnode != spcnode) break;  // The manifest is sorted.
+    // The manifest is sorted by database, so no later relation belongs to this one.
+    if (saved->id.dbnode != dbnode || saved->id.spcnode != spcnode) break;
     for (const SavedRun& run : saved->runs)
       for (uint32_t i = 0; i < run.count; ++i) slots_.release(run.slot + i);
     mark_released(index, *saved);

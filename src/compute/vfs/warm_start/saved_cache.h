@@ -22,7 +22,7 @@ namespace helium::vfs {
 
 inline constexpr const char* kManifestFileName = "manifest";
 
-// Not thread-safe.
+// A saved cache on disk, which consists of the files `manifest` and `blocks`. Not thread-safe.
 class SavedCacheDir {
  public:
   static Result<SavedCacheDir> open(const std::filesystem::path& dir);
@@ -44,7 +44,7 @@ class SavedCacheDir {
   uint32_t end_ = 0;
 };
 
-// Thread-safe.
+// Holds the relations of a saved cache until PostgreSQL first accesses them or they are evicted. Thread-safe.
 class SavedCache {
  public:
   explicit SavedCache(BlockSlots slots) : slots_(slots) {}

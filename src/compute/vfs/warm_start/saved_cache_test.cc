@@ -127,8 +127,9 @@ TEST_F(WarmCache, SmallRelationsAreFetchedWholeAndOverwriteNothing) {
 
 enum class WarmBug { kNone, kSealIgnored, kManifestCountsTwice, kBlocksNotSynced };
 
-// Runs random operations. Storage is updated at the end of each run, and not exactly: it lacks trailing zero blocks,
-// and has its own versions of written map pages.
+// Runs random file operations across several restarts of the cache. At each stop, the simulated storage receives the
+// files, with differences that real storage may also have: it lacks trailing zero blocks, and has its own versions of
+// the visibility map pages that were written.
 class WarmCacheRandomized : public WarmCache {
  protected:
   // Returns the first wrong read, or an empty string if there is none.
@@ -194,7 +195,8 @@ class WarmCacheRandomized : public WarmCache {
     for (auto& [name, blocks] : files_) {
       if (name == "200") continue;
       blocks.erase(blocks.find_last_not_of('\0') + 1);
-      if (name == "500" && !blocks.empty()) blocks.pop_back();  // Drop the last block, even if the cache has it.
+      // Make storage's copy of relation 500 one block shorter, although the saved cache may have that block.
+      if (name == "500" && !blocks.empty()) blocks.pop_back();
       std::ranges::replace(blocks, char{kWrittenMap}, static_cast<char>(1 + pick(99)));
       fs::remove(root_ + "/remote/base/5/" + name);
       std::ofstream out(root_ + "/remote/base/5/" + name, std::ios::binary);

@@ -115,7 +115,8 @@ void update_branch(Call& call) {
 void make_default(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
-    // A protected default branch needs an owner key here, because its clients would be redirected to the new default.
+    // If the current default branch is protected, only an owner key may choose another one, because that redirects the
+    // protected branch's clients to the new default.
     require_owner_if_protected(call, control::default_branch(call.project()));
     or_throw(control::set_default_branch(call.project(), call.branch()));
   });
@@ -153,7 +154,8 @@ void restore_branch(Call& call) {
   if (&from == &call.branch() && !lsn && !time)
     lsn.reject("or source_timestamp is required to restore a branch from its own history");
   const BranchSource source = choose_source(call, from, lsn, time);
-  // Wait longer, because a client that does not poll the operation would write to the timeline that is being replaced.
+  // Wait longer than usual for the restore to finish before responding. Otherwise a client that does not poll the
+  // operation could go on to write to the timeline that is being replaced.
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
     const TimelineId target = call.branch().id;
@@ -163,9 +165,10 @@ void restore_branch(Call& call) {
   });
 }
 
-// Wakes the ancestor's primary to check its passwords. An earlier release did not record the LSN at which a password
-// was set. Only PostgreSQL can confirm that the stored one is still the newest, and may therefore be given to a branch
-// in the past. If the primary cannot start, the stored password is not applied.
+// Starts the ancestor's primary, so that the stored passwords can be compared with PostgreSQL's. This is needed for
+// passwords from an earlier release, which did not record the LSN at which they were set. A branch from a past point
+// may get such a password only if PostgreSQL confirms that it is still current. If the primary cannot start, the new
+// branch does not get the stored password.
 void wake_to_check_passwords(Call& call, const state::TimelineConfig& ancestor) {
   const std::vector<control::Endpoint> endpoints = call.endpoints_of(ancestor);
   const control::Endpoint* primary = control::primary_among(endpoints, ancestor.id);
@@ -183,8 +186,10 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   time.time();  // Rejects a value that is not RFC 3339.
   if (ancestor.creation || ancestor.branch.is_closed)
     reject_request(control::kObjectLocked, "the source branch is being created or restored", "Try again later.");
-  check_may_copy(call, ancestor, ancestor.start_lsn);  // Check this before any request to storage.
-  // Load this before choosing the branch point, so that every change it lists as done precedes that point.
+  // Check the API key's permission before sending any request to storage.
+  check_may_copy(call, ancestor, ancestor.start_lsn);
+  // Load the roles and databases before choosing the branch point, so that every change that they record as applied
+  // lies before that point.
   control::Catalog stored = or_throw(control::load_catalog(call.cluster, ancestor.id));
   control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {call.project().id, ancestor.id}));
   if ((lsn || time) && control::has_unseen_verifier(catalog)) {

@@ -113,8 +113,9 @@ bool is_api_setting(std::string_view name) {
 }
 
 void check_settings(const Call& call, control::Endpoint endpoint) {
-  // Check the shared memory first, because the trial start would allocate it. An amount that the operator has already
-  // configured on the endpoint stays allowed.
+  // Reject settings that need too much shared memory first, because check_endpoint_settings() runs PostgreSQL, which
+  // would allocate it. The limit is a quarter of the machine's memory, or what the endpoint's current settings need if
+  // that is more.
   const double limit =
       static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE)) / 4;
   const double before = control::estimate_shared_memory(
@@ -126,7 +127,8 @@ void check_settings(const Call& call, control::Endpoint endpoint) {
   }
   std::tie(endpoint.pg_port, endpoint.http_port) = or_throw(control::choose_endpoint_ports(call.cluster));
   const Status checked = control::make_public(control::check_endpoint_settings(call.cluster, endpoint));
-  // PostgreSQL's message stays private if it contains a path. The caller still learns which field is at fault.
+  // make_public() leaves the error as kInvalid if PostgreSQL's message contains a path, which API callers must not see.
+  // Give them a generic message that at least names pg_settings as the cause.
   if (!checked && checked.error().code == ErrorCode::kInvalid)
     throw Error{control::kInvalidRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
   or_throw(checked);

@@ -8,7 +8,8 @@
 namespace helium::api {
 namespace {
 
-constexpr const char* kJwksKind = "jwks";  // The document's body is the API's view of the JWKS.
+// The kind of the control.db documents that each store one JWKS, as the JSON that the API returns for it.
+constexpr const char* kJwksKind = "jwks";
 constexpr size_t kJwksMax = 20;
 
 std::string read_short_text(const Input& input) {

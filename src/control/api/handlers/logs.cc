@@ -66,7 +66,7 @@ json log_view(const control::Endpoint& endpoint, const control::PostgresRecord& 
 using LogPage = std::map<std::string, std::pair<control::Endpoint, control::PostgresRecord>,
                          std::function<bool(const std::string&, const std::string&)>>;
 
-// Returns as much of the page as fits into one response.
+// Builds the response for one page of log records, with as many of them as fit into kLogPageBytes.
 json log_page_view(const LogPage& page, bool is_truncated) {
   json response{{"logs", json::array()}, {"is_truncated", false}};
   size_t bytes = 0;
@@ -122,7 +122,8 @@ json list_log_values(Call& call) {
     reject_request(control::kInvalidRequest, "unknown log field",
                    fmt::format("Use one of {}.", control::json_text(known)));
   const size_t limit = call.query["limit"].integer(1, 1000, 100);
-  // Records with the same endpoint and severity agree in all listable fields.
+  // Every field whose values can be listed depends only on a record's endpoint and severity, so it is enough to examine
+  // one record for each such pair.
   std::set<std::pair<std::string, std::string_view>> kinds;
   std::set<std::string> values;
   visit_logs(call, call.query, "6h",

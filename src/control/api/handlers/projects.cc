@@ -69,8 +69,8 @@ void change_project(const Call& call, state::TenantConfig& tenant, control::Oper
   project.updated_at = operation.created_at;
 }
 
-// Returns the project with its history retention. That value comes from the pageserver, because commands change it
-// there. If the pageserver is unreachable, the value last set through the API is used.
+// Returns the project's JSON, including its history retention period. The period is read from the pageserver, because
+// CLI commands change it there directly. If the pageserver is unreachable, the value last set through the API is used.
 json full_project_view(Call& call, bool include_deleted) {
   const state::TenantConfig& tenant = call.project(include_deleted);
   json view = project_view(call, tenant);
@@ -87,8 +87,9 @@ json changed_project_response(Call& call) { return with_operation(call, "project
 json list_projects(Call& call) {
   const std::string search = call.query["search"].text(), cursor = call.query["cursor"].text();
   const size_t limit = call.query["limit"].integer(1, 400, 10);
-  std::map<std::string, const state::TenantConfig*>
-      found;  // Keyed by cursor, which stays valid if its project is deleted.
+  // The matching projects, keyed by pagination cursor. A cursor consists of the creation time and the id, so it remains
+  // usable after its project is deleted.
+  std::map<std::string, const state::TenantConfig*> found;
   for (const state::TenantConfig& tenant : call.cluster.config.tenants) {
     const state::Project& project = tenant.project;
     if (!call.can_access(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag())

@@ -75,7 +75,8 @@ Status check_password_not_protected(Call& call, const std::string& name, const c
   for (const state::TimelineConfig& timeline : tenant.timelines) {
     if (!timeline.branch.is_protected) continue;
     HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(call.cluster, timeline.id));
-    const auto has_password = [&](const auto& other) {  // a role that SQL has renamed keeps its verifier
+    // Compare verifiers regardless of the role's name, because a role that was renamed in SQL keeps its verifier.
+    const auto has_password = [&](const auto& other) {
       return other.second.verifier == role.verifier ||
              (other.first == name && matches_verifier(password, other.second.verifier));
     };

@@ -54,7 +54,9 @@ void put_schedule(Call& call) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
     call.path["project"] = to_string(operation.tenant);
     control::Schedule schedule = load_schedule(call);
-    if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;  // A snapshot that is already due stays due.
+    // Start the new schedule from now, so that its past times trigger no snapshot. If a snapshot is already due under
+    // the old schedule, leave served_at unchanged so that it is still taken.
+    if (!control::due_item(schedule, now.at)) schedule.served_at = now.at;
     schedule.items.clear();
     for (const Input& item : call.body["schedule"].required().items(kScheduleItemsMax))
       schedule.items.push_back(read_schedule_item(item));

@@ -85,8 +85,9 @@ void restore_snapshot(Call& call) {
     }
     if (call.body["target_branch_id"]) call.branch(target_id);
     or_throw(control::plan_branch(call.project(), operation, source.spec));
-    // Use the target's passwords, so that one replaced since the snapshot does not work again. A protected target's
-    // passwords are never copied.
+    // Give the new branch the current passwords of the branch that it is meant to replace (the target), so that a
+    // password that was changed since the snapshot does not become valid again. The passwords of a protected target are
+    // never copied.
     const state::TimelineConfig* target = control::find_branch_by_id(call.project(), target_id);
     const bool uses_target_passwords = target != nullptr && !target->branch.is_protected;
     state::TimelineConfig& timeline =

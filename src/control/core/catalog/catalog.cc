@@ -56,7 +56,8 @@ json change_json(const CatalogChange& change) {
   return item;
 }
 
-// Sends `request` to the agent, if there is one, and returns PostgreSQL's resulting catalog merged into `known`.
+// Reads the roles and databases from the primary's agent, and returns them merged into `known`. If `request` is not
+// null, the agent first applies the changes in it.
 Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& primary, Catalog known,
                               const json& request = {}) {
   HELIUM_ASSIGN(
@@ -75,7 +76,8 @@ Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& prima
   const std::string header = to_string(primary.timeline) + "\n";
   struct stat file{};
   if (!copy.starts_with(header) || ::lstat(path.c_str(), &file) != 0) return known;
-  // Date the changes by the file's mtime. With the current time they would override later changes on other branches.
+  // Use the file's mtime as the time of the role changes in it. A restore keeps the newer of two passwords, so with the
+  // current time these changes would wrongly override later ones on other branches.
   const state::UnixMillis now = state::unix_millis();
   const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
   const state::UnixMillis written_at =
@@ -105,8 +107,8 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
   return {{"changes", changes}, {"id", desired.first_start_id}, {"is_first_start", true}};
 }
 
-// Stores `observed`. Unless `is_change` is set, does nothing if another observation was stored since `known` was
-// loaded.
+// Stores `observed`, which is the stored catalog `known` updated from PostgreSQL. If the stored catalog has changed
+// since `known` was loaded, it is overwritten only if `is_change` is set.
 Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& observed,
                      bool is_change) {
   if (observed == known) return {};
@@ -161,7 +163,8 @@ Result<CatalogChange> decode_change(std::string_view text) {
 
 Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& timeline) {
   HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, state::kCatalogKind, to_string(timeline)));
-  // An earlier release did not mark which roles are pending.
+  // A catalog from an earlier release has no `is_pending` flags. There, every role with a password must have it set at
+  // the first start.
   if (catalog.sets_passwords && catalog.first_start_id.empty()) {
     for (auto& [name, role] : catalog.roles) role.is_pending = !role.verifier.empty();
   }
@@ -268,7 +271,8 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
     }
     if (is_copy_of_protected && role.verifier == inherited.verifier)
       HELIUM_TRY(replace_protected_password(cluster, tenant, catalog, name, role));
-    // A verifier that was seen at or before the branch point is not set: the child has that one, or a newer one.
+    // Decide whether the child's first primary must set this role's password. An inherited password that was observed
+    // at or before the branch point need not be set, because the child's data already has it or a newer one.
     role.is_pending = inherited.is_pending || role.verifier != inherited.verifier ||
                       (is_past && point < inherited.verifier_lsn) ||
                       (catalog.clears_passwords && !role.verifier.empty());

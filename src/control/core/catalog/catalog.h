@@ -37,9 +37,10 @@ struct Catalog {
   // What must be done when the timeline's first primary starts: create all roles and databases, remove all passwords,
   // or set the pending passwords.
   bool creates = false, clears_passwords = false, sets_passwords = false;
-  uint64_t cleared_lsn = 0;    // Before this LSN, the timeline has the passwords of a protected branch.
-  uint64_t seen_lsn = 0;       // The LSN at which this state was first observed.
-  std::string first_start_id;  // Lets the agent recognize a retry of the first start's changes.
+  uint64_t cleared_lsn = 0;  // Before this LSN, the timeline has the passwords of a protected branch.
+  uint64_t seen_lsn = 0;     // The LSN at which this state was first observed.
+  // An id for the changes that the timeline's first primary must apply, so that its agent can recognize a retry.
+  std::string first_start_id;
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -47,9 +48,10 @@ struct CatalogChange {
   std::string op, name;  // In the agent's format (docs/protocols/compute_spec.md).
   std::string new_name, owner;
   Role role;
-  uint32_t oid = 0;      // The OID of the role or database. 0 for a new one.
-  std::string replaces;  // The verifier or owner at the time the change was requested.
-  std::string id;        // Lets the agent recognize a retry. Empty in operations from an earlier release.
+  uint32_t oid = 0;  // The OID of the role or database. 0 for a new one.
+  // The password verifier or database owner that this change replaces, as of the time it was requested.
+  std::string replaces;
+  std::string id;  // Lets the agent recognize a retry. Empty in operations from an earlier release.
 };
 std::string encode_change(const CatalogChange& change);
 Result<CatalogChange> decode_change(std::string_view text);
@@ -67,8 +69,8 @@ Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint);
 bool has_unseen_verifier(const Catalog& catalog);
 // Returns `known` updated with a response of the agent's /v1/catalog. Does no I/O. Errors: kCorrupt.
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now);
-// Returns true if a role of a branch that is reset or restored keeps its password `in_use`, and false if it gets the
-// source's password. Does no I/O.
+// Decides which password a role has after its branch is reset or restored. Returns true if it keeps its current one
+// (`in_use`), and false if it gets the one from the branch that is restored from (`source_role`). Does no I/O.
 bool keeps_password(const Role& in_use, const Role& source_role);
 
 // Adds the timeline's catalog to the next commit, and sets or clears `awaits_catalog`. The caller of this function and
@@ -78,9 +80,10 @@ void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::Timel
 // Generates a password, sets the role's verifier and encrypted copy, and returns the password.
 Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant,
                                         const std::string& name, Role& role);
-// Derives and stages the catalog of `child` from its ancestor's `catalog`. A child at an earlier point in history gets
-// the current passwords. No password of a protected branch is valid on its child. If `child` will replace the timeline
-// `replaced`, the passwords of that timeline stay valid where keeps_password() allows it.
+// Derives the catalog of `child` from its ancestor's `catalog`, and adds it to the next commit. The child gets the
+// ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
+// valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
+// keeps_password() allows it.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt);
 

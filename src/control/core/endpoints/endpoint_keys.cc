@@ -36,7 +36,8 @@ Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& 
       endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
   uint64_t latest_start = 0;
   if (endpoint.is_primary()) {
-    // The start counter and the safekeepers may both have been restored from older copies, so check the pageserver too.
+    // The new start number must exceed that of every earlier primary. The local counter and the safekeepers may both
+    // have been restored from older copies, so also derive a lower bound from the pageserver's latest term.
     const uint64_t term =
         clients::pageserver_history(cluster.config, claims.timeline).value_or(clients::PageserverHistory()).latest_term;
     latest_start = std::max(latest_start_at_safekeepers(cluster.config, claims.timeline), term / wire::kTermsPerStart);

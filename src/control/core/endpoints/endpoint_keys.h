@@ -19,7 +19,8 @@ Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const
 // Removes the endpoint's credentials and its line in the password file. Call it before removing the endpoint's
 // directory.
 void remove_credentials(const state::Cluster& cluster, const std::string& name);
-// Returns true if a safekeeper has voted for a later start than this primary's last one, and so rejects its WAL.
+// Returns true if a safekeeper has voted for a primary that was launched after this endpoint's last launch. That
+// safekeeper rejects this endpoint's WAL.
 bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Reads an endpoint.json. The file determines what the next token grants access to, but PostgreSQL's user owns its

@@ -61,7 +61,8 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
             endpoint.branch_name));
   }
   Status checked = clients::check_one_history(cluster.config, endpoint.tenant, timeline);
-  // Any other error is left to the agent, which waits for storage or reports it.
+  // Only a history conflict (kExists) prevents the start. After any other error, such as unreachable storage, the agent
+  // starts anyway, and either waits for storage or reports the error itself.
   if (checked || checked.error().code != ErrorCode::kExists) return {};
   checked.error().code = kHistoryConflict;
   return checked;
@@ -103,8 +104,9 @@ Status check_conflicting_primaries(const Endpoint& endpoint, const std::vector<R
   return {};
 }
 
-// Stops the other primaries that are still starting, because one of them could take the branch back by a later
-// election. The remaining ones keep running until this endpoint wins its election.
+// Stops those of the branch's other primaries that are still starting, because one of them could win a later election
+// and take the branch from `endpoint`. Primaries that have finished starting keep running until `endpoint` wins its
+// election.
 Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& endpoint,
                                const std::vector<RunningPrimary>& primaries) {
   std::vector<Endpoint> starting;
@@ -112,7 +114,8 @@ Status stop_starting_primaries(const state::Cluster& cluster, const Endpoint& en
     if (primary.state == ComputeState::kStarting) starting.push_back(primary.endpoint);
   }
   if (starting.empty()) return {};
-  HELIUM_TRY(check_endpoint_settings(cluster, endpoint));  // Do not stop the others for an endpoint that cannot start.
+  // Check the settings first, so that no other primary is stopped for an endpoint that cannot start.
+  HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
   return stop_computes(cluster, starting, node::StopMode::kImmediate, kEndpointImmediateStopTimeout);
 }
 
@@ -135,12 +138,13 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
   if (!primaries.empty()) drop_stale_role_caches(cluster, endpoint);
 }
 
-// Kills the PostgreSQL of replaced primaries that do not respond. The new agent has already killed the others, but not
-// those that an earlier release started without a primary lock.
+// After a takeover, kills the PostgreSQL processes of replaced primaries whose agent does not respond. The new
+// primary's agent normally does this through the timeline's primary lock file, but it cannot for a primary that an
+// earlier release started without that lock.
 void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<RunningPrimary>& primaries,
                              const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < primaries.size(); ++i) {
-    // A different agent pid means a later start of that endpoint, which may have taken the branch back.
+    // Skip an endpoint whose agent pid has changed. It was started again and may now be the branch's current primary.
     if (primaries[i].state == ComputeState::kUnresponsive && find_compute(cluster, primaries[i].endpoint) == agents[i])
       kill_postgres_of(cluster, primaries[i].endpoint);
   }
@@ -205,7 +209,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
         HELIUM_TRY(acquire_ports(cluster, endpoint));
         free_space_for_launch(cluster, endpoint);
         takes_over |= !primaries.empty();
-        // During a takeover, the previous primary keeps the autostart flag until this one has the branch.
+        // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
         HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : set_autostart(cluster, endpoint, storage));
         attempted = endpoint;
         HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
@@ -304,7 +308,7 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
         continue;
       if (!stop_compute(cluster, other.name, node::StopMode::kImmediate)) continue;
     }
-    // Safekeepers may have been replaced since its last start.
+    // Rewrite the previous primary's endpoint.json, because safekeepers may have been replaced since its last start.
     const Status stored = store_endpoint(cluster, other, *storage);
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
     print_line("{}", launched ? fmt::format("Endpoint '{}' was restarted", other.name) : launched.error().full_text());

@@ -65,8 +65,8 @@ std::vector<std::string> endpoint_names(const state::Cluster& cluster) {
   return names;
 }
 
-// Returns the registrations that match `filter`, sorted by name, without applying follow_branch(). Files are cached,
-// and reread only if they may have changed.
+// Returns the endpoints that match `filter`, sorted by name, exactly as stored in their endpoint.json. Their timeline
+// may be outdated, because follow_branch() is not applied. Files are cached, and reread only if they may have changed.
 std::vector<Endpoint> read_registrations(const state::Cluster& cluster,
                                          const std::function<bool(const Endpoint&)>& filter) {
   using Stamp = std::tuple<ino_t, time_t, long>;
@@ -442,7 +442,8 @@ namespace {
 // Sends `body` to PUT /v1/`resource` of the agent, if one is running. `description` names the content for errors.
 Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& resource,
                      std::string_view description, const std::string& body) {
-  constexpr std::chrono::seconds kTimeout{10};  // An agent opens its HTTP port shortly after it starts.
+  // Retry for this long, because an agent that has just started may not have opened its HTTP port yet.
+  constexpr std::chrono::seconds kTimeout{10};
   const auto deadline = std::chrono::steady_clock::now() + kTimeout;
   while (find_compute(cluster, endpoint)) {
     const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + resource, body, kTimeout);
@@ -498,7 +499,8 @@ ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoi
                                                                                         : ComputeState::kStopped;
   }
   const Result<std::string> body = fetch_agent_status(cluster, endpoint);
-  // An agent opens its HTTP port shortly after it starts.
+  // A timeout means that the agent hangs. Any other error is taken to mean that it has just started and has not opened
+  // its HTTP port yet.
   if (!body) return body.error().code == ErrorCode::kTimeout ? ComputeState::kUnresponsive : ComputeState::kStarting;
   const std::string state_name = parse_agent_state(*body);
   if (state_name == "running") return ComputeState::kRunning;

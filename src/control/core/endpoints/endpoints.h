@@ -44,14 +44,16 @@ struct Endpoint {
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
   std::map<std::string, std::string> settings;  // postgresql.conf settings that are stored with the endpoint.
-  bool autostart = false;       // Autostart flag: it was started and not stopped, so 'helium start' starts it.
+  // True if the endpoint was started and not stopped since. 'helium start' starts such endpoints.
+  bool autostart = false;
   bool has_fixed_ports = true;  // True if the user chose the ports. Otherwise they may change if they are in use.
   std::map<std::string, std::string> backpressure;  // Non-default limits by kind of lag, as the user typed them.
   uint64_t cache_bytes = 0;                         // The cache's disk space. 0 derives it from the free disk space.
   EndpointMode mode = EndpointMode::kPrimary;
   Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
 
-  // The branch that the endpoint follows across timelines. Registrations from an earlier release use branch_name.
+  // The id of the endpoint's branch. If a restore moves the branch to another timeline, the endpoint moves with it. An
+  // endpoint.json from an earlier release lacks the id and identifies the branch by branch_name.
   std::string branch_id{};
   ApiSettings api_settings{};
   bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).
@@ -130,7 +132,8 @@ Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endp
 Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends the endpoint's suspend timeout to its agent, if one is running.
 Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint);
-// Sends the branch's running standbys the addresses for their hot standby feedback. Prints failures as warnings.
+// Sends each running standby of the branch the agent addresses of the branch's primaries, to which it sends hot standby
+// feedback. Prints failures as warnings.
 void notify_standbys(const state::Cluster& cluster, const Endpoint& primary);
 // Notifies the branch's running primary of a standby that is about to start, so that the primary can request its
 // feedback after a crash. This is best effort.
@@ -155,9 +158,9 @@ void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpo
 // fenced. This is best effort.
 void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor);
 
-// launch_compute() starts the agent and returns once its process exists. With `takes_over`, the agent first tests its
-// PostgreSQL before it ends another primary. It also exits if `cancel_pipe` is closed before its election, which
-// happens at the latest when the calling process exits.
+// The result of launch_compute(), which starts the agent and returns once its process exists. With `takes_over`, the
+// agent tests that its PostgreSQL can start before it replaces the running primary. Such an agent exits if
+// `cancel_pipe` is closed before it has won its election. The pipe closes at the latest when the calling process exits.
 struct LaunchedCompute {
   pid_t pid = 0;
   uintmax_t log_offset = 0;  // The size of the agent's log before this launch.

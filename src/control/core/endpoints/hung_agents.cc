@@ -67,7 +67,8 @@ Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
   const process::DaemonFiles files = cluster.endpoint_files(name);
-  if (read_heartbeat(files) != heartbeat) return {};  // It recovered or exited during the wait for the lock.
+  // The agent may have recovered or exited while this thread waited for the cluster lock.
+  if (read_heartbeat(files) != heartbeat) return {};
   const bool was_stopping = has_pending_stop(heartbeat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", heartbeat.pid}});
   if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not exit after SIGKILL");
@@ -126,14 +127,15 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoi
   HeartbeatWatch watch;
   for (bool has_printed = false; !process::wait_until_stopped(files.pid_file, kStopPollInterval);) {
     if (process::running_pid(files.pid_file) != pid)
-      return true;  // it has ended, and a client may have started the next one
+      return true;  // The agent has exited, and a client may already have woken the endpoint again.
     const Clock::time_point now = Clock::now();
     const std::optional<HeartbeatWatch::Heartbeat> heartbeat =
         limit > Timeout(0) ? read_heartbeat(files) : std::nullopt;
     const bool is_overdue = watch.observe(now, heartbeat) >= limit && heartbeat;
     if (is_overdue && waits_for_disk(heartbeat->pid)) {
       watch = {};
-      first_heartbeat.reset();  // the agent does not hang, so `timeout` applies
+      // The agent is only waiting for the disk, so do not kill it, and let this function return false after `timeout`.
+      first_heartbeat.reset();
     } else if (is_overdue) {
       print_progress(
           "warning: endpoint {} does not respond and is killed; no commit is lost, but unlogged tables will be empty",

@@ -12,7 +12,8 @@
 namespace helium::control {
 namespace {
 
-// For tests of fencing by terms: endpoints behave as if each had its own machine, so none is killed for another.
+// Returns true if a test wants endpoints to behave as if each had its own machine. A replaced primary is then not
+// killed locally, so the test can check that the safekeepers' election terms alone stop it from committing.
 bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
 
 std::filesystem::path primary_lock_file(const state::Cluster& cluster, const Endpoint& endpoint) {
@@ -26,7 +27,8 @@ void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, s
   const std::filesystem::path file = primary_lock_file(cluster, endpoint);
   std::error_code ignored;
   std::filesystem::create_directory(file.parent_path(), ignored);
-  // A full disk must not prevent a start. kill_postgres_of() still ends the old primary, a moment later.
+  // If the lock file cannot be created, for example on a full disk, start without it. kill_postgres_of() still kills a
+  // replaced primary, only slightly later.
   if (const Result<Fd> created = open_file(file, O_CREAT | O_RDONLY, 0600); !created)
     return print_progress("warning: endpoint {} starts without a primary lock: {}", endpoint.name,
                           created.error().full_text());

@@ -26,14 +26,15 @@ Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) 
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
 }
 
-// Leases the point in time and returns its endpoint. Rejects a point before the start of the branch, because access to
-// a branch does not grant access to its parent's history. The checks come before the lease, which makes the pageserver
-// upload to the object store.
+// Takes a lease that protects the point in time from garbage collection, and returns the endpoint that reads at it.
+// Rejects a point before the start of the branch, because access to a branch does not grant access to its parent's
+// history. The checks come first, because a lease costs the pageserver an upload to the object store.
 Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant,
                                 const state::TimelineConfig& branch, const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const clients::BranchPoint requested,
                 clients::choose_branch_point(cluster.config, tenant, branch, moment));
-  // A time may mean the last commit that the branch inherited. The pageserver refuses earlier times.
+  // Only an explicit LSN is checked against the start of the branch. A timestamp may validly resolve to the last commit
+  // before the branch point, and the pageserver itself rejects earlier timestamps.
   if (moment.time.empty() && requested.lsn < branch.start_lsn) {
     return fail(kInvalidRequest,
                 fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),

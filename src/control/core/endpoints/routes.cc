@@ -19,7 +19,7 @@ using nlohmann::json;
 
 fs::path routes_dir(const state::Cluster& cluster) { return cluster.dir() / wire::kRoutesDir; }
 
-// Returns false until helium_control has run once.
+// Returns true if the directory of the proxy's route files exists. helium_control creates it when it first runs.
 bool has_routes(const state::Cluster& cluster) { return ::access(routes_dir(cluster).c_str(), F_OK) == 0; }
 
 // Creates the routes directory. Its files are world-readable, for a proxy that has dropped root privileges. The parent
@@ -51,7 +51,8 @@ bool allows_point_in_time_for_all_roles(const state::Project& project) {
   return !project.settings.empty() && json::parse(project.settings)["settings"]["point_in_time_access"] == "all_roles";
 }
 
-// If the operations cannot be read, the routes are still published: without them no client would get in.
+// Returns what the tenant's unfinished operations still have to do. If they cannot be read, returns an empty result
+// instead of an error, because routes must be published anyway for any client to connect.
 PendingWork pending_work_of(const state::Cluster& cluster, const TenantId& tenant) {
   return load_pending_work(cluster, tenant).value_or(PendingWork());
 }

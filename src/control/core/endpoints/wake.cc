@@ -37,8 +37,8 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
   if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
   Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
-  // Retry once. An agent that has stopped responding looks like one that is still starting, and an agent may be killed
-  // during its start.
+  // Retry once if the agent died during the start. It may have been killed while starting, or it may have been a hung
+  // agent that was mistaken for a starting one and then killed.
   if (!started && started.error().code == ErrorCode::kInternal)
     started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
   return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));

@@ -90,8 +90,8 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
   if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning)
     (void)sync_catalog(cluster, endpoint);
-  // First request that the agent suspends itself. Unless it is busy, it then saves a copy of its roles, so that
-  // unauthenticated clients cannot wake it.
+  // Ask the agent to suspend itself before stopping it by force. Unless it is busy, the agent then saves a copy of its
+  // roles, with which the proxy can reject unauthenticated clients without waking the endpoint.
   if (find_compute(cluster, endpoint))
     (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(force_stop_computes(cluster, {endpoint}));
@@ -146,11 +146,12 @@ Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, cons
   HELIUM_TRY(wake_endpoint(cluster, step.endpoint));
   if (step.kind == StepKind::kStart) return {};
   HELIUM_ASSIGN(const CatalogChange change, decode_change(step.input));
-  // The start may have changed its ports.
+  // Reload the endpoint, because waking it may have changed its ports.
   HELIUM_ASSIGN(const Endpoint running, find_endpoint(cluster, step.endpoint));
   Status changed = sync_catalog(cluster, running, change);
   if (changed) wait_for_standbys(cluster, running);
-  // This error is PostgreSQL's. It is shown in full, because names of the tenant's objects may look like paths.
+  // kExists carries PostgreSQL's own message, so pass it to the API's caller in full. make_public() would hide a
+  // message that seems to contain a path, and the name of a role or database can look like one.
   if (!changed && changed.error().code == ErrorCode::kExists)
     return fail(with_public_code(kObjectConflict, changed.error()));
   return make_public(std::move(changed));

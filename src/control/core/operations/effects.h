@@ -12,9 +12,9 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
 
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);
-// Stages the registrations of a timeline's endpoints, or of the project's if `id` has no timeline. A deletion removes
-// the endpoints with their ports and caches, and recover_endpoints() recreates them under the same ids. Call it while
-// submitting the deletion, so that both are in one commit.
+// Saves the endpoint.json contents of a timeline's endpoints, or of the whole project's if `id` has no timeline, with
+// the next commit to control.db. Deleting a branch or project removes its endpoints, and recover_endpoints() recreates
+// them from this copy under the same ids. Call it while submitting the deletion, so that both are in one commit.
 void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id);
 // Adds a step to `operation` for each saved endpoint that does not exist. Call it while submitting the recovery.
 Status recover_endpoints(state::Cluster& cluster, const TenantTimelineId& id, Operation& operation);

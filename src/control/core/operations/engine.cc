@@ -160,7 +160,9 @@ void Engine::store_step_results(state::Cluster& cluster) {
       if (outcome && !each->operation.is_open()) publish_operation(cluster, each->operation);
     }
   });
-  if (batch.empty()) take_batch();  // The update failed before `conclude` ran.
+  // If cluster.update() failed before it called `conclude`, collect the waiting step results now, so that they get the
+  // error.
+  if (batch.empty()) take_batch();
   const MutexLock lock(mutex_);
   for (StepResult* each : batch) each->stored = stored;
   is_storing_ = false;

@@ -20,8 +20,8 @@ Status advance_running_time(const state::Cluster& cluster, Timeout elapsed);
 
 class Engine {
  public:
-  // Returns an up-to-date Cluster for the calling thread's exclusive use. The objects are pooled, so refreshing one
-  // reads only what has changed.
+  // Returns an up-to-date Cluster for the calling thread's exclusive use. Cluster objects are reused from a pool, so
+  // bringing one up to date reads only what has changed in control.db since its last use.
   Result<std::shared_ptr<state::Cluster>> borrow_cluster();
 
   // submit() calls `plan` under the cluster lock to modify the loaded cluster and fill in the operation. It then
@@ -53,7 +53,8 @@ class Engine {
   };
   void schedule(const Operation& operation);
   void run(Operation operation);
-  // The outcome of a performed step. The step's thread waits until it or another thread has committed it.
+  // The outcome of a step whose side effect has run. Outcomes are committed to control.db in batches, so the step's
+  // thread waits until either it or another thread has committed this one.
   struct StepResult {
     Operation operation;
     Result<Lsn> outcome;

@@ -16,8 +16,8 @@ using TimelineEnds = std::map<TimelineId, Lsn>;
 
 // Returns the readable LSN of each timeline that is not broken at this pageserver.
 Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
-  HELIUM_TRY(
-      clients::check_pageserver(config, pageserver));  // This check has a short timeout, in case the pageserver hangs.
+  // This check has a short timeout, so that a pageserver that hangs does not block the migration for long.
+  HELIUM_TRY(clients::check_pageserver(config, pageserver));
   HELIUM_ASSIGN(const nlohmann::json list,
                 clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/timeline"));
   TimelineEnds ends;
@@ -30,8 +30,9 @@ Result<TimelineEnds> timeline_ends(const state::ClusterConfig& config, uint64_t 
   return ends;
 }
 
-// Makes the current pageserver upload the tenant's layers (step 1 in migration.h). Returns true if the tenant's
-// pageserver responds. The target recovers from WAL whatever was not uploaded.
+// Makes the tenant's current pageserver (the source) upload the tenant's layers to the object store (step 1 in
+// migration.h). Returns true if the source responds, even if the upload fails. The target pageserver rebuilds from WAL
+// whatever was not uploaded.
 bool upload_at_source(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   if (!clients::check_pageserver(config, tenant.pageserver)) {
     print_progress("pageserver {} does not respond; continuing from the object store and the safekeepers' WAL ...",
@@ -52,8 +53,8 @@ Result<nlohmann::json> check_fully_uploaded(const state::ClusterConfig& config, 
   return clients::call_pageserver(config, pageserver, "GET", clients::tenant_path(tenant) + "/upload");
 }
 
-// Fails if the source has the only copy of some data, which it could not upload after another pageserver claims the
-// tenant.
+// Fails if the tenant's current pageserver has the only copy of some of its data. Once another pageserver has taken
+// ownership of the tenant, the current one could no longer upload that data.
 Status check_may_leave(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   const auto stored = check_fully_uploaded(config, tenant.pageserver, tenant.id);
   if (stored || stored.error().code != ErrorCode::kExists) return {};
@@ -75,9 +76,9 @@ bool is_being_created(const state::TenantConfig& tenant) {
                              [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
-// Records the migration, notifies the computes and attaches the tenant at the target (steps 2 and 3 in migration.h). If
-// the source is not serving, failing to notify one compute does not delay the others, and computes switch without
-// waiting for the target to catch up.
+// Records the migration, notifies the computes and attaches the tenant at the target pageserver (steps 2 and 3 in
+// migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
+// stop the attach, and the computes are directed to the target right away instead of after it has caught up.
 Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -100,8 +101,9 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
   return source_serves ? Status() : notify_computes(cluster, id);
 }
 
-// Waits until the target has ingested as much WAL as the earlier pageservers (step 4 in migration.h). Fails if the
-// target lacks a branch or cannot read it, and an earlier pageserver may have its only good copy.
+// Waits until the target pageserver has ingested as much WAL as the pageservers that the tenant is leaving (step 4 in
+// migration.h). Fails if the target lacks a branch or cannot read it, while one of those pageservers may have the only
+// good copy of that branch.
 Status catch_up_with_sources(const state::ClusterConfig& config, const state::TenantConfig& tenant) {
   if (is_being_created(tenant)) return {};
   TimelineEnds source_ends;
@@ -151,8 +153,10 @@ Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint
     return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
   };
   auto dropped = drop();
-  // If all its data is uploaded, the pageserver refused because it attached the tenant last, and so owns it in the
-  // object store. No compute uses that pageserver, so the tenant's own pageserver can take the ownership back.
+  // A pageserver refuses to drop a tenant (kExists) if it has data that is not uploaded, or if it owns the tenant in
+  // the object store. If all data is uploaded, it must be the owner: it attached the tenant late, for a canceled
+  // migration. No compute uses it, so attach the tenant at its configured pageserver again, which takes back the
+  // ownership, and then retry the drop.
   if (!dropped && dropped.error().code == ErrorCode::kExists &&
       check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
     print_progress(

@@ -11,10 +11,12 @@
 namespace helium::control {
 namespace {
 
-constexpr int kStepFailuresMax = 20;  // About 30 s of retries.
+// The retry limit of steps that start an endpoint or change a role or database. The retries take about 30 s in total.
+constexpr int kStepFailuresMax = 20;
 
-// Returns true if the step should not be retried. Starts and catalog changes have a retry limit, because their caller
-// would not expect them to happen hours later. Steps that change a branch have none, because they must complete.
+// Returns true if the failed step should not be retried. Steps that start an endpoint or change a role or database have
+// a retry limit, because the API caller would not expect them to take effect hours later. Steps that change a branch
+// have no limit, because the change must not stay half done.
 bool is_permanent_failure(const Operation& operation, StepKind kind, const Error& error) {
   if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
     return !is_retryable(error) || operation.failures >= kStepFailuresMax;
@@ -22,8 +24,8 @@ bool is_permanent_failure(const Operation& operation, StepKind kind, const Error
          !is_retryable(error);
 }
 
-// Marks a failed creation for purging instead of dropping it, because an earlier attempt whose response was lost may
-// have created the timeline.
+// Gives up creating a timeline. Its record is marked for purging instead of being removed, because an earlier attempt
+// whose response was lost may have created the timeline in storage, and the purge deletes that data.
 void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeline, state::Instant now) {
   timeline.creation.reset();
   mark_deleted(tenant, timeline, now);
@@ -35,7 +37,9 @@ void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeli
 
 void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
                    state::TimelineConfig& new_timeline, state::Instant now) {
-  for (state::TimelineConfig& each : tenant.timelines) {  // Children stay with the old timeline.
+  // Child branches stay with the old timeline, so their parent_name follows the name that this timeline gets in the
+  // swap.
+  for (state::TimelineConfig& each : tenant.timelines) {
     if (each.parent_name == old_timeline.branch_name) each.parent_name = new_timeline.branch_name;
   }
   std::swap(old_timeline.branch, new_timeline.branch);
@@ -86,13 +90,16 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   state::TenantConfig* tenant = config.find_tenant(operation.tenant);
   state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(step.timeline);
   operation.updated_at = now.at;
-  // An unclean stop completes its step. The operation continues, and keeps the error for its client.
+  // kUncleanStop means that the endpoint has stopped but lost its unlogged tables. The suspend step then counts as done
+  // and the operation continues, but it keeps the error so that the API client can see it.
   const bool is_unclean_stop = !outcome && step.kind == StepKind::kSuspend && outcome.error().code == kUncleanStop;
   if (is_unclean_stop) ++operation.failures;
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) ||
       (step.other.is_valid() && !tenant->find_timeline(step.other))) {
-    operation.has_failed = true;  // For example, 'helium start' drops a creation that storage rejects.
+    // The step's tenant or timeline no longer exists. For example, 'helium start' removes a timeline whose creation
+    // storage rejected.
+    operation.has_failed = true;
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }

@@ -11,20 +11,22 @@
 namespace helium::control {
 
 enum class StepKind {
-  kCreateTimeline,   // Creates the timeline at the pageserver, and a project's first one also at the safekeepers.
-  kClose,            // Prevents the timeline's endpoints from starting. Has no external effect.
-  kStopEndpoints,    // Stops the timeline's endpoints, except static ones that a user created.
-  kSwap,             // Exchanges the branches of `timeline` and `other`. Has no external effect.
+  // Creates the timeline at the pageserver. The first timeline of a project is also created at the safekeepers.
+  kCreateTimeline,
+  kClose,            // Prevents the timeline's endpoints from starting. Changes only control.db.
+  kStopEndpoints,    // Stops the timeline's endpoints, except user-created static ones (read-only at a fixed LSN).
+  kSwap,             // Gives the branch of Step::timeline to Step::other and vice versa. Changes only control.db.
   kRemoveEndpoints,  // Removes the endpoints of the timeline, or of the project if `timeline` is unset.
   kPurge,            // Deletes the data of the timeline, or of the project if `timeline` is unset.
   kConfigure,        // Sends `input` to the pageserver as the tenant's configuration.
-  kPutEndpoint,      // Creates or updates an endpoint. `input` is its registration.
+  kPutEndpoint,      // Creates or updates an endpoint. `input` is the endpoint's encoded configuration.
   kStart,
   kSuspend,
   kRemoveEndpoint,
   kChangeCatalog,  // Changes a role or database. `input` is a CatalogChange.
 };
-std::string_view step_name(StepKind kind);  // These names are stored in control.db.
+// Returns the name of a step kind. The names are stored in control.db, so they must not change.
+std::string_view step_name(StepKind kind);
 
 struct Step {
   StepKind kind = StepKind::kClose;
@@ -39,8 +41,10 @@ struct Operation {
   std::string action;  // The API's name for the operation.
   TenantId tenant;
   std::string branch_id, endpoint_id;
-  std::string request_digest;           // A digest of the request, if it had an Idempotency-Key.
-  std::set<std::string> holds, shares;  // Object ids that the operation locks exclusively or shared.
+  std::string request_digest;  // A digest of the request, if it had an Idempotency-Key.
+  // The ids of the objects (such as branches and endpoints) that the operation locks: `holds` exclusively, and `shares`
+  // in shared mode.
+  std::set<std::string> holds, shares;
   std::vector<Step> steps;
   size_t next_step = 0;
   int failures = 0;
@@ -54,8 +58,8 @@ struct Operation {
 // Returns kObjectLocked, naming the other operation, if `operation` conflicts with an open one.
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open);
 
-// Applies the outcome of the next step's side effect to `config` and `operation`. The LSN in `outcome` is the start of
-// a newly created timeline.
+// Applies the outcome of the side effect of step `operation.next_step` to `config` and `operation`. If that step
+// created a timeline, `outcome` holds the timeline's start LSN.
 void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome,
                         state::Instant now);
 // Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.

@@ -193,11 +193,12 @@ class ControlModel {
 
   std::mt19937 random_;
   const PlantedBug bug_;
-  state::ClusterConfig config_;  // config_ and open_ survive a crash.
+  state::ClusterConfig config_;  // config_ and open_ model control.db, so they survive a simulated crash.
   std::vector<Operation> open_;
   std::map<std::string, Result<Lsn>> outcomes_;
   std::map<TimelineId, std::optional<TimelineId>> storage_;  // Maps timelines to their ancestors.
-  std::map<std::string, TimelineId> computes_;               // Keyed by branch id.
+  // The timeline that each running compute writes to, by branch id.
+  std::map<std::string, TimelineId> computes_;
   std::map<TimelineId, int64_t> last_alive_;
   int64_t time_ = 1, jump_ = 0;
   uint8_t last_id_ = 0;

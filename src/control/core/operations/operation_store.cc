@@ -85,7 +85,7 @@ Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant, con
   HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
   Status status =
       check_no_conflict({.tenant = tenant, .holds = {timeline ? timeline->branch.id : to_string(tenant)}}, open);
-  // The hint is written for the operator, who runs the CLI commands that call this function.
+  // Replace the hint with one for the operator, because only CLI commands call this function, not the tenants' API.
   if (!status)
     status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
   return status;

@@ -18,7 +18,8 @@ struct PendingWork {
   };
   std::vector<Endpoint> endpoints;     // Endpoints that will be registered or changed.
   std::map<std::string, Names> names;  // by branch id: roles and databases that will be created or changed
-  std::set<TimelineId> replaced;       // timelines that a restore or a reset will take from their branches
+  // The timelines whose branch a pending restore or reset will move to another timeline.
+  std::set<TimelineId> replaced;
 };
 
 Result<PendingWork> load_pending_work(const state::Cluster& cluster, const TenantId& tenant);

@@ -23,7 +23,8 @@ inline bool was_used_after_deletion(const state::Cluster& cluster, const state::
   return std::ranges::any_of(endpoints_on(cluster, {tenant.id, timeline_id}), [&](const Endpoint& endpoint) {
     struct stat file{};
     const std::filesystem::path path = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
-    // Ignore static endpoints, because they stay on a timeline that a restore has replaced and marked as deleted.
+    // Ignore static endpoints (read-only at a fixed LSN). They stay on a timeline even after a restore has replaced it
+    // and marked it as deleted, so they do not show that it was recovered.
     return endpoint.mode != EndpointMode::kStatic && ::stat(path.c_str(), &file) == 0 &&
            file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000 > deleted.at;
   });

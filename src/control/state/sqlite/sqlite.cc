@@ -24,7 +24,8 @@ Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
   file_ = file;
   Status opened = open_as(file_, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0));
   if (opened) return may_create ? run("PRAGMA journal_mode = WAL") : opened;
-  // There is no space for the WAL index, but a reader can keep it in memory.
+  // If the disk is too full to create SQLite's WAL index (the -shm file), open the database read-only. SQLite can then
+  // keep that index in memory.
   if (opened.error().code == ErrorCode::kNoSpace) {
     const std::string uri = "file:" + percent_encode(file_);
     if (open_as(uri + "?readonly_shm=1", SQLITE_OPEN_READONLY | SQLITE_OPEN_URI)) return {};
@@ -38,8 +39,10 @@ Status Sqlite::open_as(const std::string& name, int flags) {
   if (sqlite3_open_v2(name.c_str(), &db_, flags | SQLITE_OPEN_NOMUTEX, nullptr) != SQLITE_OK) return fail(last_error());
   constexpr int kPauseMicros = 500, kPauses = 60'000;
   sqlite3_busy_handler(db_, [](void*, int count) -> int { return usleep(kPauseMicros), count < kPauses; }, nullptr);
-  // Commands are short, so they should pay neither for a checkpoint on close nor for a long WAL on open. The daemon
-  // overwrites the old WAL instead of truncating it, because that is faster to sync than a growing file.
+  // CLI commands are short-lived, so they should neither run an SQLite checkpoint on close nor have to read a long WAL
+  // on open. The hook therefore checkpoints whenever the WAL reaches kLogPages, and truncates it. A connection with
+  // many commits (the daemon's) reuses the WAL file without truncating it, because overwriting a file is faster to sync
+  // than growing it.
   sqlite3_db_config(db_, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
   sqlite3_wal_hook(
       db_,

@@ -58,7 +58,8 @@ void visit_columns(TimelineConfig& timeline, Visit&& column) {
   column("meant_to_replace", branch.source_branch_id);
 }
 
-// Encodes fields as column values. A compound value becomes space-separated words, and an absent value becomes no word.
+// Encodes fields as column values. A compound value is stored as text, with its parts separated by spaces. An absent
+// optional value is encoded as an empty string.
 struct ColumnWriter {
   std::vector<SqlValue> values;
 

@@ -12,7 +12,9 @@
 
 namespace helium::layer {
 
-inline constexpr int kBackgroundNice = 19;  // about 1/70 of the scheduling weight of a reading thread
+// The nice value for background threads. It gives them about 1/70 of the scheduling weight of a thread that serves
+// reads.
+inline constexpr int kBackgroundNice = 19;
 
 // Returns true if Linux divides CPU time by session: autogroups are enabled and no cgroup overrides them. `root` is the
 // directory that contains proc and sys.

@@ -15,7 +15,7 @@ LayerRange range_over(std::span<const LayoutEntry> entries, const KeyRange& keys
 struct MergeInput {
   LayerCursor cursor;
   LayerRange covers;
-  uint64_t number;  // unique within the job, starting at 1
+  uint64_t number;  // Identifies this input within the job, for share_id(). The first input has number 1.
 
   bool has_more() const { return cursor.valid() && key() < covers.keys.end; }
   const Key& key() const { return cursor.entry().position.key; }
@@ -61,8 +61,9 @@ LayerRange CompactionJob::bounds() const {
   return all;
 }
 
-// Returns the weight at which to split `total_weight` into equal parts, none of them smaller than the target size of a
-// partition.
+// Returns the size of each part, in uncompressed bytes, when `total_weight` bytes are split into equal parts that are
+// no smaller than the target size of a key partition. If the data is too small for two parts, the result is large
+// enough to prevent a split.
 uint64_t CompactionJob::split_weight(uint64_t total_weight) const {
   const uint64_t parts = total_weight / context_.limits.partition_bytes;
   return parts < 2 ? 3 * context_.limits.partition_bytes : total_weight / parts + 1;
@@ -84,9 +85,10 @@ Result<std::vector<KeyPartition>> CompactionJob::run() {
   }
   for (const Key& key : output_.splits()) split(layout, key);
   for (const LayoutEntry& entry : output_.entries()) layout.insert(entry);
-  // A heavily modified block gets its own partition, because a partition gets an image only when its deltas outweigh
-  // that image. On a branch the block could otherwise share a partition with a terabyte of the ancestor's data, and its
-  // deltas would be merged forever.
+  // Give each heavily modified block a key partition of its own. A partition gets a new image layer only when its
+  // deltas are larger than that image would be. On a branch, the block could otherwise share a partition with a
+  // terabyte of the ancestor's data, so its deltas would be merged again and again without ever being replaced by an
+  // image.
   for (const Key& key : output_.hot_keys()) {
     split(layout, key);
     split(layout, key.next());
@@ -152,8 +154,8 @@ Status CompactionJob::copy(std::span<const LayoutEntry> entries, const KeyRange&
   return filter.finish();
 }
 
-// If the partition has grown too large, this writes only its first part. The remainder becomes a separate partition
-// with its own job.
+// Writes an image layer for the key partition. If the partition has grown too large, the image covers only its first
+// keys. The remaining keys become a separate partition, which a later job handles.
 Status CompactionJob::write_image(const KeyPartition& partition) {
   const uint64_t blocks = context_.live_blocks->count(partition.keys);
   const uint64_t max_weight = split_weight(blocks * kPageBytes);
@@ -179,8 +181,8 @@ Status CompactionJob::add_to_image(const Key& key, const Version& newest) {
   if (const Result<Bytes> page = context_.interpreter.page(key, index_.compacted_lsn())) {
     return output_.add(key, {newest.lsn, ValueKind::kImage, true, {nullptr, *page}});
   }
-  // Redo failed, so the image stores the records themselves. No older layer is needed then, and a later release may be
-  // able to redo them.
+  // The page could not be reconstructed, so store its base version and WAL records in the image layer instead. Older
+  // layers can then still be removed, and a later release may be able to redo the records.
   HELIUM_ASSIGN(const std::vector<Version> chain, context_.reader.get_versions(key, index_.compacted_lsn()));
   for (auto version = chain.rbegin(); version != chain.rend(); ++version) HELIUM_TRY(output_.add(key, *version));
   return {};

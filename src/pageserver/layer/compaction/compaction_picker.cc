@@ -53,8 +53,9 @@ class CompactionPicker {
     return std::nullopt;
   }
 
-  // Merges the newest deltas, and adds older ones as long as the selection weighs at least half as much as the next
-  // older delta. This way a version is rewritten only a few times.
+  // Picks a job for key partitions with too many deltas above their newest image. It merges the newest deltas, and
+  // includes the next older delta as long as the selected ones together are at least half its size. This way a version
+  // is rewritten only a few times.
   std::optional<JobSpec> merge() const {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       if (partition.top_deltas() <= limits_.max_deltas) return {};
@@ -67,8 +68,9 @@ class CompactionPicker {
     });
   }
 
-  // Rewrites old deltas that only branch points and leases before the GC cutoff still need, keeping just the versions
-  // visible at those LSNs. This is done once, and again when half of those LSNs are no longer retained.
+  // Picks a job that shrinks old deltas which are needed only for branch points and leases before the GC cutoff, by
+  // keeping just the versions that are visible at those LSNs. A delta is pruned once, and again whenever half of those
+  // LSNs have been released.
   std::optional<JobSpec> prune() const {
     return combine_partitions([&](const KeyPartition& partition) -> Span {
       for (size_t begin = 0, end = 0; begin < partition.top_deltas_begin(); begin = ++end) {
@@ -84,7 +86,8 @@ class CompactionPicker {
     });
   }
 
-  // Rewrites entries that keep a file alive although less than half of the file is in use.
+  // Picks a job that copies the used parts of a layer file into a new file if they are less than half of it, so that
+  // the old file can be deleted.
   std::optional<JobSpec> repack() const {
     std::unordered_map<uint64_t, uint64_t> used;
     index_.layout.for_each_entry([&](const LayoutEntry& entry) {
@@ -109,8 +112,9 @@ class CompactionPicker {
     return input_.failed_jobs.partitions.contains(partition.keys.start);
   }
 
-  // Combines the due work of several partitions into one job, as far as it fits into one output file. A file holds
-  // either deltas or images of a single LSN.
+  // Builds one merge job from the layout entries that `due` selects in each key partition, until there is enough data
+  // for one output file. A file holds either only deltas or only images at one LSN, so entries that do not match the
+  // first selection are left for a later job.
   std::optional<JobSpec> combine_partitions(const std::function<Span(const KeyPartition&)>& due) const {
     JobSpec job{JobSpec::Kind::kMerge};
     uint64_t weight = 0;
@@ -126,8 +130,8 @@ class CompactionPicker {
     return job.parts.empty() ? std::nullopt : std::optional(job);
   }
 
-  // A partition needs an image when its newest image and the deltas above it weigh twice as much as a new image would.
-  // That happens after many changes, or after a relation is dropped.
+  // A key partition needs a new image layer when its newest image and the later deltas together are twice as large as
+  // the new image would be. That happens after many changes, or after a relation is dropped.
   bool needs_image(const KeyPartition& partition) const {
     const size_t deltas = partition.top_deltas_begin();
     const LayoutEntry* image = deltas > 0 ? &partition.stack[deltas - 1] : nullptr;

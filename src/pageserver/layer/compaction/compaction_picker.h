@@ -25,12 +25,14 @@ struct StackPart {
 struct JobSpec {
   enum class Kind {
     kDrop,    // removes `parts`, which are not visible at any retained LSN
-    kLevel0,  // turns the oldest `level0_files` files into one delta in each partition
-    kImage,   // creates an image at compacted_lsn() in the partition of the single, empty part
-    kMerge,   // merges each part into one entry, dropping versions that are not visible at any retained LSN
+    kLevel0,  // Splits the oldest `level0_files` level 0 files by key, giving one delta in each key partition.
+    // Creates an image layer at compacted_lsn() for one key partition. `parts` has one element, which only names that
+    // partition (begin == end).
+    kImage,
+    kMerge,  // merges each part into one entry, dropping versions that are not visible at any retained LSN
   };
   Kind kind = Kind::kDrop;
-  std::vector<StackPart> parts;  // in ascending order
+  std::vector<StackPart> parts;  // The layout entries that the job works on, in ascending order.
   size_t level0_files = 0;
 };
 const char* to_string(JobSpec::Kind kind);
@@ -38,7 +40,7 @@ const char* to_string(JobSpec::Kind kind);
 // The work that failed recently. pick_compaction() skips it so that it does not block other jobs.
 struct FailedJobs {
   bool level0 = false, drops = false;
-  std::set<Key> partitions;  // each partition is identified by its first key
+  std::set<Key> partitions;  // The key partitions whose job failed, each identified by its first key.
 };
 
 // Everything that the choice of the next job depends on.
@@ -50,15 +52,17 @@ struct PickerInput {
   // pick_compaction() calls it only when necessary.
   std::function<const LiveBlocks*()> live_blocks;
   uint64_t deep_reads = 0;  // counts reads that searched many ancestor timelines (StoreReader::deep_reads())
-  Lsn compact_upto_lsn;     // on request: compact level 0 up to this LSN
-  Lsn image_upto_lsn;       // on request: cover all deltas up to this LSN with an image
+  Lsn compact_upto_lsn;     // If a caller requested it, level 0 is compacted up to this LSN even if that is not due.
+  // If a caller requested it, deltas up to this LSN get a newer image layer even if that is not due.
+  Lsn image_upto_lsn;
 };
 
 // Returns the most urgent job that is due, or nullopt if there is none.
 std::optional<JobSpec> pick_compaction(const PickerInput& input);
 
 std::span<const LayoutEntry> entries_of(const Layout& layout, const StackPart& part);
-uint64_t weight_of(std::span<const LayoutEntry> entries);  // the total size in bytes before compression
+// Returns the total uncompressed size of the entries, in bytes.
+uint64_t weight_of(std::span<const LayoutEntry> entries);
 // Returns how many of the single LSNs retained before the GC cutoff (RetainedPoint) need partition.stack[i]. Returns 0
 // unless a newer image at or before the cutoff supersedes that entry.
 uint32_t count_points_needing(const KeyPartition& partition, size_t i, const Retention& retention);

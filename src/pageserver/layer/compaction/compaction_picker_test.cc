@@ -15,7 +15,8 @@ class CompactionPickerTest : public ::testing::Test {
   static constexpr uint64_t kMb = 1 << 20;
   static constexpr size_t kBlocks = 4;  // index of the partition that holds relation blocks
 
-  // Returns a delta over the next 100 LSNs, or an image at the last LSN.
+  // Returns a new layout entry of the given size: a delta that covers the next 100 LSNs, or an image at the current
+  // last LSN.
   LayoutEntry next(LayerKind kind, uint64_t megabytes) {
     const Lsn start = index_.disk_consistent_lsn + (kind == LayerKind::kDelta ? 1 : 0);
     if (kind == LayerKind::kDelta) index_.disk_consistent_lsn = start + 99;
@@ -84,7 +85,7 @@ TEST_F(CompactionPickerTest, AnImageIsCreatedWhenItHalvesTheDataThatAReadSearche
   image(60);
   index_.disk_consistent_lsn = index_.disk_consistent_lsn + 8;
   EXPECT_EQ(plan(), "none");
-  live_mb_ = 30;  // a table was dropped
+  live_mb_ = 30;  // Simulate dropping a table: only 30 MB of blocks still exist.
   EXPECT_EQ(plan(), "image");
 }
 
@@ -98,7 +99,7 @@ TEST_F(CompactionPickerTest, ADeepBranchGetsImagesOnceItsReadsHaveCostAsMuch) {
 TEST_F(CompactionPickerTest, LayersUnderAnImageAreDroppedUnlessARetainedPointNeedsThem) {
   image(60);
   deltas({30, 30});
-  image(60);  // at LSN 300
+  image(60);  // This 60 MB image is at LSN 300.
   index_.retention.cutoff_lsn = Lsn(299);
   EXPECT_EQ(plan(), "none");
   index_.retention.cutoff_lsn = Lsn(300);

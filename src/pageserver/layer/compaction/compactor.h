@@ -29,13 +29,14 @@ class Compactor {
   Compactor(StoreState& state, const StoreOptions& options, const std::atomic<bool>& canceled,
             const StoreReader& reader);
 
-  // Runs one job on the calling thread. Returns false if no job is left.
-  // Errors: the error of a failed job is returned once all other jobs are done. kUnavailable if the interpreter is not
-  // ready.
+  // Runs one compaction job on the calling thread. Returns false if no job is left. If a job fails, the error is held
+  // back and returned by the call that finds no other job left. Fails with kUnavailable if Interpreter::is_ready() is
+  // false.
   Result<bool> run_job(const CompactionRequest& request);
 
-  // Waits for a running job, and calls `work` while no job can start. The retention may change only inside such a call.
-  // Errors: those of `work`, kCanceled, and kUnavailable if the interpreter is not ready.
+  // Waits for a running job, and calls `work` while no job can start. The set of retained LSNs (Retention) may be
+  // changed only inside `work`.
+  // Errors: those of `work`, kCanceled, and kUnavailable if Interpreter::is_ready() is false.
   Status with_jobs_paused(const std::function<Status(const Interpreter&)>& work);
 
   const Interpreter* interpreter() const { return interpreter_; }  // null until TimelineStore::set_interpreter()
@@ -46,12 +47,15 @@ class Compactor {
 
   void set_interpreter(const Interpreter* interpreter);
   void wake() { task_.wake(); }
-  void stop();  // Waits for a running job. `canceled` must already be true.
+  // Stops background jobs and waits for a running one. The flag that canceled_ refers to must already be true.
+  void stop();
 
   Result<NextStep> background_step();
   // Runs one job. Returns false if no job is due, apart from failed jobs that wait for their retry.
   bool step(const Interpreter& interpreter, const CompactionRequest& request) REQUIRES(job_mutex_);
-  Status take_error() REQUIRES(job_mutex_);  // Returns and clears the first error. Failed jobs become due again.
+  // Returns and clears the error of the first failed job. It also forgets which jobs failed, so that they can be picked
+  // again.
+  Status take_error() REQUIRES(job_mutex_);
   const LiveBlocks* live_blocks(const Interpreter& interpreter, Lsn at) REQUIRES(job_mutex_);
   void run(const JobSpec& job, const LayerMap& map, const Interpreter& interpreter) REQUIRES(job_mutex_);
   void record_error(Error error) REQUIRES(job_mutex_);
@@ -71,7 +75,8 @@ class Compactor {
   UnixSeconds failed_at_ GUARDED_BY(job_mutex_) = 0;
   UnixSeconds backoff_ GUARDED_BY(job_mutex_) = 0;
   Lsn live_blocks_lsn_ GUARDED_BY(job_mutex_);
-  std::optional<LiveBlocks> live_blocks_ GUARDED_BY(job_mutex_);  // cached while jobs are due
+  // The blocks that exist at live_blocks_lsn_. Cached for as long as more jobs are due.
+  std::optional<LiveBlocks> live_blocks_ GUARDED_BY(job_mutex_);
 
   BackgroundTask task_;
 };

@@ -26,8 +26,8 @@ History::History(StoreState& state, const StoreOptions& options, Compactor& comp
       start_lsn_(state.map()->index.start_lsn),
       in_memory_retention_(state.map()->index.retention) {}
 
-// A branch point that was rounded down may be in the inherited history. In that case the ancestor that has this LSN
-// retains it.
+// `lsn` may be before this timeline's own start, for example because it was rounded down to an earlier record. In that
+// case the branch point is registered with the ancestor whose history contains `lsn`.
 Status History::retain_branch_point(const TimelineId& branch, Lsn lsn) {
   History* owner = this;
   while (owner->ancestor_ != nullptr && lsn < owner->start_lsn_) owner = owner->ancestor_;
@@ -89,8 +89,9 @@ Retention History::advance_in_memory_cutoff(Lsn cutoff_lsn, const std::vector<Ls
   return in_memory_retention_;
 }
 
-// Of the LSNs from the cutoff on, it is enough to check the cutoff itself, because a database that is copied later has
-// its source after the cutoff.
+// Looks for copied databases at each retained LSN before the GC cutoff, and at the cutoff itself. Later LSNs need no
+// check: a database that is copied after the cutoff reads its source at an LSN after the cutoff, which is retained
+// anyway.
 Status History::add_copy_sources_locked(Retention& retention, const TimelineIndex& index,
                                         const Interpreter& interpreter) {
   std::map<RetainedPoint, std::vector<RetainedPoint>> visited;
@@ -134,7 +135,8 @@ Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interprete
   cutoff_lsn = std::min(cutoff_lsn, previous.disk_consistent_lsn);
   Retention retention = advance_in_memory_cutoff(cutoff_lsn > previous.first_lsn() ? cutoff_lsn : Lsn(), leases);
   if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_copy_sources_locked(retention, previous, interpreter));
-  // True for an index of the first release, which has no time samples.
+  // True if the index was written by the first release, which did not record when each LSN arrived
+  // (TimelineIndex::samples).
   const bool lacks_samples = previous.samples.empty() && previous.disk_consistent_lsn > previous.start_lsn;
   if (retention == previous.retention && leases == previous.leases && !lacks_samples) return {};
   return state_.publish([&](TimelineIndex& index) {

@@ -18,8 +18,8 @@ namespace helium::layer {
 class Compactor;       // pageserver/layer/compaction/compactor.h
 class RemoteTimeline;  // pageserver/layer/remote/remote_timeline.h
 
-// Fails with kLsnTooOld, naming the GC cutoff, unless `retention` allows reading `keys` at `lsn`. An LSN at or
-// before the branch point passes, because the ancestor checks it.
+// Fails with kLsnTooOld, naming the GC cutoff, unless `retention` allows reading `keys` at `lsn`. On a branch, an LSN
+// at or before the branch point always passes, because the ancestor timeline serves that read and does its own check.
 Status check_retained(const TimelineIndex& index, const Retention& retention, const KeyRange& keys, Lsn lsn);
 
 class History {
@@ -67,8 +67,10 @@ class History {
   // Cached results of Interpreter::copy_source_points(), which never change.
   std::map<RetainedPoint, std::vector<RetainedPoint>> copy_sources_ GUARDED_BY(change_mutex_);
 
-  Mutex mutex_;                                       // never held during disk I/O
-  Retention in_memory_retention_ GUARDED_BY(mutex_);  // the index retains at least these LSNs
+  Mutex mutex_;  // This mutex is never held during disk I/O.
+  // The LSNs that may currently be read. The cutoff advances here before it does in the durable index, so that index
+  // always retains at least these LSNs.
+  Retention in_memory_retention_ GUARDED_BY(mutex_);
   std::map<TimelineId, Lsn> branch_points_ GUARDED_BY(mutex_);
 };
 

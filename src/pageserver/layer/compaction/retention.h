@@ -14,8 +14,9 @@ namespace helium::layer {
 
 using UnixSeconds = int64_t;
 
-// Returns true for the control file, whose versions are all kept. Redo reads it at the LSNs of individual records, and
-// it seldom changes.
+// Returns true if `keys` covers just the control file key, whose old versions are never garbage collected. Redo needs
+// the control file as of the LSN of each record that it replays. Keeping all versions is cheap, because it seldom
+// changes.
 inline bool keeps_whole_history(const KeyRange& keys) {
   return keys.start.kind() == KeyKind::kControlFile && keys.end <= Key::checkpoint();
 }
@@ -23,7 +24,8 @@ inline bool keeps_whole_history(const KeyRange& keys) {
 // A single LSN before the GC cutoff at which the timeline can still be read.
 struct RetainedPoint {
   Lsn lsn;
-  // The relation blocks that stay readable at `lsn`. All other kinds of keys are always retained.
+  // The range of relation blocks that stays readable at `lsn`. Keys that are not relation blocks all stay readable at
+  // `lsn`.
   KeyRange rel_blocks = KeyRange::all();
 
   bool covers_any_of(const KeyRange& keys) const {

@@ -27,7 +27,7 @@ class BackgroundTask;
 // A pool of threads that runs the steps of tasks.
 class TaskPool {
  public:
-  // `activity` is used in log messages, such as "<what> failed, retrying".
+  // `activity` names the pool's work in log messages. For example, "layer flush" gives "layer flush failed, retrying".
   TaskPool(std::string activity, size_t threads);
   ~TaskPool();  // all tasks of the pool must be destroyed first
 

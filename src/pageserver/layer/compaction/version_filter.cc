@@ -26,7 +26,8 @@ Status VersionFilter::flush_buffer(bool ends_key) {
       chain_length_ = 0;
       ++images_;
     } else if (page.error().code == ErrorCode::kUnavailable) {
-      options_.interpreter = nullptr;  // Create no more images, because each would also wait for the object store.
+      // The object store is unavailable. Stop creating page images, because each further attempt would wait for it too.
+      options_.interpreter = nullptr;
     }
   }
   for (const auto& [version, share_id] : buffered_) HELIUM_TRY(output_.add(key_, version, share_id));

@@ -20,16 +20,19 @@ class VersionFilter {
  public:
   struct Options {
     const Retention& retention;
-    const Interpreter* interpreter;  // may be null
+    const Interpreter* interpreter;  // Reconstructs pages. If it is null, no records are replaced by page images.
     uint32_t max_chain_records;
-    Lsn last_lsn;                    // the input includes all versions of a key up to this LSN
-    Lsn shadowed_from = Lsn::max();  // reads at or after this LSN stop at a newer image
+    Lsn last_lsn;  // the input includes all versions of a key up to this LSN
+    // The LSN of the next newer image layer, if any. Reads at or after it use that image, so they need none of these
+    // versions.
+    Lsn shadowed_from = Lsn::max();
   };
   VersionFilter(const Options& options, LayerOutput& output) : options_(options), output_(output) {}
 
-  Status add(const Key& key, Version version, uint64_t share_id);  // in ascending (key, LSN) order
-  Status finish() { return flush_buffer(true); }                   // writes the versions that are still buffered
-  uint64_t images() const { return images_; }                      // the number of images that were created
+  // Adds a version. Calls must be in ascending (key, LSN) order. LayerWriter::add() explains `share_id`.
+  Status add(const Key& key, Version version, uint64_t share_id);
+  Status finish() { return flush_buffer(true); }  // writes the versions that are still buffered
+  uint64_t images() const { return images_; }     // the number of images that were created
 
  private:
   Status flush_buffer(bool ends_key);

@@ -25,12 +25,14 @@ void* take_spare_huge_page(uint64_t keep_bytes = 0) {
   return std::exchange(spare_huge_pages, load<void*>(spare_huge_pages));
 }
 
-// Sanitizer builds use malloc for all chunks, because the sanitizers instrument it.
+// Returns true if a chunk of this size is allocated as a huge page. Sanitizer builds use malloc for all chunks instead,
+// because the sanitizers can check only that memory.
 bool is_huge_page(size_t size) { return size == Arena::kHugePageBytes && !kSanitized; }
 
 void* take_huge_page() {
   if (void* spare = take_spare_huge_page()) return spare;
-  // Linux 6.7 and later align a mapping of this size. Older kernels may back it with small pages.
+  // Linux 6.7 and later align a mapping of this size to a huge page boundary. On older kernels it may be unaligned, and
+  // then consists of normal pages.
   void* chunk = mmap(nullptr, Arena::kHugePageBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (chunk == MAP_FAILED) return nullptr;
   madvise(chunk, Arena::kHugePageBytes, MADV_HUGEPAGE);

@@ -24,7 +24,8 @@ class Arena {
     size = (size + 7) & ~size_t{7};
     if (size > free_space_.size()) {
       const size_t chunk_bytes = std::clamp<size_t>(bytes() / 2, 512, kHugePageBytes);
-      if (size > chunk_bytes / 4) return add_chunk(size).data();  // the current chunk stays in use
+      // A large allocation gets a chunk of its own, so that the free space of the current chunk is not wasted.
+      if (size > chunk_bytes / 4) return add_chunk(size).data();
       free_space_ = add_chunk(chunk_bytes);
     }
     std::byte* allocated = free_space_.data();

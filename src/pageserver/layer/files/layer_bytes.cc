@@ -68,7 +68,8 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     return bytes;
   };
   last_use_ = ++layer_context_->budget->use_counter_;
-  // This path avoids the lock, which other threads hold while they write to the disk.
+  // A thread that must not wait for the disk tries the kernel's page cache. It does so without taking mutex_, which
+  // other threads hold while they write to the disk.
   if (!ReadTierLimit::includes(ReadTier::kDisk) && local_bytes_ == size_) {
     Bytes bytes(size);
     if (layer_context_->disk->read_if_cached(path(), offset, bytes) && decode(bytes)) return bytes;
@@ -133,7 +134,8 @@ Result<Bytes> LayerBytes::fetch(uint64_t offset, size_t size) const {
   return bytes;
 }
 
-// Returns with `lock` released.
+// Downloads the extents that contain the byte range from the object store and tries to save them on the local disk.
+// `lock` is released when this function returns.
 Result<Bytes> LayerBytes::fetch_and_save(uint64_t offset, size_t size, MutexLock& lock) {
   const Extents extents = extents_of(offset, size);
   const uint64_t begin = extents.first * layer_context_->extent_bytes;
@@ -177,7 +179,7 @@ Status LayerBytes::save_extents_locked(Extents extents, ByteView bytes) {
 }
 
 void LayerBytes::remove_local_copy_locked() {
-  // If this fails, the next start removes the file.
+  // Ignore a failure to remove the file, because the next pageserver start cleans it up.
   if (is_complete_ || !has_extent_.empty())
     (void)layer_context_->disk->remove_file(is_complete_ ? path() : part_path());
   is_complete_ = false;
@@ -193,7 +195,8 @@ void LayerBytes::evict() {
   ++layer_context_->budget->evictions_;
 }
 
-// The hard link is tried first, because a file that was evicted in the meantime is certain to be in the object store.
+// The hard link is attempted before is_uploaded_ is checked. If the link fails because the file was just evicted,
+// is_uploaded_ is then certain to be true, and the copy in the object store is enough.
 Status LayerBytes::link_or_copy_to(const LayerContext& other, const std::string& name) const {
   const Status linked = layer_context_->disk->link(path(), other.dir + "/" + name);
   return is_uploaded_ ? layer_context_->store->copy(layer_context_->key_prefix + name_, other.key_prefix + name)
@@ -204,7 +207,7 @@ Status LayerBytes::download(const std::atomic<bool>& canceled) {
   const uint64_t piece = 16 * layer_context_->extent_bytes;
   for (uint64_t offset = 0; offset < size_ && local_bytes_ < size_; offset += piece) {
     if (canceled) return fail(ErrorCode::kCanceled, "layer download was canceled because the timeline is stopping");
-    // Later reads validate the content.
+    // Accept the downloaded bytes unchecked. The reads that use them later validate them.
     HELIUM_TRY(read(offset, std::min(piece, size_ - offset), [](Bytes&) { return Status(); }));
   }
   return {};

@@ -94,7 +94,9 @@ class LayerBytes {
   // True if the object store is known to have the whole file.
   bool is_uploaded() const { return is_uploaded_; }
   void mark_uploaded() { is_uploaded_ = true; }
-  void evict();  // Removes the local copy. A whole file is kept until mark_uploaded() has been called.
+  // Removes the local copy. If the local file is complete and mark_uploaded() has not been called, it does nothing,
+  // because that may be the only copy.
+  void evict();
   void retire() { is_retired_ = true; }  // Marks the file as referenced by no index, so that the destructor removes it.
 
  private:
@@ -122,9 +124,10 @@ class LayerBytes {
   Mutex mutex_;
   CondVar fetched_;
   bool is_complete_ GUARDED_BY(mutex_);
-  uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;            // changes whenever the local file is removed or renamed
-  std::vector<bool> has_extent_ GUARDED_BY(mutex_);          // one flag per extent; empty if there is no partial file
-  std::set<size_t> fetches_in_progress_ GUARDED_BY(mutex_);  // the first extent of each fetch in progress
+  uint64_t local_copy_id_ GUARDED_BY(mutex_) = 0;    // changes whenever the local file is removed or renamed
+  std::vector<bool> has_extent_ GUARDED_BY(mutex_);  // one flag per extent; empty if there is no partial file
+  // The number of the first extent of each download that is in progress.
+  std::set<size_t> fetches_in_progress_ GUARDED_BY(mutex_);
 };
 
 }  // namespace helium::layer

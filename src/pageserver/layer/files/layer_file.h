@@ -57,7 +57,7 @@ class LayerFile {
 
   // The position of a data block in the index. It can be moved to the adjacent blocks.
   struct IndexPosition {
-    BlockCache::Block page;  // a leaf page
+    BlockCache::Block page;  // The leaf page of the index that refers to the data block.
     uint32_t page_no = 0;
     size_t slot = 0;
   };
@@ -74,7 +74,8 @@ class LayerFile {
   static bool is_in_data_section(const LayerHeader& header, const BlockRef& ref);
   static Result<Bytes> open_data_block(ByteView sealed, uint64_t offset);
 
-  // Finds the last data block that begins at or before `position`. The page is null if all blocks begin after it.
+  // Finds the last data block that begins at or before the (key, LSN) in `position`. If all blocks begin after it, the
+  // `page` field of the result is null.
   Result<IndexPosition> find_in_index(const LayerHeader& header, const Position& position) const;
   Result<IndexPosition> first_index_position(const LayerHeader& header) const;
   // Move `place` to the previous or the next data block. Return false if there is none.
@@ -103,12 +104,16 @@ class LayerCursor {
   bool valid() const { return block_ != nullptr; }
   const EntryView& entry() const { return entry_; }  // requires valid()
   Result<SharedBytes> value() const;
-  ValueRef value_location() const;  // equal for versions that share their value
+  // Returns where the current version's value is stored in the file. Versions that share one stored value have the same
+  // location.
+  ValueRef value_location() const;
   Status next();
 
  private:
   Status load_block();
-  Status skip_to_entry();  // loads entry entry_index_, moving to the next block at the end of this one
+  // Loads entry number entry_index_ of the current data block. If that is past the block's end, moves on to the next
+  // block.
+  Status skip_to_entry();
 
   std::shared_ptr<const LayerFile> file_;
   Caching caching_;

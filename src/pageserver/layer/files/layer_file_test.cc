@@ -136,7 +136,9 @@ TEST(LayerFile, AnIndexOfSeveralLevelsFindsEverything) {
   EXPECT_EQ(file->header()->index_levels, 2u);
   ASSERT_TRUE(is_ok(file->verify()));
   LayerReader reader(*file);
-  for (const uint32_t stride : {1, 2999, 1009}) {  // ascending, descending, and jumping between leaves
+  // Modulo 3000, these strides visit the keys in ascending order, in descending order, and jumping between index leaf
+  // pages.
+  for (const uint32_t stride : {1, 2999, 1009}) {
     for (uint32_t step = 0; step < 3000; ++step) {
       const uint32_t i = step * stride % 3000 * 100;
       std::vector<Version> found;

@@ -7,7 +7,7 @@ namespace helium::layer {
 LayerOutput::~LayerOutput() {
   if (keep_files_) return;
   for (const LayerDesc& layer : layers_)
-    // If this fails, the next start removes the file.
+    // Ignore a failure to remove the file. No index lists it, so it is removed when the timeline is next opened.
     (void)layer_context_.disk->remove_file(layer_context_.dir + "/" + layer_name(layer));
 }
 
@@ -40,8 +40,9 @@ Status LayerOutput::add(const Key& key, const Version& version, uint64_t share_i
   if (canceled_.load(std::memory_order_relaxed))
     return fail(ErrorCode::kCanceled, "could not write a layer: the timeline is stopping");
   if (!entry_.layer || key != key_) HELIUM_TRY(begin_key(key));
-  // In an image layer each block weighs one page, even if redo failed and its records are stored instead. Otherwise
-  // pick_compaction() would schedule another image, which would be no smaller.
+  // In an image layer, each block counts as the size of one page, even if redo failed and its WAL records are stored
+  // instead. Otherwise the layer would look oversized, and pick_compaction() would schedule another image, which would
+  // be no smaller.
   const uint64_t weight =
       bounds_.is_image() && key.is_block() ? kPageBytes - key_weight_ : kEntryHeaderSize + version.bytes.size();
   if (key.kind() == KeyKind::kRelBlock && key_weight_ < file_weight_ / 2 && key_weight_ + weight >= file_weight_ / 2)

@@ -28,18 +28,20 @@ class LayerOutput {
         file_weight_(file_weight),
         canceled_(canceled) {}
   ~LayerOutput();
-  void set_rate_limiter(RateLimiter* rate_limiter) {
-    rate_limiter_ = rate_limiter;
-  }  // limits the uncompressed bytes written per second; null means no limit
+  // Limits the uncompressed bytes written per second. Null means no limit.
+  void set_rate_limiter(RateLimiter* rate_limiter) { rate_limiter_ = rate_limiter; }
 
-  // Starts an entry for `covers`. A delta entry shrinks to the keys that it contains, and is omitted if it is empty.
-  // When the entry reaches `split_weight`, a new entry starts at the next key.
+  // Starts a LayoutEntry for the keys and LSNs in `covers`. For a delta, the entry's key range is later narrowed to the
+  // keys that were added, and an empty entry is omitted. When the entry reaches `split_weight` uncompressed bytes, a
+  // new entry starts at the next key.
   void begin(const LayerRange& covers, uint64_t split_weight = UINT64_MAX, uint32_t pruned_point_count = 0);
   Status add(const Key& key, const Version& version, uint64_t share_id = 0);
   uint64_t entry_weight() const { return entry_.weight; }
   Status end();
-  Status end_before(const Key& key);  // ends the entry before `key`, and records a partition split there
-  Status finish();                    // makes the files and their directory entries durable
+  // Like end(), but the entry covers only the keys before `key`. Also records that a new key partition must begin at
+  // `key`.
+  Status end_before(const Key& key);
+  Status finish();  // makes the files and their directory entries durable
   void keep() { keep_files_ = true; }
 
   const std::vector<LayoutEntry>& entries() const { return entries_; }

@@ -24,8 +24,9 @@ Result<bool> LayerReader::may_contain(uint64_t key_hash) {
   return filter_may_contain(*page.bytes, key_hash, header->filter_pages);
 }
 
-// Reuses the current leaf if possible. A position that falls into the leaf's last block may also belong to the next
-// leaf, so that case needs a search from the root.
+// Finds the data block for the (key, LSN) in `position`, reusing the index leaf page of the previous lookup if
+// possible. If the search ends at the last entry of that leaf, the right block may be in a later leaf, so it searches
+// again from the root.
 Status LayerReader::find_in_index(const LayerHeader& header, const Position& position) {
   if (place_.page) {
     const IndexPage leaf(*place_.page);
@@ -51,8 +52,8 @@ Status LayerReader::choose_blocks(std::span<const Position> positions) {
   blocks_.erase(std::ranges::unique(blocks_, {}, &PinnedBlock::ref).begin(), blocks_.end());
   for (PinnedBlock& block : blocks_) {
     block.bytes = file_.cache_->find(file_.file_id_, block.ref.offset);
-    // The previous part of a scan cached only one block. If a later block is not cached, the remaining ones are
-    // unlikely to be.
+    // A sequential scan (kBypass) caches only the last block of each batch, which can be the first block of this one.
+    // If any block after the first is not cached, the remaining ones probably are not either, so stop looking them up.
     if (caching_ == Caching::kBypass && !block.bytes && &block != blocks_.data()) break;
   }
   return {};
@@ -75,8 +76,8 @@ Status LayerReader::read_ahead(std::span<const Position> positions) {
   return status || is_retryable(status.error()) ? status : Status();
 }
 
-// Reads adjacent blocks with a single read. A lone block is left to collect(), which falls back to the object store if
-// the local copy is damaged.
+// Loads several nearby data blocks with a single read. If there is only one block, it does nothing: collect() reads
+// that block later, and falls back to the object store if the local copy is damaged.
 Status LayerReader::read_coalesced(std::span<PinnedBlock> blocks) {
   if (blocks.size() < 2) return {};
   const uint64_t begin = blocks.front().ref.offset;

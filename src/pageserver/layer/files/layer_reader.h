@@ -15,8 +15,8 @@ namespace helium::layer {
 
 class LayerReader {
  public:
-  // Use kBypass for one part of a sequential scan. Of the blocks that are read ahead, only the last is then cached,
-  // because the next part of the scan begins in it.
+  // A sequential scan reads its keys in batches and should pass kBypass. Of the blocks that read_ahead() loads, only
+  // the last is then added to the block cache, because the scan's next batch begins in that block.
   explicit LayerReader(const LayerFile& file, Caching caching = Caching::kInsert) : file_(file), caching_(caching) {}
 
   // Checks the key filter. False means that the layer has no version of the key, and true that it probably has one.
@@ -24,7 +24,8 @@ class LayerReader {
   // Prefetches the data blocks that contain the given (key, LSN) pairs, combining nearby blocks into one read. Returns
   // only retryable errors (see is_retryable()). Damage is reported later, by the read that needs the block.
   Status read_ahead(std::span<const Position> positions);
-  // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
+  // Appends the versions that match the query to `found`, newest first. Returns true if the query needs no older
+  // versions (VersionQuery::ends_at()), so that older layers need not be searched.
   Result<bool> collect(const VersionQuery& query, std::vector<Version>& found);
 
  private:

@@ -29,8 +29,8 @@ struct CompressionOptions {
   BlockCodec codec;
   size_t block_bytes;  // a block is closed at this uncompressed size
 };
-inline constexpr CompressionOptions kFastCompression{BlockCodec::kLz4,
-                                                     32 << 10};  // for data that will soon be rewritten
+// Fast, light compression for layers that compaction will soon rewrite.
+inline constexpr CompressionOptions kFastCompression{BlockCodec::kLz4, 32 << 10};
 // Uses small blocks, so that a read decompresses only one page, or the records of a few pages.
 inline constexpr CompressionOptions kHighCompression{BlockCodec::kZstd, 12 << 10};
 

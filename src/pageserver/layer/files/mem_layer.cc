@@ -11,7 +11,7 @@ namespace helium::layer {
 struct MemLayer::Node {
   explicit Node(const Key& key) : key(key) {}
   const Key key;
-  Lsn newest_lsn;  // used by the writer only
+  Lsn newest_lsn;  // The LSN of this key's newest version. Only the writer thread uses it.
   std::atomic<const Entry*> newest{nullptr};
   std::atomic<Node*> next[1];  // one element per level of the node
 };
@@ -94,7 +94,9 @@ MemLayer::Node* MemLayer::insert(const Key& key, uint64_t hash) {
   for (int level = 0; level < height; ++level) {
     new (&node->next[level]) std::atomic<Node*>(before[level]->next[level].load(std::memory_order_relaxed));
   }
-  add_to_table(node, hash);  // This must precede linking the node, because a growing table is rebuilt from the list.
+  // Add the node to the hash table before linking it into the skip list. A table that grows is rebuilt from the skip
+  // list, so in the other order the node could be added twice.
+  add_to_table(node, hash);
   for (int level = 0; level < height; ++level) before[level]->next[level].store(node, std::memory_order_release);
   if (height > old_height) height_.store(height, std::memory_order_release);
   return node;
@@ -144,9 +146,11 @@ void MemLayer::prefetch(std::span<const uint64_t> key_hashes) const {
   const Table& table = *table_.load(std::memory_order_acquire);
   for (const uint64_t hash : key_hashes) touch(&table.slots[hash & table.mask]);
   for (const uint64_t hash : key_hashes) {
-    for (const uint64_t i : {hash, hash + 1}) {  // the key is usually in its own slot or the next
+    // With linear probing, a key is usually in its hash slot or the next one.
+    for (const uint64_t i : {hash, hash + 1}) {
       const Node* choices[] = {table.slots[i & table.mask].load(std::memory_order_relaxed), head_};
-      const Node* node = choices[choices[0] == nullptr];  // avoids an unpredictable branch
+      // For an empty slot, use head_ instead. Indexing an array avoids a branch that the CPU could not predict.
+      const Node* node = choices[choices[0] == nullptr];
       touch(&node->key);
       touch(&node->newest);
     }
@@ -164,7 +168,7 @@ void MemLayer::put(Lsn lsn, std::span<const Put> puts) {
     if (node == nullptr) node = insert(put.key, hash);
     CHECK(node->newest_lsn <= lsn);
     entry->older = node->newest.load(std::memory_order_relaxed);
-    // replaces the version at the same LSN
+    // If the key already has a version at this LSN, unlink that version, so that the new one replaces it.
     if (std::exchange(node->newest_lsn, lsn) == lsn) entry->older = entry->older->older;
     node->newest.store(entry++, std::memory_order_release);
   }
@@ -197,7 +201,9 @@ Status MemLayer::for_each(const std::function<Status(const Key&, const Entry&)>&
     }
     for (Chain& chain : chains) {
       for (auto& remaining = chain.newest_first; !remaining.empty(); remaining.pop_back()) {
-        if (remaining.size() > 16) {  // the start of a long list has left the CPU cache again
+        // In a long list of versions, the entries that were loaded earlier may have left the CPU cache, so prefetch
+        // them again.
+        if (remaining.size() > 16) {
           __builtin_prefetch(remaining.end()[-16]);
           __builtin_prefetch(remaining.end()[-8]->data);
         }

@@ -50,7 +50,8 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   bool empty() const { return first() == nullptr; }
   uint64_t memory() const { return nodes_.bytes() + entries_.bytes() + table_bytes_.load(std::memory_order_relaxed); }
 
-  // Appends the versions that match the query, newest first. Returns true if the last one completes the query.
+  // Appends the versions that match the query to `found`, newest first. Returns true if the query needs no older
+  // versions (VersionQuery::ends_at()), so that older layers need not be searched.
   bool collect(const VersionQuery& query, std::vector<Version>& found) const;
   Version version_of(const Entry& entry) const;
 
@@ -86,18 +87,19 @@ class MemLayer : public std::enable_shared_from_this<MemLayer> {
   Entry* make_entries(Lsn lsn, std::span<const Put> puts);
   int random_height();
 
-  // Written by the writer only.
-  // Nodes have their own arena, so that the only old memory that a put touches is the hash table and its node.
+  // Only the writer thread modifies the members in this group.
+  // Skip list nodes (one per key) and entries (one per version) have separate arenas. This keeps the nodes close
+  // together, which helps the CPU cache because each put accesses an existing node but no older entry's data.
   Arena nodes_, entries_;
-  // allocate_near() reserves a piece of entries_ for each group of adjacent blocks. This is the free part of each
-  // piece.
+  // allocate_near() reserves a piece of the entries_ arena for each group of adjacent blocks. This holds the unused
+  // remainder of each group's piece.
   std::vector<MutableByteView> group_free_space_;
   std::vector<std::unique_ptr<Table>> tables_;  // old tables are kept for readers that still use them
   size_t keys_ = 0;
   uint64_t random_ = 0x2545F4914F6CDD1D;
   std::atomic<int> height_{1};
 
-  // Shared with readers.
+  // Reader threads also access the members in this group.
   Node* head_ = nullptr;  // constant after construction
   std::atomic<Table*> table_{nullptr};
   std::atomic<uint64_t> table_bytes_{0};

@@ -28,7 +28,8 @@ class PlantedVersionCache : public VersionCache {
   }
 
  private:
-  // Only blocks are affected, because wrong sizes would be too easy to detect.
+  // Returns true if `bug` applies to this key. The bugs affect only block keys, because a wrong relation size would be
+  // too easy for a test to detect.
   bool has(CacheBug bug, const Key& key) const { return bug == bug_ && key.is_block(); }
   uint64_t id_of(uint64_t store_id, const Key& key) const {
     return has(CacheBug::kSharedByBranches, key) ? 1 : store_id;

@@ -78,7 +78,9 @@ class ShardedLru {
 
  private:
   static constexpr size_t kShards = 16;
-  static constexpr uint64_t kItemOverhead = 120;  // the list node, the hash node and the value's control block
+  // The estimated bookkeeping bytes per item: its list node, its hash map node and the shared_ptr control block of its
+  // value.
+  static constexpr uint64_t kItemOverhead = 120;
   struct Item {
     Id id;
     Value value;
@@ -86,7 +88,7 @@ class ShardedLru {
   };
   using Items = std::list<Item>;
   struct Hash {
-    // This is not noexcept, which makes the map cache the hashes.
+    // Deliberately not noexcept: libstdc++'s unordered_map then stores each element's hash instead of recomputing it.
     size_t operator()(const Id& id) const { return id.hash(); }
   };
   struct Shard {

@@ -68,7 +68,8 @@ Status VectoredRead::search(const LayerMap& map, const std::vector<LayoutEntry>&
   const std::span<const LayoutEntry> entries = entries_for(stack, at_);
   for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
     const bool is_image = entry->covers.is_image();
-    // An image omits deleted keys, so an image that is newer than the cache entry overrides that entry.
+    // If this image layer is newer than a key's entry in the version cache, discard that entry. The key may have been
+    // deleted in between, which an image layer shows only by omitting the key.
     for (KeyRead& read : keys) {
       if (is_image && read.needs_versions_at(entry->covers.last_lsn())) read.cached.reset();
     }

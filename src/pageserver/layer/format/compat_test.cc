@@ -89,7 +89,8 @@ void write_golden(const std::filesystem::path& dir) {
   ASSERT_TRUE(is_ok(store->writer().flush_and_wait()));
 }
 
-// Redo fails for every page here, so the image layers contain the records, each under its own LSN.
+// Compacts the timeline in `dir` with an interpreter whose redo always fails. The image layers therefore contain the
+// WAL records, each under its own LSN, instead of reconstructed pages.
 void compact_golden(const std::filesystem::path& dir) {
   const TestInterpreter interpreter([](const Key&, Lsn) { return fail(ErrorCode::kRedo, "refused"); });
   const auto store = *TimelineStore::open(dir, nullptr);

@@ -37,7 +37,7 @@ size_t compress_block(BlockCodec codec, ByteView raw, MutableByteView to) {
 }
 
 Result<Bytes> unpack_zstd(ByteView payload, uint32_t raw_size) {
-  // zstd needs at least 4 bytes for each 128 kB
+  // zstd output takes at least 4 bytes for each 128 kB of input, so a higher ratio means that raw_size is damaged.
   if (raw_size / 32768 > payload.size()) return corrupt_block("invalid compression ratio");
   thread_local const std::unique_ptr<ZSTD_DCtx, decltype(&ZSTD_freeDCtx)> context(ZSTD_createDCtx(), ZSTD_freeDCtx);
   Bytes raw(raw_size);
@@ -83,7 +83,8 @@ Result<Bytes> unseal_block(ByteView sealed, uint64_t file_offset) {
   }
   if (codec == static_cast<uint32_t>(BlockCodec::kZstd)) return unpack_zstd(payload, raw_size);
   if (codec != static_cast<uint32_t>(BlockCodec::kLz4)) return corrupt_block(fmt::format("unknown codec {}", codec));
-  if (raw_size / 255 > stored_size) return corrupt_block("invalid compression ratio");  // LZ4's maximum ratio
+  // LZ4 compresses by at most 255:1, so a higher ratio means that raw_size is damaged.
+  if (raw_size / 255 > stored_size) return corrupt_block("invalid compression ratio");
   Bytes raw(raw_size);
   const int decompressed_size =
       LZ4_decompress_safe(reinterpret_cast<const char*>(payload.data()), reinterpret_cast<char*>(raw.data()),

@@ -45,7 +45,7 @@ inline constexpr uint8_t kEntryReference = 2;
 // These values are stored in files. A new codec must get a new number.
 enum class BlockCodec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2 };
 
-// The location of a sealed block in its file.
+// The location in a layer file of a data block in its on-disk (sealed) form.
 struct BlockRef {
   uint64_t offset = 0;
   uint32_t size = 0;  // in bytes, including the header
@@ -57,7 +57,7 @@ struct ValueRef {
   uint32_t value_offset = 0;
 };
 
-// The sort key of a version.
+// The (key, LSN) pair by which the versions in a layer file are sorted.
 struct Position {
   Key key;
   Lsn lsn;
@@ -74,8 +74,9 @@ struct EntryView {
   uint32_t value_offset = 0;  // offset of `value` in the raw block
 };
 
-// Writes the sealed form of `raw` into the buffer `buffer` and returns its size. The buffer must be at least
-// kBlockHeaderSize bytes larger than `raw`. A block that `codec` does not shrink is stored uncompressed.
+// Converts the uncompressed block `raw` to its on-disk (sealed) form: a header with a checksum, and the compressed
+// payload. Writes that to `buffer`, which must be at least kBlockHeaderSize bytes larger than `raw`, and returns its
+// size. A block that `codec` does not shrink is stored uncompressed.
 size_t seal_block(ByteView raw, uint64_t file_offset, BlockCodec codec, MutableByteView buffer);
 
 // Verifies and decompresses a sealed block. Errors: kTruncated if it is shorter than its header states, and kCorrupt.

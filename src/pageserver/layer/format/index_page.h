@@ -47,8 +47,8 @@ BuiltIndex build_index(std::span<const LeafEntry> leaves);  // `leaves` must be 
 // A view of a page that validate() has accepted.
 class IndexPage {
  public:
-  // Fails with kCorrupt if the checksum, the structure or the page number is wrong. The caller must check the level
-  // while it descends the tree.
+  // Fails with kCorrupt if the checksum, the structure or the page number is wrong. It does not check that level() fits
+  // the page's place in the tree, so the caller must do that while it descends.
   static Status validate(ByteView page, uint32_t page_no);
 
   explicit IndexPage(ByteView page) : page_(page) {}

@@ -61,7 +61,8 @@ struct LayerRange {
 
   bool is_image() const { return kind == LayerKind::kImage; }
   Lsn last_lsn() const { return Lsn(lsns.end().bytes() - 1); }
-  // The layer's versions have LSNs in (floor_lsn(), last_lsn()].
+  // Returns the exclusive lower bound of the LSNs of the layer's versions, which are all in (floor_lsn(), last_lsn()].
+  // It is 0 for an image layer.
   Lsn floor_lsn() const { return is_image() || !lsns.start().is_valid() ? Lsn() : Lsn(lsns.start().bytes() - 1); }
   bool may_hold(const Key& key, Lsn lsn) const {
     return keys.contains(key) && (is_image() ? lsn < lsns.end() : lsns.contains(lsn));
@@ -73,10 +74,13 @@ struct LayerRange {
 struct LayerDesc {
   LayerRange range;
   uint64_t file_size = 0;
-  uint64_t id = 0;  // From new_layer_id(). It is 0 in layers of the first release, which had at most one layer per LSN.
+  // A random id from new_layer_id(). It is 0 in layers written by the first release, which needed no id because it
+  // wrote at most one layer per LSN.
+  uint64_t id = 0;
   uint64_t weight = 0;  // size of its versions in bytes, before compression
 
-  uint64_t identity() const { return id != 0 ? id : range.lsns.start().bytes(); }  // unique within a timeline
+  // Returns a number that identifies the layer within its timeline.
+  uint64_t identity() const { return id != 0 ? id : range.lsns.start().bytes(); }
   friend bool operator==(const LayerDesc&, const LayerDesc&) = default;
 };
 

@@ -8,7 +8,8 @@
 namespace helium::layer {
 namespace {
 
-// An image is ordered above the delta that ends at the image's LSN.
+// Returns true if `lower` comes before (is older than) `upper` in a key partition's list of layers. An image comes
+// after a delta that ends at the image's LSN.
 bool is_below(const LayerRange& lower, const LayerRange& upper) {
   return upper.is_image() && !lower.is_image() ? lower.last_lsn() <= upper.lsns.start()
                                                : lower.last_lsn() < upper.lsns.start();
@@ -133,21 +134,24 @@ Layout Layout::visible_at(Lsn lsn) const {
 void Layout::insert_ancestor_layout(const Layout& ancestor, const FractionBefore& fraction_before) {
   for (const KeyPartition& partition : ancestor.partitions) split(partition.keys.start, fraction_before);
   ancestor.for_each_entry([&](LayoutEntry remainder) {
-    remainder.pruned_point_count = 0;  // the count refers to the ancestor's retained LSNs
+    // Reset the count, because it referred to the LSNs that the ancestor retains, not those of this timeline.
+    remainder.pruned_point_count = 0;
     for (bool is_last = false; !is_last;) {
       const KeyPartition& partition = partitions[partition_of(remainder.covers.keys.start)];
       is_last = remainder.covers.keys.end <= partition.keys.end;
       const LayoutEntry piece =
           is_last ? remainder : split_entry_before(remainder, partition.keys.end, fraction_before);
-      // Both layouts may have an image at the branch point.
+      // This layout and the ancestor's may both have an image at the branch point. Do not insert such an image twice.
       if (!piece.covers.is_image() || std::ranges::count(partition.stack, piece.covers, &LayoutEntry::covers) == 0)
         insert(piece);
     }
   });
 }
 
-// The joined partition keeps the later of the two empty images. Between their LSNs a branch then sees its ancestor's
-// versions of blocks past the end of their forks. That is harmless, because such blocks are never read.
+// An empty partition may have an image entry that records that none of its keys exist at some LSN. When two such
+// partitions are joined, the later of the two images is kept. A read on a branch between the two LSNs may then find the
+// ancestor's versions of blocks that are past the end of their forks. That is harmless, because such blocks are never
+// read.
 void Layout::merge_empty_partitions() {
   std::vector<KeyPartition> joined;
   for (KeyPartition& partition : partitions) {

@@ -21,11 +21,12 @@
 namespace helium::layer {
 
 struct LayoutEntry {
-  LayerRange covers;               // an image covers its whole partition
+  // The keys and LSNs that this entry covers. An image entry always covers all keys of its partition.
+  LayerRange covers;
   std::optional<LayerDesc> layer;  // absent for an image of a range in which no key exists
   uint64_t weight = 0;             // this entry's share of the layer's uncompressed size, in bytes
-  // Compaction can prune an old delta to the versions that single retained LSNs (RetainedPoint) need. This is the
-  // number of those LSNs at that time, or 0 if the entry was not pruned.
+  // If compaction has pruned this delta to the versions that are visible at individual retained LSNs (RetainedPoint),
+  // this is how many such LSNs needed it when it was pruned. 0 if the entry was never pruned.
   uint32_t pruned_point_count = 0;
   friend bool operator==(const LayoutEntry&, const LayoutEntry&) = default;
 };
@@ -34,7 +35,8 @@ struct KeyPartition {
   KeyRange keys;
   std::vector<LayoutEntry> stack;  // oldest first
 
-  size_t top_deltas_begin() const;  // the index after the newest image, or 0 if there is no image
+  // Returns the position in `stack` just after the newest image, or 0 if there is no image.
+  size_t top_deltas_begin() const;
   size_t top_deltas() const { return stack.size() - top_deltas_begin(); }
   // Returns the LSN of the first image above stack[i], or Lsn::max() if there is none. Reads at or after that LSN do
   // not need stack[i].

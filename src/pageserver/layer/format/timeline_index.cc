@@ -177,7 +177,9 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
   return {};
 }
 
-// Format version 1 had only the image layer of an import, which is nearly all relation blocks, and uncompacted deltas.
+// Builds the layout for an index of format version 1, which only listed the layers. Its deltas were never compacted, so
+// they go to level 0. Its only image layer came from the import and is added to every partition. That layer consists
+// almost entirely of relation blocks, so its whole size is attributed to their partition.
 Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
   Layout layout;
   for (const LayerDesc& layer : layers) {

@@ -70,17 +70,24 @@ struct TimelineIndex {
   Layout layout;
   Retention retention;
   std::vector<LsnAndTime> leases;
-  std::vector<LsnAndTime> samples;  // when the WAL up to each LSN had arrived, ascending
-  // For a branch that was promoted to a root, the start of the history that it took over from its ancestors. Otherwise
-  // 0.
+  // Pairs of an LSN and the time by which the WAL up to that LSN had arrived, in ascending order.
+  std::vector<LsnAndTime> samples;
+  // Promotion turns a branch into a root timeline that has its own copy of its ancestors' history. After a promotion,
+  // this is the LSN at which that copied history starts. Otherwise it is 0.
   Lsn inherited_lsn;
-  TimelineId former_ancestor;  // Set until the promotion is finished (tenant_store_promote.cc). Otherwise all zeros.
-  Lsn archived_lsn;            // the timeline is archived while this equals disk_consistent_lsn
+  // The ancestor that the timeline had before its promotion to a root timeline. Set only until the promotion is
+  // finished (tenant_store_promote.cc), and otherwise all zeros.
+  TimelineId former_ancestor;
+  // The value of disk_consistent_lsn when the timeline was archived. The timeline counts as archived only while the two
+  // are equal.
+  Lsn archived_lsn;
   // For each standby by name, the LSN from which it needs history, and until when. The store only persists these
   // leases. Its caller must keep the GC cutoff at or before each LSN.
   std::map<std::string, LsnAndTime> standby_leases{};
 
-  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }  // where its own layers start
+  // Returns the LSN at which the timeline's own layers start. After a promotion to a root timeline, that is before
+  // start_lsn.
+  Lsn first_lsn() const { return inherited_lsn.is_valid() ? inherited_lsn : start_lsn; }
   // Returns the branch point, also after a promotion, or 0 if the timeline never was a branch.
   Lsn branch_point_lsn() const { return ancestor || inherited_lsn.is_valid() ? start_lsn : Lsn(); }
   bool is_archived() const { return archived_lsn.is_valid() && archived_lsn == disk_consistent_lsn; }

@@ -1,5 +1,6 @@
 // Decodes arbitrary bytes as a timeline index. The result must be an error, or a value that survives being encoded and
-// decoded again. The same bytes are also decoded as a claim.
+// decoded again. The same bytes are also passed to decode_claim(), which parses the object that records a tenant's
+// owner.
 
 #include <algorithm>
 

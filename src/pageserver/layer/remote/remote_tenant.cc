@@ -97,11 +97,13 @@ Result<Claim> RemoteTenant::newest_claim() const {
 
 Status RemoteTenant::claim(const Claim& claim) {
   HELIUM_TRY(put_if_absent(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
-  // The put may have succeeded only because a later owner had removed the old claims, so check for a newer one.
+  // Creating the claim object does not prove that we are the owner: a later owner may have removed an earlier claim of
+  // this generation while cleaning up old claims. So check that no claim has a higher generation.
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (!generations.empty() && generations.back() > claim.generation) return fail(mark_lost());
   generation_ = claim.generation;
-  // Keep a few old claims, so that a concurrent listing cannot miss both the new claim and the previous one.
+  // Remove old claim objects but keep the newest four. Otherwise a listing that runs concurrently could miss both the
+  // newly created claim and the just removed previous one.
   for (size_t i = 0; i + 4 < generations.size(); ++i)
     (void)store_->remove(with_generation(claim_prefix(), generations[i]));
   return {};

@@ -27,7 +27,8 @@ namespace helium::layer {
 
 // A record in the object store that says which pageserver owns a tenant.
 struct Claim {
-  static constexpr std::string_view kNobody = "nobody", kDeleted = "deleted";  // special values of `owner`
+  // Special values of `owner`: the last owner released the tenant (kNobody), or the tenant was deleted (kDeleted).
+  static constexpr std::string_view kNobody = "nobody", kDeleted = "deleted";
   uint32_t generation = 0;
   std::string owner;
 };
@@ -71,8 +72,10 @@ class RemoteTenant {
   Result<std::map<TimelineId, RemoteObjects>> list(std::optional<TimelineId> only_timeline = std::nullopt) const;
   Result<TimelineIndex> get_index(const TimelineId& timeline, IndexVersion version) const;
   Status put_index(const TimelineIndex& index);
-  Status remove_timeline(const TimelineId& timeline);  // leaves a tombstone
-  Status remove_all();                                 // keeps the claims
+  // Removes the timeline's objects, and leaves a tombstone index that marks the timeline as deleted.
+  Status remove_timeline(const TimelineId& timeline);
+  // Removes all objects of the tenant, except the claim objects that record its owner.
+  Status remove_all();
 
   Result<Bytes> get_config() const;  // returns no bytes if there is no configuration
   Status put_config(ByteView config);
@@ -85,7 +88,9 @@ class RemoteTenant {
 
   const std::shared_ptr<ObjectStore> store_;
   const std::string tenant_;
-  const uint64_t nonce_ = random_u64();  // distinguishes our claim from that of another run
+  // A random value that is written into our claim objects. It distinguishes them from those of an earlier or concurrent
+  // process with the same pageserver id.
+  const uint64_t nonce_ = random_u64();
   std::atomic<uint32_t> generation_{0};
   std::atomic<bool> is_lost_{false};
 };

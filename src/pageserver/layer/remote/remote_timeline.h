@@ -25,8 +25,10 @@ class RemoteTimeline {
   // Returns the LSN up to which the data is safely in the object store, so that ingest never needs the earlier WAL
   // again. Returns 0 until this run of the process has uploaded an index.
   Lsn remote_consistent_lsn() const;
-  Lsn uploaded_lsn() const;  // includes uploads of earlier runs; for display, not for releasing WAL
-  void evict();              // removes uploaded layers from the local disk
+  // Returns the LSN up to which data is known to be uploaded, including by earlier runs of the pageserver. It is only
+  // for display. Use remote_consistent_lsn() to decide which WAL may be removed.
+  Lsn uploaded_lsn() const;
+  void evict();  // removes uploaded layers from the local disk
   // Uploads all flushed data and removes it from the local disk. No compaction job runs and the GC cutoff does not
   // advance until more data is flushed or unarchive() is called.
   Status archive();
@@ -37,7 +39,8 @@ class RemoteTimeline {
   friend class TimelineStore;
 
   void wake() { upload_task_.wake(); }
-  void stop();  // Waits for a running upload. `stopping` must already be true.
+  // Stops background uploads and waits for a running one. The store's `stopping` flag must already be true.
+  void stop();
   Result<NextStep> upload_step();
 
   StoreState& state_;

@@ -95,8 +95,9 @@ Status Uploader::upload() {
   return {};
 }
 
-// This need not check again that we own the tenant, because any later owner starts from the confirmed index or a newer
-// one, and layer names are never reused.
+// Removing objects needs no new check that this process still owns the tenant. upload() confirmed the ownership after
+// uploading the index, so any later owner starts from that index or a newer one. Those do not reference the removed
+// layers, and layer names are never reused.
 Status Uploader::remove_unreferenced() {
   const MutexLock lock(mutex_);
   if (confirmed_lsn_ == 0 || canceled_ || options_.clock() < remove_not_before_) return {};

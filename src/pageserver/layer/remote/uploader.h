@@ -33,13 +33,17 @@ class Uploader {
   Status remove_unreferenced();
   void wait() const { const MutexLock lock(mutex_); }  // waits for a running upload or removal
 
-  Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }    // the latest known upload, by any run
-  Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }  // the latest upload by this run; 0 before the first
+  // Returns the LSN of the newest index that is known to be uploaded, by this process or an earlier one.
+  Lsn uploaded_lsn() const { return Lsn(uploaded_lsn_); }
+  // Returns the LSN of the newest index that this process uploaded and then confirmed its ownership for, or 0 if there
+  // is none yet.
+  Lsn confirmed_lsn() const { return Lsn(confirmed_lsn_); }
 
  private:
   struct StoredLayer {
     std::weak_ptr<const LayerFile> file;
-    // The highest sequence of an index that references this layer and was, or may have been, uploaded.
+    // The highest IndexVersion::sequence among the indexes that reference this layer and were, or may have been,
+    // uploaded.
     uint64_t last_referenced_sequence = 0;
   };
   Status upload_layers(const LayerMap& map) REQUIRES(mutex_);
@@ -54,7 +58,8 @@ class Uploader {
   mutable Mutex mutex_;
   bool has_begun_ GUARDED_BY(mutex_) = false;
   UnixSeconds remove_not_before_ GUARDED_BY(mutex_) = 0;
-  // The local index version at begin(). The object store may have different content under that version.
+  // The version of the local index when begin() was called. The object store may already have a different index with
+  // the same version, so the local index gets a new version before it is uploaded.
   IndexVersion initial_version_ GUARDED_BY(mutex_);
   IndexVersion uploaded_version_ GUARDED_BY(mutex_);
   std::set<IndexVersion> indexes_ GUARDED_BY(mutex_);

@@ -55,8 +55,8 @@ class EngineModel : public ::testing::Test {
 TEST_F(EngineModel, SchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 10 : 1000, 120); }
 TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 200 : 10'000, 600); }
 
-// Regression: the first upload of a timeline was interrupted and the disk was lost. No deletion removed the uploaded
-// layers.
+// Regression: the first upload of a timeline was interrupted and the disk was lost. The layers that had been uploaded
+// then stayed in the object store forever, even after the timeline was deleted.
 TEST_F(EngineModel, SchedulesThatOnceFailedPreserveAllRetainedData) {
   EXPECT_EQ(run_schedule({.seed = 27809}).violation, "");
 }
@@ -69,7 +69,8 @@ TEST_F(EngineModel, AScheduleThatWasNondeterministicRepeats) {
 
 TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
   constexpr int kSteps = 50;
-  for (uint64_t seed = 1; seed < 1000; ++seed) {  // find the first seed that has all kinds of work
+  // Find the first seed whose schedule has enough jobs, GC cutoffs, deletions, promotions and takeovers.
+  for (uint64_t seed = 1; seed < 1000; ++seed) {
     const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .no_random_failures = true});
     if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 &&
         outcome.takeovers > 3)

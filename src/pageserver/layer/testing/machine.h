@@ -19,7 +19,7 @@ namespace helium::layer::model {
 // Bugs that can be planted at the engine's interfaces. The model must detect each of them.
 enum class Bug {
   kNone,
-  kNoClaimCheck,       // irreversible actions do not check for newer claims
+  kNoClaimCheck,       // irreversible actions do not check whether another pageserver has taken the tenant over
   kIndexBeforeLayers,  // a layer counts as uploaded while its upload is still in flight
   kActWithoutIndex,    // an index counts as uploaded while its upload is still in flight
   kFileNotSynced,
@@ -54,8 +54,9 @@ class Machine final : public Disk, public ObjectStore {
  public:
   explicit Machine(Simulation& simulation) : simulation_(simulation) {}
 
-  bool is_off = false;                   // while true, all operations fail
-  bool sees_claims = true;               // if false, listing the claims returns the previous result
+  bool is_off = false;  // while true, all operations fail
+  // If false, listing the tenant's ownership records (claims) repeats the previous result, which hides a takeover.
+  bool sees_claims = true;
   std::function<void()> before_request;  // called before each object store request
 
   void drop_unsynced() { apply_power_loss(*root_); }

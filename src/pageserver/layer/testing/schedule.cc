@@ -261,7 +261,9 @@ class World {
     const Branch* owner = ancestor;
     if (ancestor && ancestor->ancestor && simulation_.one_in(3) &&
         ancestor->wal[0].lsn > ancestor->ancestor->wal[0].lsn) {
-      owner = ancestor->ancestor;  // simulates a branch point rounded down into the ancestor's inherited history
+      // Simulate a branch point that was rounded down to before the ancestor's own start. That LSN belongs to the
+      // ancestor's ancestor.
+      owner = ancestor->ancestor;
       first = *std::prev(std::ranges::find(owner->wal, ancestor->wal[0].lsn, &Record::lsn));
     }
     Branch& branch = branches_.emplace_back(Branch{{{uint8_t(branches_.size() + 1)}}, ancestor, {first}});

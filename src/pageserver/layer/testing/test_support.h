@@ -51,8 +51,8 @@ inline Bytes bytes_of(std::string_view text) { return {as_bytes(text).begin(), a
 
 inline pg::RelTag test_rel(uint32_t relnode) { return {1663, 5, relnode, pg::Fork::kMain}; }
 
-// An interpreter for which the first blocks of the clog and of relations 1 and 1259 are live. A given function produces
-// their pages.
+// An Interpreter for tests. It reports the first 32 clog pages and the first 1000 blocks of relations 1 and 1259 as
+// existing at every LSN. The function that is passed to the constructor produces their page images.
 class TestInterpreter final : public Interpreter {
  public:
   explicit TestInterpreter(std::function<Result<Bytes>(const Key&, Lsn)> page) : page_(std::move(page)) {}

@@ -12,7 +12,7 @@
 
 namespace helium::layer::model {
 
-// A record that fails redo, and also the value of the page after such a record.
+// Records and pages are numbers. A record with this value fails redo, and a page has this value after such a record.
 inline constexpr uint64_t kRefused = 0;
 inline uint64_t redo(uint64_t page, uint64_t record) {
   return page == kRefused || record == kRefused ? kRefused : (page * 31 + record) | 1;

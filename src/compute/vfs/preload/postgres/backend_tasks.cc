@@ -13,7 +13,7 @@ namespace helium::vfs {
 namespace {
 
 struct VirtualXid {
-  int backend;  // -1 for a prepared transaction from an earlier run.
+  int backend;  // The backend's number, or -1 for a transaction that was prepared before this server started.
   uint32_t number;
 };
 
@@ -74,7 +74,8 @@ void sample_primary(const SamplingSymbols& pg, uint32_t epoch) {
   pg.flush(lsn);
 }
 
-// In recovery, the record being replayed counts as the running transaction, and its start LSN is its id.
+// Samples the running transactions (write_clock.h) on a server in recovery. The record being replayed counts as the
+// only running transaction, with its start LSN as its id.
 void sample_recovery(const SamplingSymbols& pg, uint32_t epoch) {
   const uint64_t replaying_lsn = pg.replaying != nullptr ? pg.replaying(nullptr) : pg.received(nullptr, nullptr);
   const uint64_t replayed = pg.replayed(nullptr);
@@ -100,8 +101,9 @@ void flush_wal_with_timeout() {
   header.flush_requested.store(1);
   int signal = SIGURG;
   for (const uint64_t deadline = now_micros() + kTimeoutMicros; needs_flush(lsn) && now_micros() < deadline;) {
-    // The pid is 0 until the WAL writer first sleeps, and it sees the request then. It exits early in a shutdown,
-    // whose checkpoint flushes everything. After the first round, signal 0 only checks that it still exists.
+    // Wake the WAL writer with SIGURG in the first iteration. Later iterations send signal 0, which only checks that it
+    // still exists. If it has exited, a shutdown is in progress, whose checkpoint flushes all WAL. Its pid is 0 until
+    // it is first about to sleep, and at that point it sees flush_requested without a signal.
     const auto wal_writer = static_cast<pid_t>(header.task_runner_pids[0].load());
     if (wal_writer > 1 && kill(wal_writer, signal) != 0) return;
     signal = 0;
@@ -118,7 +120,8 @@ void take_sample_if_requested() {
     return;
   const SamplingSymbols& pg = postgres_symbols<SamplingSymbols>();
   if (!pg.is_complete || *pg.critical_sections != 0) return;
-  // Pairs with the fence in stamp_with_epoch() in block_writes.cc.
+  // Together with the fence in stamp_with_epoch() (block_writes.cc), this ensures that the sample sees every running
+  // transaction that wrote a block in an earlier epoch.
   std::atomic_thread_fence(std::memory_order_seq_cst);
   const uint32_t wait_event = **pg.wait_event;
   (pg.in_recovery() ? sample_recovery : sample_primary)(pg, epoch);

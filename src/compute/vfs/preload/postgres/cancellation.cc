@@ -50,13 +50,15 @@ int level_of_report(const ErrorSymbols& pg) {
   return level;
 }
 
-// PostgreSQL calls this for every report, just before it throws an ERROR. It allows a callback to raise another error.
+// An error context callback that replaces the I/O ERROR about a canceled call with the pending cancel or termination.
+// PostgreSQL calls it for every message that it reports, and allows such a callback to raise another error.
 void raise_interrupt_instead(void*) {
   const ErrorSymbols& pg = postgres_symbols<ErrorSymbols>();
   if (!g_has_canceled_call || *pg.critical_sections != 0 || level_of_report(pg) != kErrorLevel) return;
   g_has_canceled_call = false;
   if (pg.sqlstate() != kInternalError || !is_cancel_pending()) return;
-  // The ERROR in progress is about to reset both counts, and its abort releases the locks that they stand for.
+  // ProcessInterrupts() does nothing while interrupts are held off, so clear both holdoff counters. That is safe,
+  // because the ERROR in progress would reset them anyway, and its abort releases the locks that raised them.
   *pg.holdoffs = 0;
   *pg.cancel_holdoffs = 0;
   pg.process_interrupts();
@@ -94,7 +96,8 @@ uint32_t critical_sections_of_aio() {
   static const auto aio_state = static_cast<void* const*>(dlsym(RTLD_DEFAULT, "pgaio_my_backend"));
   static const auto is_submitting = reinterpret_cast<bool (*)()>(dlsym(RTLD_DEFAULT, "pgaio_have_staged"));
   if (aio_state == nullptr || is_submitting == nullptr || !is_in_io_wait("DataFileRead")) return 0;
-  // When the workers' queue is full, a backend does its reads itself, inside the section in which it submits them.
+  // A read normally runs in one critical section. When the I/O workers' queue is full, a backend does its reads itself
+  // while it submits them, and the submission is a second, enclosing critical section.
   return *aio_state != nullptr && is_submitting() ? 2 : 1;
 }
 
@@ -102,7 +105,8 @@ void report_failure_as_interrupt() {
   const ErrorSymbols& pg = postgres_symbols<ErrorSymbols>();
   if (!pg.is_complete) return;
   g_has_canceled_call = true;
-  // The callback goes to the bottom of the stack, where the callers between here and the report do not pop it.
+  // Put the callback at the bottom of error_context_stack. At the top, PostgreSQL's functions would remove it when they
+  // pop their own callbacks, before the error is reported.
   ErrorCallback** link = pg.callbacks;
   while (*link != nullptr && *link != &g_error_callback) link = &(*link)->previous;
   *link = &g_error_callback;

@@ -1,5 +1,6 @@
-// Makes PostgreSQL's logical replication launcher wait while a certain file exists in the data directory
-// (compute/agent/saved_state/subscriptions.h).
+// Makes starting PostgreSQL processes wait while the agent keeps a signal file in the data directory. The file
+// kLauncherHold delays the logical replication launcher (compute/agent/saved_state/subscriptions.h), and kBackendHold
+// delays every process that reads tables.
 // Source: PostgreSQL 14 to 18 launcher.c, relcache.c.
 
 #pragma once
@@ -11,8 +12,8 @@ inline constexpr const char* kLauncherHold = "subscriptions_rest.signal";
 // (compute/agent/standby/feedback_handover.h).
 inline constexpr const char* kBackendHold = "standby_feedback_pending.signal";
 
-// Waits while one of these files applies to this process. Call it before fopen(name) in every process. It processes
-// PostgreSQL's interrupts, so it may not return.
+// Waits while the file kBackendHold exists or, in the logical replication launcher, while kLauncherHold exists. Call it
+// before fopen(name) in every process. It processes PostgreSQL's interrupts, so it may not return.
 void wait_for_hold_files(const char* name);
 
 }  // namespace helium::vfs

@@ -21,7 +21,7 @@ struct TransactionFunctions {
   void (*register_callback)(void (*callback)(TransactionEvent, void*), void* argument);
   bool (*in_transaction)();
   bool (*in_parallel_mode)();
-  uint32_t (*current_xid)();  // 0 if the subtransaction has none
+  uint32_t (*current_xid)();  // Returns the current (sub)transaction's id, or 0 if it has none.
   uint32_t (*assign_xid)();
   void* (*allocate)(void* context, size_t size);
   const char* (*setting)(const char* name, bool missing_ok, bool restrict_privileged);
@@ -86,7 +86,8 @@ void on_transaction_event(TransactionEvent event, void*) {
     case TransactionEvent::kAbort:
     case TransactionEvent::kPrepare: {
       g_transaction_files = {};
-      // PostgreSQL need not flush the record of a removal, because it has removed the files from its own disk.
+      // PostgreSQL does not always flush the WAL record that removes files, because it has already removed them from
+      // its own disk. Storage removes them only when it receives the record, so flush it here.
       const bool removes = files.removed_database || (event == TransactionEvent::kAbort && files.created != nullptr);
       // The transaction still holds its locks, and PostgreSQL holds off interrupts, so the wait must be bounded.
       if (removes) flush_wal_with_timeout();
@@ -136,8 +137,8 @@ void note_unused_file_name(const MappedPath& file, const void* caller) {
 
 void note_creating_file(const MappedPath& file) {
   if (!is_first_file_of_relation(file) || !watch_transaction()) return;
-  // A sequence in a copied database directory needs no record. PostgreSQL runs a checkpoint before the copy, so the
-  // next nextval() on a copied sequence writes WAL anyway.
+  // Files of a database directory that is being copied need not be checked for sequences at commit (new_sequences.h).
+  // PostgreSQL runs a checkpoint before the copy, so the next nextval() on a copied sequence writes WAL anyway.
   if (g_transaction_files.directory.is_copied() && g_transaction_files.directory.contains(file)) return;
   const TransactionFunctions& pg = postgres_symbols<TransactionFunctions>();
   void* const memory = pg.allocate(*pg.transaction_context, sizeof(NewFile));
@@ -161,11 +162,13 @@ void note_removed_database(const MappedPath& directory) {
   if (!watch_transaction()) return;
   g_transaction_files.removed_database = true;
   const NewDirectory& created = g_transaction_files.directory;
-  // A successful move removes its source in a second transaction that has no id. With an id, a commit record follows
-  // the drop record, so that a branch at a later time contains the drop.
+  // A successful ALTER DATABASE SET TABLESPACE removes the old directory in a second transaction, which has no id and
+  // so writes no commit record. Assign an id, so that a commit record follows the drop record. A branch at a later
+  // point in time, which is located by commit records, then contains the drop.
   if (created.use == NewDirectory::Use::kNone) postgres_symbols<TransactionFunctions>().assign_xid();
-  // A standby that replays a drop discards the buffers of the whole database. That is safe only after the record of
-  // the copy, whose replay writes them out. Without that record, storage has nothing to remove either.
+  // A failed ALTER DATABASE SET TABLESPACE has removed its target directory. Log the drop only if the copy was logged.
+  // A standby that replays a drop discards the buffers of the whole database, which is safe only because replay of the
+  // copy's record has written them out. If the copy was not logged, storage has nothing to remove anyway.
   if (created.use == NewDirectory::Use::kMove && created.contains(directory) &&
       *postgres_symbols<TransactionFunctions>().last_record_end != created.last_record_end && may_write_wal()) {
     log_database_drop(directory);

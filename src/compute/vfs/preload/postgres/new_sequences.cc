@@ -20,7 +20,7 @@ struct BufferFunctions {
   void (*register_buffer)(uint8_t block_id, int buffer, uint8_t flags);
   void (*register_data)(const void*, uint32_t);
   uint64_t (*insert)(uint8_t rmgr, uint8_t info);
-  std::byte* const* pages;  // of all shared buffers; buffer 1 is the first
+  std::byte* const* pages;  // PostgreSQL's BufferBlocks: the pages of all shared buffers, starting with buffer 1.
   volatile uint32_t* critical_sections;
   bool is_complete;
 
@@ -51,8 +51,8 @@ void log_if_sequence(const MappedPath& file) {
   const int buffer = pg.read(locator, kMainFork, 0, kReadNormal, nullptr, true);
   pg.lock(buffer, kLockExclusive);
   const MutableByteView page(*pg.pages + static_cast<size_t>(buffer - 1) * kBlockSize, kBlockSize);
-  // The page is logged even if log_cnt is already 0, because the transaction itself may have used up all values without
-  // a record.
+  // The page is logged even if log_cnt is already 0, because this transaction may have counted it down to 0 with
+  // nextval() calls that wrote no WAL record.
   if (const std::optional<pg::SequenceTuple> tuple = pg::find_sequence_tuple(page); tuple && tuple->is_called) {
     *pg.critical_sections = *pg.critical_sections + 1;
     store<int64_t>(page.data() + tuple->log_count_offset, 0);

@@ -22,16 +22,17 @@ int await_wal_to_read(const char* name, const MappedPath& path) {
   if (kind == ProcessKind::kStartup || kind == ProcessKind::kCheckpointer) return 0;
   const int error = request_segment(MailKind::kWalToRead, path);
   if (error == 0) return 0;
-  // The segment in which the compute started has zeros in place of the old WAL, which the reader may not need. So the
-  // error is ignored if the file exists, because a process that decodes WAL rejects the zeros. A walsender would send
-  // them on, so it gets the error.
+  // The fetch failed. If the file exists anyway, it is the segment in which the compute started, with zeros in place of
+  // the WAL before the start LSN. The error is then ignored, because the reader may not need that part, and a process
+  // that decodes WAL rejects the zeros. A walsender would send the zeros to its client, so it gets the error.
   const bool* is_walsender;
   find_symbol(is_walsender, "am_walsender");
   return (is_walsender != nullptr && *is_walsender) || REAL(access)(name, F_OK) != 0 ? error : 0;
 }
 
-// After any error other than ENOENT, the archiver would run its command anyway, so this retries instead. A shutdown
-// waits for the archiver, so it exits after three failures. A postmaster that keeps running starts a new one.
+// If stat() failed with any error other than ENOENT, the archiver would run archive_command although the segment is
+// missing. So this function retries instead of returning such an error. After three failures it makes the archiver
+// exit, because a shutdown waits for the archiver. Outside a shutdown, the postmaster starts a new archiver.
 int await_wal_to_archive(const MappedPath& path) {
   if (process_kind() != ProcessKind::kArchiver) return 0;
   for (int failures = 0;;) {

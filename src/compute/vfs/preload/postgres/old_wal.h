@@ -12,8 +12,8 @@ namespace helium::vfs {
 
 // Call it before a segment is opened for reading.
 int await_wal_to_read(const char* name, const MappedPath& path);
-// Call it before stat(). That is the archiver's only own access to the segment, because its command runs without the
-// file layer.
+// In the archiver, waits until the segment is in pg_wal. Call it before stat() of a segment. That call is the last
+// chance to fetch the segment, because archive_command runs without the file layer.
 int await_wal_to_archive(const MappedPath& path);
 
 }  // namespace helium::vfs

@@ -16,7 +16,9 @@
 namespace helium::vfs {
 namespace {
 
-constexpr int kDescriptorsSearched = 4096;  // max_files_per_process is 1000 by default, and the client's comes first
+// Only descriptors below this number are searched for connections. That is enough, because max_files_per_process is
+// 1000 by default, and the client's socket is among the first descriptors that a backend has.
+constexpr int kDescriptorsSearched = 4096;
 
 bool is_stream_connection(int fd) {
   int type = 0;

@@ -38,9 +38,9 @@ void write_cumulative_statistics() {
 
 struct StatementsLayout {
   uint32_t file_magic;
-  uint32_t version;  // As stored in the file.
+  uint32_t version;  // PostgreSQL's major version times 100, as the statistics file stores it.
   size_t entry_size;
-  size_t text_at;  // Position in an entry of the query text's u64 offset and i32 length.
+  size_t text_at;  // Byte offset, within a hash table entry, of the query text's file offset (u64) and length (i32).
 };
 constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256},
                                          {0x20220408, 1500, 360, 336},
@@ -49,7 +49,7 @@ constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256},
                                          {0x20220408, 1800, 432, 392}};
 constexpr size_t kKeySize = 24;
 
-struct StatementsState {  // pgssSharedState
+struct StatementsState {  // Mirrors pg_stat_statements' pgssSharedState.
   void* lock;
   std::byte other[40];
   std::byte totals[16];
@@ -58,7 +58,7 @@ struct StatementsState {  // pgssSharedState
 // Returns the extension's hash table, or null if its entries do not have this layout.
 void* attach_statements(const StatementsLayout& layout) {
   constexpr int kElementsAndBlobs = 0x08 | 0x20;
-  constexpr size_t kSizesAt = 800;  // HASHHDR.keysize, entrysize
+  constexpr size_t kSizesAt = 800;  // Byte offset of the fields keysize and entrysize in PostgreSQL's HASHHDR.
   struct {                          // HASHCTL
     long sizes[4];
     size_t key_size, entry_size;
@@ -121,7 +121,8 @@ void write_statements() {
   bool found = false;
   const auto* state =
       call<const StatementsState*>("ShmemInitStruct", "pg_stat_statements", sizeof(StatementsState), &found);
-  if (!found || state->lock == nullptr) return;  // The setting exists, but the library is not loaded.
+  // The pg_stat_statements settings are set, but the extension's library is not loaded.
+  if (!found || state->lock == nullptr) return;
   static void* const table = attach_statements(*layout);
   FILE* const out = table != nullptr ? REAL(fopen)(kPartial, "we") : nullptr;
   if (out == nullptr) return;

@@ -46,7 +46,7 @@ bool read_file(const char* name, std::string& content) {
   return ok;
 }
 
-// The reason for refusing the first refused setting. It is empty if none is refused.
+// The error message that explains why the new ALTER SYSTEM settings are refused. It is empty if they are accepted.
 struct Refusal {
   char text[1024] = {};
 };
@@ -105,7 +105,8 @@ int prepare_copy() {
 }
 
 int save_file() {
-  // The file is about to be replaced, and was saved when it was written.
+  // While the temporary file exists, this sync is of the old postgresql.auto.conf, which is about to be replaced. Its
+  // contents were already saved when it was written.
   if (REAL(access)(kTemporary, F_OK) == 0) return 0;
   std::string content, copy;
   if (!read_file(kFile, content)) return -1;
@@ -117,7 +118,8 @@ int save_file() {
 }  // namespace
 
 bool sync_system_settings(int fd, int& result) {
-  // A read-only endpoint has no auxiliary key, and its agent would never read the saved settings.
+  // auxiliary_ready is 0 on a read-only endpoint. Nothing is saved there, because its agent would never read the saved
+  // settings.
   if (g_process.arena.header().auxiliary_ready.load() == 0) return false;
   const int saved_errno = errno;
   char link[64], target[4096];
