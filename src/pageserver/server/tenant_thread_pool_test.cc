@@ -9,7 +9,7 @@ namespace helium::pageserver {
 namespace {
 
 TEST(TenantThreadPool, TenantsAreServedRoundRobinRegardlessOfQueueLength) {
-  std::string compaction_request;
+  std::string run_order;
   std::atomic<int> done{0};
   // Each task locks this. The test holds it while submitting, so that no task finishes before all are queued.
   Mutex gate;
@@ -19,13 +19,13 @@ TEST(TenantThreadPool, TenantsAreServedRoundRobinRegardlessOfQueueLength) {
     for (const uint8_t tenant : std::string("aaaaabbc")) {
       pool.submit(TenantId{{tenant}}, [&, tenant] {
         const MutexLock passed(gate);
-        compaction_request += static_cast<char>(tenant);
+        run_order += static_cast<char>(tenant);
         ++done;
       });
     }
   }
   ASSERT_TRUE(eventually([&] { return done == 8; }));
-  EXPECT_EQ(compaction_request, "abcabaaa");
+  EXPECT_EQ(run_order, "abcabaaa");
 }
 
 TEST(TenantThreadPool, ATenantWhoseWorkHangsLeavesThreadsToOthers) {
