@@ -50,7 +50,8 @@ class PendingAuthLimiter {
 
   const size_t max_connections_;
   Mutex mutex_;
-  // The eviction callbacks, by address and then by order of arrival.
+  // Callbacks that close unauthenticated connections, by client network (IPv4 address or IPv6 /64) and order of
+  // arrival.
   std::map<wire::IpAddress, std::map<uint64_t, std::function<void()>>> connections_ GUARDED_BY(mutex_);
   size_t connection_count_ GUARDED_BY(mutex_) = 0;
   uint64_t last_id_ GUARDED_BY(mutex_) = 0;

@@ -53,13 +53,14 @@ def test_mutexes_are_of_the_type_that_the_compiler_checks():
 
 
 def test_every_member_mutex_says_what_it_guards():
-    """A mutex appears in a GUARDED_BY, or the comment at its declaration says which activity it "Serializes"."""
+    """A mutex appears in a GUARDED_BY, or its comment says which activity it "Serializes" or that it "protects no data"."""
     undocumented = []
     for path, text in cpp_files().items():
         if not path.startswith("src/") or is_test_code(path):
             continue
         for found in re.finditer(r"((?:^ *//.*\n)*)^ *(?:mutable )?Mutex (\w+)(.*)", text, re.M):
             comments, name = found[1] + found[3], found[2]
-            if "Serializes" not in comments and not re.search(rf"GUARDED_BY\([^()]*\b{name}\)", text):
+            is_explained = "Serializes" in comments or "protects no data" in comments
+            if not is_explained and not re.search(rf"GUARDED_BY\([^()]*\b{name}\)", text):
                 undocumented.append(f"{path}:{line_of(text, found.start(2))}: {name}")
     assert undocumented == []

@@ -217,7 +217,7 @@ class CopiedRevmaps : public CopiedMapsTest {
     record.block(0, 1);
     note(record, predates_wal);
   }
-  // Returns the number of unknown bytes in the entry of `range`.
+  // Returns how many bytes of the BRIN revmap entry for `range` cannot be derived from WAL.
   size_t unknown_bytes(uint32_t range) const {
     const PageBytes unknown = unknown_of(revmap());
     const auto entry = std::span(unknown).subspan(pg::kPageHeaderSize + 6 * range, 6);

@@ -99,7 +99,8 @@ Status TenantStore::reopen_subtrees(std::set<TimelineId> roots, const OnReplaced
   for (const TimelineId& id : subtrees_of(std::move(roots), members())) (void)reopen(id, std::nullopt);
   on_replaced();
   const Status attached = attach(AttachMode::kOnlyIfOwner);
-  on_replaced();  // attach() may have reloaded all stores
+  // attach() may have replaced the timeline stores again. Notify the caller, because the old stores no longer flush.
+  on_replaced();
   return attached;
 }
 
