@@ -419,7 +419,7 @@ def test_start_restarts_the_endpoints_that_were_running(cluster):
         registration = endpoint.dir / "endpoint.json"
         registration.write_text(re.sub('"wanted": "[a-z]*"', f'"wanted": "{wanted}"', registration.read_text()))
     for command in (["endpoint", "start", "--all"], ["start"]):
-        assert "endpoint two is not started: main serves branch 'main'" in cluster.helium(*command)
+        assert "endpoint two is not started, because main serves branch 'main'" in cluster.helium(*command)
     assert "endpoint 'main' serves branch 'main'" in cluster.expect_error("endpoint", "restart", "two")
     assert one.status()["postgres_pid"] == postgres
     assert two.branch == "main"

@@ -196,7 +196,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
           primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
         const auto serving = std::ranges::find_if(primaries, &RunningPrimary::is_serving);
         if (serving != primaries.end() && if_in_use == IfBranchInUse::kSkip) {
-          print_line("endpoint {} is left alone: {} serves branch '{}'", name, serving->endpoint.name,
+          print_line("endpoint {} is not started, because {} serves branch '{}'", name, serving->endpoint.name,
                      endpoint.branch_name);
           return {};
         }
