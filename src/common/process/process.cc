@@ -344,9 +344,10 @@ std::optional<pid_t> running_pid(const fs::path& pid_file) {
     if (!pid) return std::nullopt;
     const std::optional<ProcessStat> stat = read_stat(*pid);
     if (!stat || stat->has_ended()) return std::nullopt;
-    if (!lock_owner && !matches_identity_file(pid_file, *pid, *stat)) return std::nullopt;
+    const bool is_identified = lock_owner || matches_identity_file(pid_file, *pid, *stat);
+    // A process that exits loses its lock before it has closed its sockets, so wait for it even if it holds no lock.
     const bool is_dying = stat->is_exiting() || is_being_killed(*pid);
-    if (!is_dying || std::chrono::steady_clock::now() >= deadline) return pid;
+    if (!is_dying || std::chrono::steady_clock::now() >= deadline) return is_identified ? pid : std::nullopt;
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
   }
 }

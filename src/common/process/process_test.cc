@@ -90,6 +90,28 @@ TEST_F(ProcessTest, IsFoundThoughItsStarterWasKilled) {
   EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(5)));
 }
 
+// Goal: a process that has lost its lock but is still exiting is waited for, because it may still hold its ports.
+// Method: the main thread of a child exits, and another thread delays the end of the process.
+TEST_F(ProcessTest, AnExitingDaemonIsWaitedForAfterItHasLostItsLock) {
+  constexpr const char* kProgram = R"python(
+import ctypes, os, threading, time
+def finish():
+    while "State:\tZ" not in open(f"/proc/{os.getpid()}/status").read():
+        time.sleep(0.001)
+    os.closerange(3, 65536)
+    open("unlocked", "w").close()
+    time.sleep(0.3)
+    os._exit(0)
+threading.Thread(target=finish).start()
+ctypes.CDLL(None).pthread_exit(None))python";
+  const Result<pid_t> pid = spawn_daemon({"/usr/bin/python3", "-c", kProgram}, files_);
+  ASSERT_TRUE(pid);
+  while (!fs::exists(dir_ / "unlocked") && !has_exited(*pid)) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  ASSERT_TRUE(fs::exists(dir_ / "unlocked"));
+  EXPECT_TRUE(wait_until_stopped(files_.pid_file, std::chrono::seconds(30)));
+  EXPECT_TRUE(has_exited(*pid));
+}
+
 TEST_F(ProcessTest, ASecondDaemonWithTheSamePidFileIsRefused) {
   const Result<pid_t> first = spawn_daemon({"/bin/sleep", "60"}, files_);
   ASSERT_TRUE(first);
