@@ -4,6 +4,7 @@ find_package(prometheus-cpp REQUIRED)
 pkg_check_modules(LIBIDN REQUIRED IMPORTED_TARGET libidn)
 add_component(proxy DEPS base io auth wire http
               LIBS Boost::headers OpenSSL::SSL PkgConfig::LIBIDN prometheus-cpp::core nlohmann_json::nlohmann_json
-              FUZZED session/greeting.cc session/traffic.cc WAITS)
+              NO_UNITY web/http_message.cc
+              FUZZED session/greeting.cc session/proxy_header.cc session/traffic.cc web/websocket.cc WAITS)
 target_compile_options(proxy PRIVATE ${HELIUM_BARELY_OPTIMIZED})  # most time is spent in the kernel and OpenSSL
 add_daemon(helium_proxy main.cc DEPS proxy)

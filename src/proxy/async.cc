@@ -5,6 +5,14 @@
 #include "common/base/log.h"
 
 namespace helium::proxy {
+namespace {
+
+Task<> call(const std::function<void()>& work) {
+  work();
+  co_return;
+}
+
+}  // namespace
 
 void spawn(asio::io_context& io, Task<> task) {
   asio::co_spawn(io, std::move(task), [](const std::exception_ptr& exception) {
@@ -19,6 +27,15 @@ void spawn(asio::io_context& io, Task<> task) {
 Task<> sleep_for(Clock::duration duration) {
   Signal never_notified;
   co_await never_notified.wait(Clock::now() + duration);
+}
+
+Task<> run_on(asio::io_context& other, Task<> task) {
+  co_await asio::co_spawn(other, std::move(task), asio::use_awaitable);
+}
+
+Task<> call_on(asio::io_context& other, const std::function<void()>& work) {
+  Task<> task = call(work);
+  co_await run_on(other, std::move(task));
 }
 
 Task<> Signal::wait(Clock::time_point deadline) {

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <chrono>
+#include <functional>
 #include <list>
 #include <utility>
 // Boost's headers need <utility> to be included first.
@@ -30,6 +31,10 @@ inline constexpr Clock::time_point kNever = Clock::time_point::max();
 // Starts a task on `io`. Safe from any thread. An exception is logged and ends only that task.
 void spawn(asio::io_context& io, Task<> task);
 Task<> sleep_for(Clock::duration duration);
+// Calls `work` on the thread of `other`, and resumes when it has returned. An exception is passed on to the caller.
+Task<> call_on(asio::io_context& other, const std::function<void()>& work);
+// Like call_on(), but for a task.
+Task<> run_on(asio::io_context& other, Task<> task);
 
 // A condition variable for coroutines. A waiter must check its condition again after it wakes up.
 class Signal {

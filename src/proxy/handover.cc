@@ -8,7 +8,7 @@
 namespace helium::proxy {
 namespace {
 
-// A message of one byte that carries one file descriptor.
+// A message of one byte that carries one file descriptor. The byte is 1 if the HTTPS socket comes next.
 struct FdMessage {
   char byte = 0;
   iovec part{&byte, 1};
@@ -16,10 +16,9 @@ struct FdMessage {
   msghdr message{.msg_iov = &part, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof(control)};
 };
 
-}  // namespace
-
-Status send_listener(const Fd& successor, const Fd& listener) {
+Status send_listener(const Fd& successor, const Fd& listener, bool https_follows = false) {
   FdMessage envelope;
+  envelope.byte = https_follows;
   cmsghdr* const header = CMSG_FIRSTHDR(&envelope.message);
   header->cmsg_len = CMSG_LEN(sizeof(int));
   header->cmsg_level = SOL_SOCKET;
@@ -30,7 +29,7 @@ Status send_listener(const Fd& successor, const Fd& listener) {
   return {};
 }
 
-Result<Fd> receive_listener(const Fd& predecessor) {
+Result<Fd> receive_listener(const Fd& predecessor, bool& https_follows) {
   constexpr int kTimeoutMs = 20'000;
   pollfd readable{predecessor.get(), POLLIN, 0};
   FdMessage envelope;
@@ -39,7 +38,27 @@ Result<Fd> receive_listener(const Fd& predecessor) {
     return fail(ErrorCode::kUnavailable, "the running proxy did not hand over its listening socket",
                 "Stop the running proxy, then start the new one.");
   }
+  https_follows = envelope.byte != 0;
   return Fd(load<int>(CMSG_DATA(CMSG_FIRSTHDR(&envelope.message))));
+}
+
+}  // namespace
+
+Status send_listeners(const Fd& successor, const ListeningSockets& sockets) {
+  HELIUM_TRY(send_listener(successor, sockets.clients));
+  HELIUM_TRY(send_listener(successor, sockets.successors, static_cast<bool>(sockets.https)));
+  return sockets.https ? send_listener(successor, sockets.https) : Status();
+}
+
+Result<ListeningSockets> receive_listeners(const Fd& predecessor) {
+  ListeningSockets sockets;
+  bool https_follows = false;
+  HELIUM_ASSIGN(sockets.clients, receive_listener(predecessor, https_follows));
+  HELIUM_ASSIGN(sockets.successors, receive_listener(predecessor, https_follows));
+  if (https_follows) {
+    HELIUM_ASSIGN(sockets.https, receive_listener(predecessor, https_follows));
+  }
+  return sockets;
 }
 
 void send_handover_message(const Fd& predecessor, std::string_view message) {

@@ -2,7 +2,7 @@
 // replaces it (the successor), so that no connection is refused or dropped:
 //
 //   1. The successor connects to the handover socket.
-//   2. The predecessor frees its HTTP port and sends the listening socket.
+//   2. The predecessor frees its HTTP port and sends its listening sockets.
 //   3. The successor starts to serve and sends "taken".
 //   4. The predecessor stops accepting clients and drains its sessions.
 //   5. The successor forwards cancel keys that it does not know, and sends "stop" when it stops.
@@ -25,8 +25,12 @@ namespace helium::proxy {
 inline constexpr const char* kHandoverSocket = "handover.sock";
 inline constexpr std::string_view kTakenMessage = "\xfftaken  ", kStopMessage = "\xffstop   ";
 
-Status send_listener(const Fd& successor, const Fd& listener);
-Result<Fd> receive_listener(const Fd& predecessor);  // waits for up to 20 seconds
+// The predecessor sends the socket for clients, the handover socket, and then the HTTPS socket if it has one.
+struct ListeningSockets {
+  Fd clients, successors, https;
+};
+Status send_listeners(const Fd& successor, const ListeningSockets& sockets);
+Result<ListeningSockets> receive_listeners(const Fd& predecessor);  // waits for up to 20 seconds for each socket
 
 // Sends "taken", "stop" or a cancel key to the old proxy. Does nothing if there is no predecessor or its socket buffer
 // is full.

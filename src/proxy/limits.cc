@@ -124,4 +124,26 @@ size_t PasswordThrottle::entry_count() {
   return counts_.size() + authenticated_.size();
 }
 
+MemoryBudget::Share::~Share() {
+  if (counted_ == 0) return;
+  const MutexLock lock(budget_.mutex_);
+  budget_.used_ -= counted_;
+  if ((budget_.used_by_owner_[owner_] -= counted_) == 0) budget_.used_by_owner_.erase(owner_);
+}
+
+bool MemoryBudget::Share::grow(size_t bytes) {
+  if (size_ + bytes > kFreeBytes) {
+    const size_t more = size_ + bytes - kFreeBytes - counted_;
+    const MutexLock lock(budget_.mutex_);
+    const auto found = budget_.used_by_owner_.find(owner_);
+    const size_t owned = found == budget_.used_by_owner_.end() ? 0 : found->second;
+    if (budget_.used_ + more > budget_.limit_ || owned + more > budget_.limit_ / 4) return false;
+    budget_.used_ += more;
+    budget_.used_by_owner_[owner_] += more;
+    counted_ += more;
+  }
+  size_ += bytes;
+  return true;
+}
+
 }  // namespace helium::proxy

@@ -1,5 +1,5 @@
-// Limits for unauthenticated clients: the number of their connections and of their password guesses. The classes do no
-// I/O and are safe from any thread.
+// Limits for unauthenticated clients: the number of their connections and of their password guesses. There is also a
+// limit for the memory of HTTP requests. The classes do no I/O and are safe from any thread.
 // An IPv6 /64 network counts as one address, because a client normally controls all of it.
 
 #pragma once
@@ -9,6 +9,7 @@
 #include <map>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "common/base/threads/mutex.h"
 #include "common/wire/route.h"
@@ -22,6 +23,8 @@ struct Limits {
   uint32_t login_seconds = 15;     // timeout for the startup packet, and again for the password exchange
   uint32_t wait_seconds = 30;      // how long a client waits for an endpoint to start or to have a free connection
   bool allows_superusers = false;  // roles that are superusers, or members of one, may log in
+  uint32_t http_megabytes = 256;   // memory for the bodies of all HTTP requests and responses
+  std::vector<wire::IpRange> load_balancers;  // peers whose connections begin with a PROXY header
 };
 
 bool is_loopback(const wire::IpAddress& address);
@@ -80,6 +83,33 @@ class RoleLookupLimiter {
   const size_t per_endpoint_;
   Mutex mutex_;
   std::map<std::string, size_t> counts_ GUARDED_BY(mutex_);
+};
+
+// Limits the memory of HTTP bodies. One owner, such as an endpoint, can use at most a quarter of the budget. The first
+// kFreeBytes of each share are not counted, so large requests never cause a small one to be refused.
+class MemoryBudget {
+ public:
+  static constexpr size_t kFreeBytes = 128 << 10;
+  explicit MemoryBudget(size_t bytes) : limit_(bytes) {}
+
+  class Share {
+   public:
+    Share(MemoryBudget& budget, std::string owner) : budget_(budget), owner_(std::move(owner)) {}
+    ~Share();
+    Share(const Share&) = delete;
+    bool grow(size_t bytes);  // returns false, and changes nothing, if that would exceed a limit
+
+   private:
+    MemoryBudget& budget_;
+    const std::string owner_;
+    size_t size_ = 0, counted_ = 0;
+  };
+
+ private:
+  const size_t limit_;
+  Mutex mutex_;
+  size_t used_ GUARDED_BY(mutex_) = 0;
+  std::map<std::string, size_t> used_by_owner_ GUARDED_BY(mutex_);
 };
 
 // Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.

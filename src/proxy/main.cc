@@ -15,9 +15,14 @@ namespace {
 
 using namespace helium;
 
-Status run(proxy::ProxyOptions options, const std::string& listen, const std::string& listen_http) {
+Status run(proxy::ProxyOptions options, const std::string& listen, const std::string& listen_http,
+           const std::vector<std::string>& load_balancers) {
   HELIUM_ASSIGN(options.address, parse_host_port(listen));
   HELIUM_ASSIGN(options.http_address, parse_host_port(listen_http));
+  for (const std::string& text : load_balancers) {
+    HELIUM_ASSIGN(const wire::IpRange range, wire::parse_ip_range(text));
+    options.limits.load_balancers.push_back(range);
+  }
   return proxy::run_proxy(options);
 }
 
@@ -30,12 +35,16 @@ int main(int argc, char** argv) {
   proxy::ProxyOptions options;
   options.threads = std::clamp(std::thread::hardware_concurrency() / 2, 1u, 8u);
   std::string dir, listen, listen_http;
+  std::vector<std::string> load_balancers;
   ClusterIdentity cluster;
 
   CLI::App app("Helium's proxy. It terminates TLS, authenticates clients and wakes suspended endpoints.");
   app.add_option("--dir", dir, "Cluster directory")->required()->check(CLI::ExistingDirectory);
   app.add_option("--listen", listen, "HOST:PORT on which to accept PostgreSQL clients")->required();
   app.add_option("--listen-http", listen_http, "HOST:PORT on which to serve /metrics and /v1/status")->required();
+  app.add_option("--https-port", options.https_port, "A second port on which to accept clients, usually 443");
+  app.add_option("--load-balancer", load_balancers,
+                 "Address, network or range of load balancers, whose connections must begin with a PROXY header");
   app.add_option("--cluster-id", cluster.id, "Cluster id. Processes of other clusters are refused");
   app.add_option("--cluster-folder", cluster.dir, "Cluster directory to report to other processes");
   app.add_flag("--take-over", options.takes_over,
@@ -62,12 +71,15 @@ int main(int argc, char** argv) {
                     "Timeout for a client's startup packet, and again for its password exchange");
   add_number_option("wait-seconds", options.limits.wait_seconds,
                     "How long a client waits for its endpoint to start or to have a free connection slot");
+  add_number_option("http-megabytes", options.limits.http_megabytes,
+                    "Memory for the bodies of HTTP requests and responses. One endpoint can use a quarter of it");
   add_number_option("drain-seconds", options.drain_seconds,
                     "How long sessions may continue after a new proxy has taken over");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(cluster);
   options.cluster = dir;
 
-  std::fprintf(stderr, "helium_proxy: %s\n", run(options, listen, listen_http).error().full_text().c_str());
+  std::fprintf(stderr, "helium_proxy: %s\n",
+               run(options, listen, listen_http, load_balancers).error().full_text().c_str());
   return 1;
 }

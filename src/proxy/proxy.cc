@@ -22,21 +22,26 @@
 #include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
 #include "proxy/handover.h"
-#include "proxy/session/session.h"
+#include "proxy/session/connection.h"
 
 namespace helium::proxy {
 namespace {
 
 // The sockets that are opened before root privileges are dropped.
-struct Listeners {
-  Fd clients;
-  Fd successors;
+struct Listeners : ListeningSockets {
   Fd predecessor;  // invalid if there is no predecessor
 };
 
 Result<Bytes> load_or_create_secret(const std::filesystem::path& path) {
   if (::access(path.c_str(), F_OK) != 0) HELIUM_TRY(write_durable(path, auth::random_bytes(32)));
   return read_file(path);
+}
+
+Result<Fd> listen_for_clients(const HostPort& address) {
+  HELIUM_ASSIGN(Fd listener, tcp_listen(address));
+  if (::listen(listener.get(), SOMAXCONN) != 0 || ::fcntl(listener.get(), F_SETFL, O_NONBLOCK) != 0)
+    return fail_errno("listen for clients", errno);
+  return listener;
 }
 
 // Opens the listening sockets, or receives them from the running proxy. A successor receives the handover socket too,
@@ -46,17 +51,19 @@ Result<Listeners> open_listeners(const ProxyOptions& options, const Fd& dir) {
   if (Result<Fd> predecessor = options.takes_over ? connect_in(dir, kHandoverSocket) : Fd();
       predecessor && *predecessor) {
     listeners.predecessor = std::move(*predecessor);
-    HELIUM_ASSIGN(listeners.clients, receive_listener(listeners.predecessor));
-    HELIUM_ASSIGN(listeners.successors, receive_listener(listeners.predecessor));
-    if (local_port(listeners.clients) == options.address.port) return listeners;
-    return fail(ErrorCode::kInvalid, "could not take over from the running proxy: it listens on a different port",
-                "Stop the running proxy, then start the new one.");
+    HELIUM_ASSIGN(static_cast<ListeningSockets&>(listeners), receive_listeners(listeners.predecessor));
+    if (local_port(listeners.clients) != options.address.port) {
+      return fail(ErrorCode::kInvalid, "could not take over from the running proxy: it listens on a different port",
+                  "Stop the running proxy, then start the new one.");
+    }
+  } else {
+    HELIUM_ASSIGN(listeners.clients, listen_for_clients(options.address));
+    HELIUM_ASSIGN(listeners.successors, listen_in(dir, kHandoverSocket));
   }
-  HELIUM_ASSIGN(listeners.clients, tcp_listen(options.address));
-  if (::listen(listeners.clients.get(), SOMAXCONN) != 0 || ::fcntl(listeners.clients.get(), F_SETFL, O_NONBLOCK) != 0) {
-    return fail_errno("listen for clients", errno);
+  if (listeners.https && local_port(listeners.https) != options.https_port) listeners.https.reset();
+  if (!listeners.https && options.https_port != 0) {
+    HELIUM_ASSIGN(listeners.https, listen_for_clients({options.address.host, options.https_port}));
   }
-  HELIUM_ASSIGN(listeners.successors, listen_in(dir, kHandoverSocket));
   return listeners;
 }
 
@@ -130,17 +137,19 @@ class Proxy {
     pollfd fds[] = {{signals_.get(), POLLIN, 0},
                     {listeners_.clients.get(), POLLIN, 0},
                     {successor_ ? successor_.get() : listeners_.successors.get(), POLLIN, 0},
-                    {has_predecessor_ ? listeners_.predecessor.get() : -1, POLLIN, 0}};
+                    {has_predecessor_ ? listeners_.predecessor.get() : -1, POLLIN, 0},
+                    {listeners_.https.get(), POLLIN, 0}};
     if (::poll(fds, std::size(fds), kPollTimeoutMs) <= 0) return;
     if (fds[0].revents != 0) stop_reason_ = "received a stop signal";
-    if (fds[1].revents != 0) accept_client();
+    if (fds[1].revents != 0) accept_client(listeners_.clients);
+    if (fds[4].revents != 0) accept_client(listeners_.https);
     if (fds[2].revents != 0) successor_ ? handle_successor_message() : accept_successor();
     if (fds[3].revents != 0) has_predecessor_ = false;
   }
 
-  void accept_client() try {
-    if (Fd socket = accept_nonblocking(listeners_.clients)) {
-      start_session(workers_[accepted_++ % workers_.size()], std::move(socket));
+  void accept_client(const Fd& listener) try {
+    if (Fd socket = accept_nonblocking(listener)) {
+      start_connection(workers_[accepted_++ % workers_.size()], std::move(socket));
       backoff_.succeeded("proxy");
     } else if (errno != EAGAIN && errno != ECONNABORTED) {
       backoff_.failed("proxy", fail_errno("accept", errno).error());
@@ -153,8 +162,7 @@ class Proxy {
     successor_ = accept_nonblocking(listeners_.successors);
     if (!successor_) return backoff_.failed("handover", fail_errno("accept", errno).error());
     http_.reset();
-    if (!send_listener(successor_, listeners_.clients) || !send_listener(successor_, listeners_.successors))
-      shutdown_socket(successor_);
+    if (!send_listeners(successor_, listeners_)) shutdown_socket(successor_);
   }
 
   void handle_successor_message() {
@@ -168,6 +176,8 @@ class Proxy {
     } else if (message == kTakenMessage) {
       listeners_.clients.reset();
       listeners_.successors.reset();
+      listeners_.https.reset();
+      shared_.is_draining = true;
       drain_deadline_ = Clock::now() + std::chrono::seconds(options_.drain_seconds);
       log::info("a new proxy has taken over; draining sessions", {{"pid", ::getpid()}});
     } else if (message == kStopMessage) {
@@ -209,7 +219,11 @@ Status run_proxy(const ProxyOptions& options) {
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_ASSIGN(Listeners listeners, open_listeners(options, dir));
 
-  Shared shared{options.limits, std::move(tls), std::move(secret), std::move(directory),
+  Shared shared{options.limits,
+                options.domain,
+                std::move(tls),
+                std::move(secret),
+                std::move(directory),
                 [&listeners](const std::string& key) {
                   // Forward an unknown cancel key to the previous proxy. An unauthenticated client chose the key, so
                   // drop any key that could be mistaken for the "stop" or "taken" message.

@@ -14,6 +14,7 @@ namespace helium::proxy {
 struct ProxyOptions {
   std::filesystem::path cluster;
   HostPort address, http_address;
+  uint16_t https_port = 0;  // a second port on the host of `address`, which serves the same protocols; 0 if none
   std::string domain = "helium.localhost";
   std::string certificate, key;  // file paths; if empty, the proxy's own CA issues a certificate
   bool takes_over = false;

@@ -1,7 +1,8 @@
-// The state that all workers of a proxy share. Each member is constant or has its own lock.
+// The state that all workers of a proxy share. Each member is constant, is atomic or has its own lock.
 
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <functional>
 
@@ -9,12 +10,14 @@
 #include "proxy/routing/directory.h"
 #include "proxy/limits.h"
 #include "proxy/metrics.h"
+#include "proxy/session/key_cache.h"
 #include "proxy/session/tls.h"
 
 namespace helium::proxy {
 
 struct Shared {
   const Limits limits;
+  const std::string domain;
   const Tls tls;
   const Bytes secret;  // used to derive mock salts for roles that do not exist
   const Directory directory;
@@ -22,9 +25,13 @@ struct Shared {
   PendingAuthLimiter pending_auth{limits.max_unauthenticated};
   RoleLookupLimiter role_lookups{limits.max_unauthenticated};
   PasswordThrottle password_throttle{limits.guesses_per_minute};
+  KeyCache key_cache;
+  MemoryBudget http_memory{size_t{limits.http_megabytes} << 20};
   CancelKeys cancel_keys;
   Metrics metrics;
+  std::atomic<bool> is_draining = false;  // a new proxy has taken over
 
+  std::chrono::seconds login_timeout() const { return std::chrono::seconds(limits.login_seconds); }
   std::chrono::seconds wait_timeout() const { return std::chrono::seconds(limits.wait_seconds); }
 };
 

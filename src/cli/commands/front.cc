@@ -252,6 +252,10 @@ void add_front_options(CLI::App* init, state::ClusterConfig& config) {
   };
   add("--api", config.control.listen, "the API");
   add("--proxy", config.proxy.listen, "the proxy");
+  init->add_option("--https-port", config.proxy.https_port,
+                   "A second port of the proxy. Neon's serverless driver connects to port 443 unless it is configured "
+                   "otherwise. Default: none.")
+      ->check(CLI::Range(1, 65534).description("PORT"));
   not_empty(init->add_option("--domain", config.proxy.domain,
                              "DNS domain of the endpoints. The host name of an endpoint is "
                              "ID.DOMAIN."))

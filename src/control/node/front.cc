@@ -34,6 +34,12 @@ std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
   if (!config.tls_cert.empty())
     proxy.arguments.insert(proxy.arguments.end(), {"--tls-cert", config.tls_cert, "--tls-key", config.tls_key});
   if (config.allow_superusers) proxy.arguments.push_back("--allow-superusers");
+  if (config.https_port != 0) {
+    proxy.arguments.insert(proxy.arguments.end(), {"--https-port", std::to_string(config.https_port)});
+    proxy.ports.push_back({{config.listen.host, config.https_port}, "proxy's HTTPS"});
+  }
+  for (const std::string& range : config.load_balancers)
+    proxy.arguments.insert(proxy.arguments.end(), {"--load-balancer", range});
   daemons.push_back(std::move(proxy));
   return daemons;
 }

@@ -14,7 +14,8 @@ namespace helium::state {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max,
                                                 endpoints_max)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
+                                                https_port, load_balancers)
 
 namespace {
 
@@ -314,6 +315,7 @@ std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig&
     if (front.are_chosen)
       ports.insert(ports.end(), {{front.port, name}, {front.http_port, fmt::format("{}'s metrics", name)}});
   }
+  if (config.proxy.https_port != 0) ports.emplace_back(config.proxy.https_port, "the proxy's HTTPS");
   return ports;
 }
 

@@ -155,6 +155,8 @@ struct ProxyConfig {
   std::string domain = "helium.localhost";  // An endpoint's host name is ID.DOMAIN.
   std::string tls_cert, tls_key;            // If empty, the proxy generates its own certificate.
   bool allow_superusers = false;            // Whether superusers other than cloud_admin may log in through the proxy.
+  uint16_t https_port = 0;                  // A second port for clients that cannot choose one, or 0.
+  std::vector<std::string> load_balancers;  // The addresses, networks and ranges that send a PROXY header.
   friend bool operator==(const ProxyConfig&, const ProxyConfig&) = default;
 };
 

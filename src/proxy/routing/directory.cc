@@ -55,6 +55,6 @@ std::optional<wire::LinkRole> Directory::saved_role(const wire::Route& route, co
   return copy ? wire::find_in_roles_copy(*copy, route.timeline, hex_name) : std::nullopt;
 }
 
-Result<Fd> Directory::connect_to_control() const { return connect_in(routes_, wire::kWakeSocket); }
+Result<Fd> Directory::connect_to_control(const char* socket_name) const { return connect_in(routes_, socket_name); }
 
 }  // namespace helium::proxy

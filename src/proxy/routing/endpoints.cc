@@ -2,10 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
-
 #include "common/base/log.h"
 #include "common/io/unix_socket.h"
+#include "proxy/routing/control_request.h"
 
 namespace helium::proxy {
 namespace {
@@ -18,20 +17,7 @@ constexpr std::chrono::milliseconds kPendingPollInterval{100};
 constexpr ptrdiff_t kMaxPointsInTimeStarting = 8;
 
 std::string wake_request(const Target& target) {
-  const std::string body =
-      fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
-  return fmt::format("POST /wake HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}",
-                     body.size(), body);
-}
-
-Result<std::string> parse_wake_response(const std::string& response) {
-  const nlohmann::json body =
-      nlohmann::json::parse(response.substr(std::min(response.find("\r\n\r\n"), response.size())), nullptr, false);
-  if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane did not respond");
-  if (response.starts_with("HTTP/1.1 200")) return body.value("folder", "");
-  // 423 means that an operation has locked the endpoint, which is retryable.
-  const bool is_final = response.starts_with("HTTP/1.1 4") && !response.starts_with("HTTP/1.1 423");
-  return fail(is_final ? ErrorCode::kInvalid : ErrorCode::kUnavailable, body.value("message", ""));
+  return fmt::format(R"({{"id":"{}","lsn":"{}","timestamp":"{}"}})", target.id, target.lsn, target.timestamp);
 }
 
 }  // namespace
@@ -117,17 +103,9 @@ Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_poin
 
 Task<> Endpoints::send_wake_request(std::string request, std::shared_ptr<Wake> wake) {
   const Clock::time_point start_time = Clock::now();
-  std::string response;
-  if (Result<Fd> socket = shared_.directory.connect_to_control()) {
-    Stream control(io_, std::move(*socket));
-    control.set_deadline(start_time + 2 * shared_.wait_timeout());
-    for (bool is_connected = co_await control.write(request); is_connected;) {
-      const std::string_view bytes = co_await control.read_some();
-      response += bytes;
-      is_connected = !bytes.empty();
-    }
-  }
-  wake->dir = parse_wake_response(response);
+  const Clock::time_point deadline = start_time + 2 * shared_.wait_timeout();
+  Result<ControlResponse> response = co_await post_to_control(io_, shared_.directory, "/wake", request, deadline);
+  wake->dir = response ? Result<std::string>((*response)["folder"]) : std::unexpected(response.error());
   if (wake->dir)
     shared_.metrics.wake_seconds.Observe(std::chrono::duration<double>(Clock::now() - start_time).count());
   else if (wake->dir.error().code != ErrorCode::kInvalid)

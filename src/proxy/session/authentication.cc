@@ -1,63 +1,70 @@
 #include "proxy/session/authentication.h"
 
 #include <fmt/format.h>
-#include <sys/socket.h>
-
-#include <atomic>
-#include <boost/asio/post.hpp>
-#include <ctime>
 
 #include "common/auth/random.h"
-#include "common/base/log.h"
 #include "common/wire/pgwire.h"
+#include "proxy/routing/control_request.h"
+#include "proxy/session/password_check.h"
 
 namespace helium::proxy {
 namespace {
 
 constexpr size_t kPasswordMessageBytes = 2048;
-// Limits the hashing work for a cleartext password, because tenants choose the iteration count.
-constexpr uint32_t kMaxCleartextIterations = 100'000;
-constexpr size_t kMaxHashesWaiting = 256;
+constexpr std::string_view kTicketPrefix = "ticket=";
+
+bool is_well_formed_ticket(std::string_view ticket) {
+  return ticket.size() <= 200 &&
+         ticket.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-") == ticket.npos;
+}
+
+// Returns the greeting of a client that has asked for what its ticket grants. Only the settings are taken from the
+// client's own greeting. A default ends a forgotten transaction, which would keep the endpoint awake.
+ClientResult<Greeting> greeting_for_ticket(const Greeting& own, ControlResponse& ticket) {
+  StartupParameters parameters{{"idle_in_transaction_session_timeout", "5min"}};
+  std::string options = "endpoint=" + ticket["id"];
+  if (!ticket["lsn"].empty()) options += " neon_lsn:" + ticket["lsn"];
+  if (!ticket["timestamp"].empty()) options += " neon_timestamp:" + ticket["timestamp"];
+  for (const auto& [name, value] : own.parameters) {
+    if (name == "options")
+      options += " " + value;
+    else if (name != "database" && name != "replication")
+      parameters.emplace_back(name, value);
+  }
+  parameters.insert(parameters.end(),
+                    {{"user", ticket["role"]}, {"database", ticket["database"]}, {"options", options}});
+  return read_greeting("", own.minor_version, parameters);
+}
 
 class Authentication {
  public:
-  Authentication(Worker& worker, Stream& stream, Client& client)
+  Authentication(Worker& worker, Connection& connection, Client& client)
       : worker_(worker),
         shared_(worker.shared),
-        stream_(stream),
+        connection_(connection),
+        stream_(connection.stream),
         client_(client),
         target_(client.greeting.target),
-        pending_auth_slot_(shared_.pending_auth, client.address, [this, descriptor = stream.descriptor()] {
-          shared_.metrics.evictions.Increment();
-          is_evicted_ = true;
-          ::shutdown(descriptor, SHUT_RDWR);
-        }) {}
+        check_(worker, connection, client) {}
 
   Task<ClientResult<void>> run() {
-    restart_login_timeout();
     HELIUM_CO_ASSIGN(client_.greeting, co_await read_startup());
     if (!stream_.has_tls() && !is_loopback(client_.address))
       co_return refuse(kNotAuthorized, "TLS is required", "Connect with sslmode=require.");
     const Bytes negotiation = negotiate(client_.greeting, pg_version());
     co_await stream_.write(as_text(negotiation));
-    if (target_.id.empty()) {
+    if (target_.id.empty() || stream_.is_websocket()) {
       HELIUM_CO_TRY(co_await authenticate_with_cleartext());
     } else {
       HELIUM_CO_TRY(co_await authenticate_with_scram());
     }
-    shared_.password_throttle.record_success(Clock::now(), attempt());
-    if (client_.role_oid != 0) co_return ClientResult<void>();
-    // The password is correct, but the role may not log in. Send the same messages as PostgreSQL would, so that such a
-    // role cannot wake the endpoint.
-    co_await send_auth_message(kAuthOk, "");
-    co_return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
+    const ClientResult<void> accepted = check_.accept();
+    // If the password is correct but the role may not log in, send the same messages as PostgreSQL would.
+    if (!accepted) co_await send_auth_message(kAuthOk, "");
+    co_return accepted;
   }
 
  private:
-  void restart_login_timeout() {
-    stream_.set_deadline(Clock::now() + std::chrono::seconds(shared_.limits.login_seconds));
-  }
-
   // Returns the endpoint's PostgreSQL major version, for negotiating the protocol version. Returns 0 if the client
   // requested protocol 3.0, which needs no negotiation, if the endpoint does not exist, or if the client has not named
   // its endpoint yet (it may do so in its password).
@@ -68,13 +75,7 @@ class Authentication {
 
   Task<ClientResult<Greeting>> read_startup() {
     using enum wire::StartupKind;
-    const bool is_direct = co_await stream_.begins_with_tls();
-    if (is_direct) {
-      HELIUM_CO_TRY(co_await stream_.accept_tls(shared_.tls));
-      if (!stream_.has_alpn())
-        co_return refuse(kProtocolViolation, "a direct TLS connection requires the ALPN protocol \"postgresql\"");
-    }
-    for (bool gss_requested = false;;) {
+    for (bool tls_requested = false, gss_requested = false;;) {
       HELIUM_CO_ASSIGN(const std::string body, co_await stream_.read_packet(wire::kMaxStartupPacket));
       const Result<wire::StartupPacket> packet = wire::parse_startup_packet(as_bytes(body));
       if (!packet) {
@@ -83,19 +84,24 @@ class Authentication {
       }
       const auto minor_version = static_cast<uint16_t>(read_u32_at(body, 0));
       if (packet->kind == kStartup)
-        co_return read_greeting(stream_.server_name(), minor_version, startup_parameters(body));
+        co_return read_greeting(connection_.server_name, minor_version, startup_parameters(body));
       if (packet->kind == kCancelRequest) {
         const std::string key = short_cancel_key(body.substr(4));
         if (key.size() == kCancelKeyBytes) co_await cancel(key);
         co_return close_silently();
       }
-      if (stream_.has_tls() || (packet->kind == kGssEncRequest && std::exchange(gss_requested, true))) {
+      bool& was_requested = packet->kind == kSslRequest ? tls_requested : gss_requested;
+      if ((stream_.has_tls() && !stream_.is_websocket()) || std::exchange(was_requested, true)) {
         co_return refuse(kProtocolViolation, "encryption was already negotiated on this connection");
       }
-      const std::string_view response = packet->kind == kSslRequest ? "S" : "N";
+      const bool starts_tls = packet->kind == kSslRequest && !stream_.is_websocket();
+      const std::string_view response = starts_tls ? "S" : "N";
       co_await stream_.write(response);
-      if (packet->kind != kSslRequest) continue;
+      if (!starts_tls) continue;
       HELIUM_CO_TRY(co_await stream_.accept_tls(shared_.tls));
+      if (!stream_.alpn().empty() && stream_.alpn() != kPostgresAlpn)
+        co_return refuse(kProtocolViolation, "the ALPN protocol after an SSLRequest must be \"postgresql\"");
+      connection_.server_name = stream_.server_name();
     }
   }
 
@@ -112,53 +118,8 @@ class Authentication {
     co_await postgres.read_some();
   }
 
-  Task<ClientResult<void>> find_verifier() {
-    HELIUM_CO_TRY(check_not_locked_out());
-    Result<wire::Route> route = shared_.directory.route(target_.id);
-    // A role that does not exist gets a fake SCRAM verifier, so that it cannot be told from a real role. A real role
-    // has the same salt at all endpoints and branches that share it, so the fake salt is derived from the project and
-    // not from the endpoint. Otherwise a client could compare the salts of two endpoints to learn which roles exist.
-    const std::string scope = route ? route->project : target_.id;
-    client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
-    if (!route && route.error().code == ErrorCode::kNotFound) co_return ClientResult<void>();
-    if (!route) {
-      [&] {
-        log::info("could not read the route of an endpoint", {{"endpoint", target_.id}, {"error", route.error()}});
-      }();
-      co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target_.id),
-                       "See the proxy's log for the reason.");
-    }
-    if (!route->allows(client_.address)) {
-      co_return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
-                       "Add the address to the project's allowed_ips.");
-    }
-    if (route->disabled) co_return refuse(kCannotConnectNow, disabled_message(target_, *route));
-    client_.route = std::move(*route);
-
-    const RoleLookupLimiter::Slot lookup_slot(shared_.role_lookups, target_.id);
-    if (lookup_slot.exceeds_limit())
-      co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target_.id));
-    stream_.set_deadline(kNever);
-    const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();
-    if (!client_.route.pending_roles.empty()) {
-      HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target_, &wire::Route::pending_roles,
-                                                                  client_.greeting.role, deadline));
-    }
-    HELIUM_CO_ASSIGN(const wire::LinkRole role,
-                     co_await worker_.endpoints.fetch_role(target_, client_.greeting.role, deadline));
-    restart_login_timeout();
-    // If superusers may not log in through the proxy, keep the fake SCRAM verifier that nonexistent roles get. Every
-    // password then fails, so the superuser's password cannot be guessed over the network.
-    if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
-    client_.role_is_from_copy = role.is_from_copy;
-    const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
-    if (verifier && role.valid_until > static_cast<uint64_t>(std::time(nullptr))) client_.verifier = *verifier;
-    client_.role_oid = role.oid;
-    co_return ClientResult<void>();
-  }
-
   Task<ClientResult<void>> authenticate_with_scram() {
-    HELIUM_CO_TRY(co_await find_verifier());
+    HELIUM_CO_TRY(co_await check_.find_verifier());
     auth::ScramServer scram(client_.verifier, stream_.has_tls() ? shared_.tls.binding : Bytes(),
                             auth::random_password());
     wire::MessageWriter offer;
@@ -179,38 +140,45 @@ class Authentication {
     if (!challenge) co_return refuse(kProtocolViolation, challenge.error().message);
 
     HELIUM_CO_ASSIGN(const std::string last, co_await request_auth_response(kAuthSaslContinue, *challenge));
-    HELIUM_CO_TRY(co_await wait_for_throttle());
+    HELIUM_CO_TRY(co_await check_.wait_for_throttle());
     const Result<std::string> signature = scram.last(last);
-    if (!signature && signature.error().code == ErrorCode::kInvalid) co_return wrong_password();
+    if (!signature && signature.error().code == ErrorCode::kInvalid) co_return check_.wrong_password();
     if (!signature) co_return refuse(kProtocolViolation, signature.error().message);
     client_.key = scram.client_key();
     co_await send_auth_message(kAuthSaslFinal, *signature);
     co_return ClientResult<void>();
   }
 
-  // Authenticates with a cleartext password, for clients that can name their endpoint only inside the password.
+  // Authenticates with a cleartext password. This is for clients that can name their endpoint only inside the password,
+  // and for WebSocket clients, which send the password without waiting for the request.
   Task<ClientResult<void>> authenticate_with_cleartext() {
-    if (!stream_.has_tls()) co_return no_endpoint_specified();
+    if (!stream_.has_tls() && !stream_.is_websocket()) co_return no_endpoint_specified();
     HELIUM_CO_ASSIGN(const std::string response, co_await request_auth_response(kAuthCleartext, ""));
-    HELIUM_CO_ASSIGN(const std::string password, take_endpoint_from_password(response.c_str(), target_));
-    HELIUM_CO_TRY(co_await find_verifier());
-    if (client_.verifier.iterations > kMaxCleartextIterations) co_return wrong_password();
-    if (worker_.hashes_waiting >= kMaxHashesWaiting)
-      co_return refuse(kTooManyConnections, "too many cleartext passwords are waiting to be checked");
+    std::string password = response.c_str();
+    if (target_.id.empty() && stream_.is_websocket() && password.starts_with(kTicketPrefix)) {
+      const std::string ticket = password.substr(kTicketPrefix.size());
+      HELIUM_CO_ASSIGN(password, co_await redeem(ticket));
+    } else if (target_.id.empty()) {
+      HELIUM_CO_ASSIGN(password, take_endpoint_from_password(password, target_));
+    }
+    co_return co_await check_.check_cleartext(password);
+  }
 
-    std::optional<auth::ScramKey> key;
-    Signal hashed;
-    ++worker_.hashes_waiting;
-    asio::post(worker_.hashing, [&] {
-      key = auth::check_password(client_.verifier, sasl_prepared(password));
-      asio::post(worker_.io, [&hashed] { hashed.notify_all(); });
-    });
-    co_await hashed.wait(kNever);
-    --worker_.hashes_waiting;
-    HELIUM_CO_TRY(co_await wait_for_throttle());
-    if (!key) co_return wrong_password();
-    client_.key = *key;
-    co_return ClientResult<void>();
+  // Exchanges a ticket at the control plane for a target, a role and a database, which replace those of the greeting.
+  // Returns the role's password, which then gets the same checks as one from the client.
+  Task<ClientResult<std::string>> redeem(const std::string& ticket) {
+    if (!is_well_formed_ticket(ticket)) co_return refuse(kNotAuthorized, "malformed ticket");
+    const std::string request =
+        fmt::format(R"({{"ticket":"{}","address":"{}"}})", ticket, format_address(client_.address));
+    const Clock::time_point deadline = Clock::now() + shared_.login_timeout();
+    Result<ControlResponse> granted =
+        co_await post_to_control(worker_.io, shared_.directory, "/redeem", request, deadline);
+    if (!granted) {
+      co_return refuse(granted.error().code == ErrorCode::kInvalid ? kNotAuthorized : kCannotConnectNow,
+                       "could not redeem the ticket: " + granted.error().message);
+    }
+    HELIUM_CO_ASSIGN(client_.greeting, greeting_for_ticket(client_.greeting, *granted));
+    co_return (*granted)["password"];
   }
 
   Task<> send_auth_message(AuthenticationCode code, std::string_view text) {
@@ -225,50 +193,19 @@ class Authentication {
     co_return response.payload;
   }
 
-  PasswordThrottle::Attempt attempt() const { return {client_.address, target_.id, client_.greeting.role}; }
-  ClientResult<void> check_not_locked_out() {
-    if (!shared_.password_throttle.is_locked_out(Clock::now(), attempt())) return {};
-    return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
-  }
-  // Delays the client as required by the rate limits on password guessing. Call it just before the client learns
-  // whether its password is correct. An earlier check would let many concurrent connections pass before the first
-  // failure is counted. A correct password waits too, since otherwise the delay alone would reveal a wrong guess.
-  Task<ClientResult<void>> wait_for_throttle() {
-    stream_.set_deadline(kNever);
-    for (const Clock::time_point since = Clock::now(), deadline = since + shared_.wait_timeout(); !is_evicted_;) {
-      HELIUM_CO_TRY(check_not_locked_out());
-      const Clock::time_point now = Clock::now(),
-                              allowed_at = shared_.password_throttle.reserve_check(now, attempt(), since);
-      if (allowed_at == now) {
-        restart_login_timeout();
-        co_return ClientResult<void>();
-      }
-      if (allowed_at > deadline) break;
-      co_await sleep_for(allowed_at - now);
-    }
-    co_return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
-  }
-  std::unexpected<Refusal> wrong_password() {
-    shared_.password_throttle.record_failure(Clock::now(), attempt());
-    return refuse(
-        kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
-        "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
-        "A superuser can log in only if the operator allows it.");
-  }
-
   Worker& worker_;
   Shared& shared_;
+  Connection& connection_;
   Stream& stream_;
   Client& client_;
   Target& target_;
-  std::atomic<bool> is_evicted_ = false;
-  const PendingAuthLimiter::Slot pending_auth_slot_;
+  PasswordCheck check_;
 };
 
 }  // namespace
 
-Task<ClientResult<void>> authenticate(Worker& worker, Stream& stream, Client& client) {
-  Authentication authentication(worker, stream, client);
+Task<ClientResult<void>> authenticate(Worker& worker, Connection& connection, Client& client) {
+  Authentication authentication(worker, connection, client);
   co_return co_await authentication.run();
 }
 

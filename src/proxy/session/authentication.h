@@ -1,5 +1,5 @@
-// Handles a connection from its first byte until the client is authenticated: TLS, the startup packet or a cancel
-// request, and SCRAM.
+// Handles a connection that speaks PostgreSQL's protocol until the client is authenticated: an SSLRequest, the
+// startup packet or a cancel request, and then SCRAM, a cleartext password or a ticket of the console.
 //
 // An unknown endpoint, an unknown role and a role without a valid SCRAM password all get the same exchange and error as
 // a wrong password. Runs on the worker's thread.
@@ -7,7 +7,7 @@
 #pragma once
 
 #include "common/auth/scram.h"
-#include "proxy/worker.h"
+#include "proxy/session/connection.h"
 
 namespace helium::proxy {
 
@@ -35,6 +35,6 @@ struct Client {
 
 // Authenticates the connection and fills in `client`, partially if it fails. On success it does not send
 // AuthenticationOk, because PostgreSQL makes the final decision.
-Task<ClientResult<void>> authenticate(Worker& worker, Stream& stream, Client& client);
+Task<ClientResult<void>> authenticate(Worker& worker, Connection& connection, Client& client);
 
 }  // namespace helium::proxy

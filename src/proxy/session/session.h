@@ -1,12 +1,15 @@
-// Handles a client connection from start to end: authentication, login to PostgreSQL, and relaying in both directions.
+// Serves a connection that speaks PostgreSQL's protocol: authentication, login to PostgreSQL, and relaying in both
+// directions.
 
 #pragma once
 
-#include "proxy/worker.h"
+#include <memory>
+
+#include "proxy/session/connection.h"
 
 namespace helium::proxy {
 
-// Starts a session, which runs on the worker's thread. Safe from any thread.
-void start_session(Worker& worker, Fd socket);
+// Returns when the session has started or has been refused. Runs on the worker's thread.
+Task<> serve_postgres(Worker& worker, std::unique_ptr<Connection> connection);
 
 }  // namespace helium::proxy

@@ -8,6 +8,8 @@
 #include <bit>
 #include <boost/asio/post.hpp>
 
+#include "proxy/web/websocket.h"
+
 namespace helium::proxy {
 namespace {
 
@@ -40,6 +42,12 @@ uint32_t read_u32_at(std::string_view bytes, size_t offset) {
   return bytes.size() < offset + 4 ? UINT32_MAX : std::byteswap(load<uint32_t>(bytes.data() + offset));
 }
 
+struct Stream::WebSocket {
+  FrameDecoder decoder;
+  bool is_writing = false;  // the reader writes too, when it responds to a Ping
+  Signal frame_written;
+};
+
 Stream::Stream(asio::io_context& io, Fd socket) : socket_(io, socket.get()) { socket.release(); }
 
 Stream::~Stream() {
@@ -47,12 +55,16 @@ Stream::~Stream() {
   SSL_free(ssl_);
 }
 
-void Stream::set_deadline(Clock::time_point deadline) {
+void Stream::set_deadline(Clock::time_point deadline, Ends ends) {
   deadline_.reset();
   if (deadline == kNever) return;
   deadline_ = std::make_shared<asio::steady_timer>(socket_.get_executor(), deadline);
-  deadline_->async_wait([this, timer = std::weak_ptr(deadline_)](const boost::system::error_code&) {
-    if (!timer.expired()) shut_down();
+  deadline_->async_wait([this, ends, timer = std::weak_ptr(deadline_)](const boost::system::error_code&) {
+    if (timer.expired()) return;
+    if (ends == Ends::kReading)
+      ::shutdown(descriptor(), SHUT_RD);
+    else
+      shut_down();
   });
 }
 
@@ -61,7 +73,15 @@ void Stream::on_disconnect(std::function<void()> callback) {
                      [callback = std::move(callback)](const boost::system::error_code&) { callback(); });
 }
 
+void Stream::move_to(asio::io_context& io) { socket_ = asio::posix::stream_descriptor(io, socket_.release()); }
+
+void Stream::begin_websocket() {
+  websocket_ = std::make_unique<WebSocket>();
+  unread_.resize(websocket_->decoder.decode(unread_));
+}
+
 void Stream::shut_down() {
+  if (websocket_ && !websocket_->is_writing) try_write(websocket_->decoder.close_frame());
   if (ssl_ != nullptr && SSL_is_init_finished(ssl_) && (SSL_get_shutdown(ssl_) & SSL_SENT_SHUTDOWN) == 0)
     SSL_shutdown(ssl_);
   ERR_clear_error();
@@ -92,12 +112,11 @@ Stream::Progress Stream::try_write(std::string_view bytes) {
                      Readiness::wait_write);
 }
 
-Task<bool> Stream::begins_with_tls() {
-  constexpr char kHandshakeRecord = 0x16;
+Task<char> Stream::peek() {
   char first = 0;
   while (::recv(descriptor(), &first, 1, MSG_PEEK) < 0 && errno == EAGAIN)
     co_await socket_.async_wait(Readiness::wait_read, kAwait);
-  co_return first == kHandshakeRecord;
+  co_return first;
 }
 
 Task<ClientResult<void>> Stream::accept_tls(const Tls& tls) {
@@ -115,11 +134,11 @@ Task<ClientResult<void>> Stream::accept_tls(const Tls& tls) {
   co_return ClientResult<void>();
 }
 
-bool Stream::has_alpn() const {
+std::string_view Stream::alpn() const {
   const uint8_t* name = nullptr;
   unsigned size = 0;
   SSL_get0_alpn_selected(ssl_, &name, &size);
-  return size > 0;
+  return {reinterpret_cast<const char*>(name), size};
 }
 
 std::string Stream::server_name() const {
@@ -131,22 +150,42 @@ std::string Stream::server_name() const {
 // other tasks run even if this stream always has data.
 Task<std::string_view> Stream::read_some() {
   static thread_local char buffer[64 << 10];
-  Progress progress{0, Readiness::wait_read};
-  if (ssl_ != nullptr && SSL_has_pending(ssl_)) {
-    co_await asio::post(socket_.get_executor(), asio::use_awaitable);
-    progress = try_read(buffer, sizeof(buffer));
+  if (!unread_.empty()) {
+    const size_t size = unread_.copy(buffer, sizeof(buffer));
+    unread_.erase(0, size).shrink_to_fit();
+    co_return std::string_view(buffer, size);
   }
-  while (progress.waits_for) {
-    co_await socket_.async_wait(*progress.waits_for, kAwait);
-    progress = try_read(buffer, sizeof(buffer));
+  while (true) {
+    if (websocket_) {
+      const bool is_open = co_await write_pong();
+      if (!is_open) co_return std::string_view();
+    }
+    Progress progress{0, Readiness::wait_read};
+    if (ssl_ != nullptr && SSL_has_pending(ssl_)) {
+      co_await asio::post(socket_.get_executor(), asio::use_awaitable);
+      progress = try_read(buffer, sizeof(buffer));
+    }
+    while (progress.waits_for) {
+      co_await socket_.async_wait(*progress.waits_for, kAwait);
+      progress = try_read(buffer, sizeof(buffer));
+    }
+    key_updates_ = 0;
+    const size_t size = websocket_ ? websocket_->decoder.decode(std::span(buffer, progress.bytes)) : progress.bytes;
+    if (size > 0 || progress.bytes == 0) co_return std::string_view(buffer, size);
   }
-  key_updates_ = 0;
-  co_return std::string_view(buffer, progress.bytes);
 }
 
 Task<ClientResult<std::string>> Stream::read_exactly(size_t size) {
-  std::string bytes(size, '\0');
-  for (size_t done = 0; done < size;) {
+  std::string bytes;
+  while (bytes.size() < size && (websocket_ || !unread_.empty())) {
+    const std::string_view more = co_await read_some();
+    if (more.empty()) co_return close_silently();
+    const size_t wanted = std::min(more.size(), size - bytes.size());
+    bytes += more.substr(0, wanted);
+    unread(more.substr(wanted));
+  }
+  size_t done = bytes.size();
+  for (bytes.resize(size); done < size;) {
     const Progress progress = try_read(bytes.data() + done, size - done);
     done += progress.bytes;
     if (progress.bytes > 0) continue;
@@ -173,6 +212,27 @@ Task<ClientResult<Message>> Stream::read_message(size_t bytes_max) {
 }
 
 Task<bool> Stream::write(std::string_view bytes) {
+  return websocket_ && !bytes.empty() ? write_frame(encode_frame(FrameType::kBinary, bytes)) : write_raw(bytes);
+}
+
+// Responds to any Ping. Returns false if nothing more can be read.
+Task<bool> Stream::write_pong() {
+  if (websocket_->decoder.has_ended()) co_return false;
+  std::optional<std::string> pong = websocket_->decoder.take_pong();
+  if (!pong) co_return true;
+  co_return co_await write_frame(std::move(*pong));
+}
+
+Task<bool> Stream::write_frame(std::string frame) {
+  while (websocket_->is_writing) co_await websocket_->frame_written.wait(kNever);
+  websocket_->is_writing = true;
+  const bool is_written = co_await write_raw(frame);
+  websocket_->is_writing = false;
+  websocket_->frame_written.notify_all();
+  co_return is_written;
+}
+
+Task<bool> Stream::write_raw(std::string_view bytes) {
   std::string copy;
   while (!bytes.empty()) {
     const Progress progress = try_write(bytes);

@@ -93,7 +93,7 @@ Result<Identity> read_ca(const std::filesystem::path& dir) {
 }
 
 int choose_protocol(SSL*, const uint8_t** chosen, uint8_t* chosen_size, const uint8_t* offered, unsigned size, void*) {
-  static constexpr uint8_t kSupportedProtocols[] = "\x0apostgresql";
+  static constexpr uint8_t kSupportedProtocols[] = "\x0apostgresql\x08http/1.1";
   const int found = SSL_select_next_proto(const_cast<uint8_t**>(chosen), chosen_size, kSupportedProtocols,
                                           sizeof(kSupportedProtocols) - 1, offered, size);
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;

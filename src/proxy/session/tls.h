@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <memory>
 #include <string>
+#include <string_view>
 
 #include "common/base/bytes.h"
 #include "common/base/result.h"
@@ -16,6 +17,9 @@
 struct ssl_ctx_st;
 
 namespace helium::proxy {
+
+// The ALPN name of PostgreSQL's protocol. The only other name that the proxy accepts is "http/1.1".
+inline constexpr std::string_view kPostgresAlpn = "postgresql";
 
 struct Tls {
   std::shared_ptr<ssl_ctx_st> context;

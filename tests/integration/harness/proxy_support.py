@@ -87,6 +87,34 @@ class PgConnection:
         return self
 
 
+def frame(payload, first_byte=0x82):
+    """Returns a masked WebSocket frame, by default a final binary one."""
+    mask = b"mask"
+    length = bytes([0x80 | len(payload)]) if len(payload) < 126 else b"\xff" + struct.pack("!Q", len(payload))
+    return bytes([first_byte]) + length + mask + bytes(byte ^ mask[at % 4] for at, byte in enumerate(payload))
+
+
+class WebSocket:
+    """Makes a WebSocket look like a socket. `control_frames` collects the Pong and Close frames that it receives."""
+
+    def __init__(self, connection):
+        self.raw, self.received, self.control_frames = PgConnection(connection), b"", []
+
+    def sendall(self, data):
+        self.raw.send(frame(data))
+
+    def recv(self, size):
+        while not self.received:
+            first_byte, length = self.raw.read(2)
+            payload = self.raw.read(int.from_bytes(self.raw.read({126: 2, 127: 8}[length])) if length >= 126 else length)
+            if first_byte == 0x82:
+                self.received = payload
+            else:
+                self.control_frames.append((first_byte, payload))
+        data, self.received = self.received[:size], self.received[size:]
+        return data
+
+
 class Client(PgConnection):
     """A protocol client whose steps can be chained. A step does not wait for a response that a later step can read."""
 
@@ -98,6 +126,19 @@ class Client(PgConnection):
         assert direct or self.send(SSL_REQUEST).read(1) == b"S"
         self.socket = tls_context(*protocols).wrap_socket(self.socket)
         return self
+
+    def websocket(self, host="localhost", target="/v2"):
+        self.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                  "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode())
+        head = b""
+        while not head.endswith(b"\r\n\r\n"):
+            head += self.read(1)
+        assert head.startswith(b"HTTP/1.1 101") and b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" in head  # the example of RFC 6455
+        self.socket = WebSocket(self.socket)
+        return self
+
+    def send_cleartext_login(self, password, **parameters):
+        return self.send(startup(**parameters) + message(b"p", password.encode() + b"\0"))
 
     def begin_login(self, user, database="neondb", **more):
         return self.send(startup(user=user, database=database, **more)).begin_scram()
@@ -166,26 +207,41 @@ class StandaloneProxy:
     def expect_line(self, line):
         assert self.link.read(len(line) + 1).decode() == line + "\n"
 
-    def send_proof(self, client):
-        client.send(startup(user="ann@ep-a"))
+    def listen_as_control(self, name):
+        listener = socket.create_server(str(self.dir / "run/routes" / name), family=socket.AF_UNIX)
+        (self.dir / "run/routes" / name).chmod(0o777)
+        listener.settimeout(180)
+        return listener
+
+    def send_role(self):
+        """Responds to the proxy's request for the role ann."""
         if not self.link:
             self.link = PgConnection(self.agent.accept()[0])
             self.send_line("open 1 de")
         self.expect_line("ask 616e6e")
         parts = (base64.b64encode(each).decode() for each in [self.SALT, *scram_keys("secret", self.SALT)[1:]])
         self.send_line("role 616e6e 10 99999999999 SCRAM-SHA-256$4096:{}${}:{}".format(*parts))
+
+    def send_proof(self, client):
+        client.send(startup(user="ann@ep-a"))
+        self.send_role()
         return client.begin_scram().send_proof("secret")
 
     def authenticate(self, client):
         """Authenticates the client. Returns PostgreSQL's end of the connection, positioned after the startup packet."""
         self.send_proof(client)
+        return self.accept_backend()
+
+    def accept_backend(self):
         backend = PgConnection(self.postgres.accept()[0])
-        backend.read_packet()
+        backend.startup = backend.read_packet()
         return backend
 
     def log_in(self, client, password="secret"):
         """Like authenticate(), but completes the login. `password` is the password that PostgreSQL has."""
-        backend = self.authenticate(client)
+        return self.complete_login(client, self.authenticate(client), password)
+
+    def complete_login(self, client, backend, password="secret"):
         first = backend.send(message(b"R", b"\0\0\0\x0aSCRAM-SHA-256\0\0")).read_until(b"p").split(b"n,,", 1)[1]
         challenge = first[3:] + b"y,s=" + base64.b64encode(self.SALT) + b",i=4096"
         last = backend.send(message(b"R", b"\0\0\0\x0b" + challenge)).read_until(b"p").split(b",p=")[0]

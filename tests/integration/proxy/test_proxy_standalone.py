@@ -71,7 +71,7 @@ def test_a_server_that_does_not_prove_the_verifier_gets_no_client(proxy):
 
 def test_an_invalid_login_is_refused_with_a_reason(proxy):
     for data, reason in [
-        (struct.pack("!I", 1 << 30), "limit is 10000 bytes"), (b"GET ", "limit is"), (bytes(4), "limit is"),
+        (struct.pack("!I", 1 << 30), "limit is 10000 bytes"), (b"get ", "limit is"), (bytes(4), "limit is"),
         (startup(2 << 16, user="ann"), "protocol 2.0"), (startup(user="ann"), "does not specify an endpoint"),
         (startup(user="ann", options="endpoint=ep-a/../ep-a"), "invalid endpoint id"), (startup(user="ann\0@ep-a"), "08P01"),
         (startup(user="ann@ep-a", options="endpoint=ep-b"), "two different endpoints"), (startup(user="cloud_admin@ep-a"), "helium psql"),
@@ -84,9 +84,11 @@ def test_an_invalid_login_is_refused_with_a_reason(proxy):
     with pytest.raises(Refused, match="already negotiated"):
         Client(proxy.port).tls().send(SSL_REQUEST).ready()
     with pytest.raises(Refused, match="ALPN"):
-        Client(proxy.port).tls(direct=True).ready()
+        Client(proxy.port).tls(direct=True).send(startup(user="ann@ep-a")).ready()
+    with pytest.raises(Refused, match="ALPN"):
+        Client(proxy.port).tls("http/1.1").ready()
     with pytest.raises(OSError):
-        Client(proxy.port).tls("http/1.1", direct=True)
+        Client(proxy.port).tls("smtp", direct=True)
     injected = Client(proxy.port).send(SSL_REQUEST + startup(user="ann@ep-a"))
     assert injected.read(1) == b"S"
     with pytest.raises(Refused, match="closed"):  # the bytes count as a bad handshake: at most an alert

@@ -1,0 +1,46 @@
+#include "proxy/routing/control_request.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "proxy/session/stream.h"
+
+namespace helium::proxy {
+namespace {
+
+Result<ControlResponse> parse_control_response(const std::string& response) {
+  const nlohmann::json body =
+      nlohmann::json::parse(response.substr(std::min(response.find("\r\n\r\n"), response.size())), nullptr, false);
+  if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane did not respond");
+  ControlResponse fields;
+  for (const auto& field : body.items()) {
+    if (field.value().is_string()) fields[field.key()] = field.value().get<std::string>();
+  }
+  if (response.starts_with("HTTP/1.1 200")) return fields;
+  // 423 means that an operation has locked the endpoint, which is retryable.
+  const bool is_final = response.starts_with("HTTP/1.1 4") && !response.starts_with("HTTP/1.1 423");
+  return fail(is_final ? ErrorCode::kInvalid : ErrorCode::kUnavailable, fields["message"]);
+}
+
+}  // namespace
+
+Task<Result<ControlResponse>> post_to_control(asio::io_context& io, const Directory& directory, const char* path,
+                                              const std::string& body, Clock::time_point deadline) {
+  const std::string request =
+      fmt::format("POST {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{}", path,
+                  body.size(), body);
+  std::string response;
+  if (Result<Fd> socket = directory.connect_to_control(wire::kWakeSocket)) {
+    Stream control(io, std::move(*socket));
+    control.set_deadline(deadline);
+    for (bool is_connected = co_await control.write(request); is_connected;) {
+      const std::string_view bytes = co_await control.read_some();
+      response += bytes;
+      is_connected = !bytes.empty();
+    }
+  }
+  co_return parse_control_response(response);
+}
+
+}  // namespace helium::proxy

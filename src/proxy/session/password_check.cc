@@ -1,0 +1,128 @@
+#include "proxy/session/password_check.h"
+
+#include <fmt/format.h>
+
+#include <ctime>
+#include <functional>
+
+#include "common/base/log.h"
+
+namespace helium::proxy {
+namespace {
+
+// Limits the hashing work for a cleartext password, because tenants choose the iteration count.
+constexpr uint32_t kMaxCleartextIterations = 100'000;
+constexpr size_t kMaxHashesWaiting = 256;
+
+}  // namespace
+
+PasswordThrottle::Attempt PasswordCheck::attempt() const {
+  return {client_.address, client_.greeting.target.id, client_.greeting.role};
+}
+
+Task<ClientResult<void>> PasswordCheck::find_verifier() {
+  const Target& target = client_.greeting.target;
+  HELIUM_CO_TRY(check_not_locked_out());
+  Result<wire::Route> route = shared_.directory.route(target.id);
+  // A role that does not exist gets a fake SCRAM verifier, so that it cannot be told from a real role. A real role
+  // has the same salt at all endpoints and branches that share it, so the fake salt is derived from the project and
+  // not from the endpoint. Otherwise a client could compare the salts of two endpoints to learn which roles exist.
+  const std::string scope = route ? route->project : target.id;
+  client_.verifier = auth::mock_verifier(shared_.secret, scope + " " + client_.greeting.role);
+  if (!route && route.error().code == ErrorCode::kNotFound) co_return ClientResult<void>();
+  if (!route) {
+    [&] {
+      log::info("could not read the route of an endpoint", {{"endpoint", target.id}, {"error", route.error()}});
+    }();
+    co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target.id),
+                     "See the proxy's log for the reason.");
+  }
+  if (!route->allows(client_.address)) {
+    co_return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
+                     "Add the address to the project's allowed_ips.");
+  }
+  if (route->disabled) co_return refuse(kCannotConnectNow, disabled_message(target, *route));
+  client_.route = std::move(*route);
+
+  const RoleLookupLimiter::Slot lookup_slot(shared_.role_lookups, target.id);
+  if (lookup_slot.exceeds_limit())
+    co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target.id));
+  connection_.stream.set_deadline(kNever);
+  const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();
+  if (!client_.route.pending_roles.empty()) {
+    HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target, &wire::Route::pending_roles,
+                                                                client_.greeting.role, deadline));
+  }
+  HELIUM_CO_ASSIGN(const wire::LinkRole role,
+                   co_await worker_.endpoints.fetch_role(target, client_.greeting.role, deadline));
+  connection_.restart_login_timeout();
+  // If superusers may not log in through the proxy, keep the fake SCRAM verifier that nonexistent roles get. Every
+  // password then fails, so the superuser's password cannot be guessed over the network.
+  if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
+  client_.role_is_from_copy = role.is_from_copy;
+  const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
+  if (verifier && role.valid_until > static_cast<uint64_t>(std::time(nullptr))) client_.verifier = *verifier;
+  client_.role_oid = role.oid;
+  co_return ClientResult<void>();
+}
+
+ClientResult<void> PasswordCheck::check_not_locked_out() {
+  if (!shared_.password_throttle.is_locked_out(Clock::now(), attempt())) return {};
+  return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
+}
+
+Task<ClientResult<void>> PasswordCheck::wait_for_throttle() {
+  connection_.stream.set_deadline(kNever);
+  for (const Clock::time_point since = Clock::now(), deadline = since + shared_.wait_timeout();
+       !connection_.is_evicted();) {
+    HELIUM_CO_TRY(check_not_locked_out());
+    const Clock::time_point now = Clock::now(),
+                            allowed_at = shared_.password_throttle.reserve_check(now, attempt(), since);
+    if (allowed_at == now) {
+      connection_.restart_login_timeout();
+      co_return ClientResult<void>();
+    }
+    if (allowed_at > deadline) break;
+    co_await sleep_for(allowed_at - now);
+  }
+  co_return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
+}
+
+std::unexpected<Refusal> PasswordCheck::wrong_password() {
+  shared_.password_throttle.record_failure(Clock::now(), attempt());
+  return refuse(
+      kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
+      "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
+      "A superuser can log in only if the operator allows it.");
+}
+
+ClientResult<void> PasswordCheck::accept() {
+  shared_.password_throttle.record_success(Clock::now(), attempt());
+  if (client_.role_oid != 0) return {};
+  return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
+}
+
+Task<ClientResult<void>> PasswordCheck::check_cleartext(const std::string& password) {
+  HELIUM_CO_TRY(co_await find_verifier());
+  if (client_.verifier.iterations > kMaxCleartextIterations) co_return wrong_password();
+  std::optional<auth::ScramKey> key = shared_.key_cache.find(Clock::now(), client_.verifier, password);
+  if (!key) {
+    if (worker_.hashes_waiting >= kMaxHashesWaiting)
+      co_return refuse(kTooManyConnections, "too many cleartext passwords are waiting to be checked");
+    const std::function<void()> hash = [&] {
+      // Another client may have sent the same password while this one was waiting.
+      key = shared_.key_cache.find(Clock::now(), client_.verifier, password);
+      if (!key) key = auth::check_password(client_.verifier, sasl_prepared(password));
+      if (key) shared_.key_cache.add(Clock::now(), client_.verifier, password, *key);
+    };
+    ++worker_.hashes_waiting;
+    co_await call_on(worker_.hashing, hash);
+    --worker_.hashes_waiting;
+  }
+  HELIUM_CO_TRY(co_await wait_for_throttle());
+  if (!key) co_return wrong_password();
+  client_.key = *key;
+  co_return ClientResult<void>();
+}
+
+}  // namespace helium::proxy
