@@ -375,9 +375,15 @@ TEST_F(StoreJobs, LongEachFlippedBitOfALayerIsRepairedOrReportedWithTheFileName)
 }
 
 TEST(Claim, MatchesTheSpecificationAndDetectsEveryFlippedBit) {
-  Bytes claim = encode_claim("5d2c/1", 0x1234);
+  Bytes claim = encode_claim({.owner = "5d2c/1"}, 0x1234);
   EXPECT_EQ(as_text(claim), "helium claim 1\nowner 5d2c/1\nnonce 0000000000001234\ncrc32c 51d42e32\n");
-  EXPECT_EQ(*decode_claim(claim), "5d2c/1");
+  EXPECT_EQ(decode_claim(claim)->owner, "5d2c/1");
+  EXPECT_EQ(decode_claim(claim)->assignment, 0u);
+  claim = encode_claim({.owner = "5d2c/1", .assignment = 0x1'0000'0002}, 0x1234);
+  EXPECT_EQ(as_text(claim),
+            "helium claim 1\nowner 5d2c/1\nnonce 0000000000001234\nassignment 0000000100000002\ncrc32c 96b4795b\n");
+  EXPECT_EQ(decode_claim(claim)->owner, "5d2c/1");
+  EXPECT_EQ(decode_claim(claim)->assignment, 0x1'0000'0002u);
   for (size_t bit = 0; bit < 8 * claim.size(); ++bit) {
     claim[bit / 8] ^= std::byte(1u << bit % 8);
     EXPECT_FALSE(decode_claim(claim)) << bit;

@@ -58,7 +58,9 @@ class TenantStore {
   enum class AttachMode { kOnlyIfOwner, kTakeOver };
   // Registers this pageserver in the object store as the tenant's owner. If the object store has newer indexes than the
   // disk, all stores are stopped and loaded again, even if the call then fails.
-  Status attach(AttachMode mode);
+  // `assignment` is the number of the control plane's order. If the current claim does not yield to it, the call
+  // returns kFenced. Without a number, the new claim repeats the number of the current one.
+  Status attach(AttachMode mode, std::optional<uint64_t> assignment = std::nullopt);
   Status check_attached() const;                     // always succeeds without an object store
   bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
   const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
@@ -115,7 +117,7 @@ class TenantStore {
   Status finish_promotion(Member root, const OnReplaced& on_replaced);
   Status reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced);
   // The next four functions are defined in tenant_store_attach.cc.
-  Status claim(AttachMode mode);
+  Status claim(AttachMode mode, std::optional<uint64_t> assignment);
   Status record_handover_period(bool with_earlier_owner);
   Status download_newer_indexes(const Listing& listing);
   Status put_local_index(const TimelineIndex& index);

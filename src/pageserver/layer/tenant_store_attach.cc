@@ -35,10 +35,10 @@ Status TenantStore::check_attached() const {
               "the tenant is waiting for the object store " + options_.remote->store()->describe(), "Try again later.");
 }
 
-Status TenantStore::attach(AttachMode mode) {
+Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment) {
   if (!options_.remote || is_attached_ || options_.remote->is_lost()) return check_attached();
   RemoteTenant& remote = *options_.remote;
-  if (remote.generation() == 0) HELIUM_TRY(claim(mode));
+  if (remote.generation() == 0) HELIUM_TRY(claim(mode, assignment));
   HELIUM_ASSIGN(Listing listing, remote.list());
   HELIUM_TRY(remote.confirm_ownership());  // ensures that the listing has no objects of a later owner
   HELIUM_TRY(download_newer_indexes(listing));
@@ -70,13 +70,14 @@ Status TenantStore::record_handover_period(bool with_earlier_owner) {
   return {};
 }
 
-Status TenantStore::claim(AttachMode mode) {
+Status TenantStore::claim(AttachMode mode, std::optional<uint64_t> assignment) {
   RemoteTenant& remote = *options_.remote;
   HELIUM_ASSIGN(const Claim newest, remote.newest_claim());
   was_deleted_ = newest.owner == Claim::kDeleted;
   if (was_deleted_) return fail(ErrorCode::kNotFound, "the tenant was deleted");
   const bool has_other_owner = newest.generation > 0 && newest.owner != owner_;
   if (has_other_owner && mode == AttachMode::kOnlyIfOwner) return fail(remote.mark_lost());
+  if (assignment && !newest.yields_to(owner_, *assignment)) return fail(remote.mark_lost());
   HELIUM_TRY(record_handover_period(has_other_owner && newest.owner != Claim::kNobody));
   if (has_other_owner) {
     // Abandon the deletions that we did not finish while we owned the tenant. Other owners may have kept using those
@@ -107,7 +108,7 @@ Status TenantStore::claim(AttachMode mode) {
                 "Check that the object store is mounted and is the right one. If it is meant to be new, run "
                 "'helium tenant attach' to upload the data on the pageserver's disk.");
   }
-  return remote.claim({generation + 1, owner_});
+  return remote.claim({generation + 1, owner_, assignment.value_or(newest.assignment)});
 }
 
 // Replaces each local index for which the object store has a newer one. The comparison uses the version that the local

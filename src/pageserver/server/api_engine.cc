@@ -25,6 +25,25 @@ Result<json> run_tenants_operation(Tenants& tenants, const http::Request& reques
   return json::object();
 }
 
+Result<json> attach_tenant(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const json body, request.body.empty() ? json::object() : parse_body(request));
+  std::optional<uint64_t> assignment;
+  if (body.contains("assignment")) {
+    HELIUM_ASSIGN(assignment, wire::json_field<uint64_t>(body, "assignment"));
+  }
+  HELIUM_TRY(tenants.attach_tenant(id, assignment));
+  return json::object();
+}
+
+Result<json> show_claim(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const layer::Claim claim, tenants.read_newest_claim(id));
+  return json{{"generation", claim.generation},
+              {"assignment", claim.assignment},
+              {"is_owner", claim.owner == tenants.options().owner}};
+}
+
 template <auto kOperation>
 Result<json> run_tenant_operation(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
@@ -225,7 +244,8 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
         [&tenants, handle](const http::Request& request) { return json_response(handle(tenants, request)); }, action);
   };
   route("DELETE", "", run_tenants_operation<&Tenants::delete_tenant>);
-  route("POST", "/attach", run_tenants_operation<&Tenants::attach_tenant>);
+  route("POST", "/attach", attach_tenant);
+  route("GET", "/claim", show_claim);
   route("POST", "/detach", run_tenants_operation<&Tenants::detach_tenant>);
   route("POST", "/forget", run_tenants_operation<&Tenants::forget_tenant>);
   route("PUT", "/upload", run_tenant_operation<&Tenant::upload>);

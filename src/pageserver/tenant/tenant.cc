@@ -54,11 +54,12 @@ Status Tenant::make_dir(const TenantsOptions& options, const TenantId& id) {
 // --- Lifecycle ---
 
 Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode,
-               std::function<void(const TimelineEntry&)> on_added)
+               std::optional<uint64_t> assignment, std::function<void(const TimelineEntry&)> on_added)
     : id_(id),
       options_(options),
       on_added_(std::move(on_added)),
       attach_mode_(attach_mode),
+      assignment_(assignment),
       loaded_at_(options.store.clock()),
       stores_(dir(options, id), store_options_of(options, id), options.owner) {
   const Status loaded = load();
@@ -150,7 +151,7 @@ Status Tenant::run_pending_work() {
   if (is_closed_) return check_active();
   active = stores_.check_attached();
   if (!active) {
-    active = stores_.attach(attach_mode_);
+    active = stores_.attach(attach_mode_, assignment_);
     loaded_at_ = options_.store.clock();
     sync_timelines_with_stores();
     const MutexLock lock(mutex_);
@@ -280,7 +281,8 @@ Status Tenant::release_ownership(std::string_view successor) {
   if (keeps_data) HELIUM_TRY(check_all_in_store());
   close();
   if (!ownership || !remote) return {};
-  return layer::RemoteTenant(remote->store(), id_).claim({remote->generation() + 1, std::string(successor)});
+  return layer::RemoteTenant(remote->store(), id_)
+      .claim({remote->generation() + 1, std::string(successor), remote->assignment()});
 }
 
 void Tenant::stop() {

@@ -80,8 +80,8 @@ class Tenant {
   static Status make_dir(const TenantsOptions& options, const TenantId& id);
 
   // Loads the tenant from the local disk. `on_added` is called for each timeline once it can be found. `options` must
-  // outlive the tenant.
-  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode,
+  // outlive the tenant. `attach_mode` and `assignment` are passed to TenantStore::attach().
+  Tenant(const TenantId& id, const TenantsOptions& options, AttachMode attach_mode, std::optional<uint64_t> assignment,
          std::function<void(const TimelineEntry&)> on_added);
   ~Tenant() { close(); }
 
@@ -186,6 +186,7 @@ class Tenant {
   const TenantsOptions& options_;
   const std::function<void(const TimelineEntry&)> on_added_;
   const AttachMode attach_mode_;
+  const std::optional<uint64_t> assignment_;
   // When the tenant was last loaded or attached, or its timelines were reopened.
   std::atomic<layer::UnixSeconds> loaded_at_;
   std::atomic<layer::UnixSeconds> lost_at_{0};

@@ -56,11 +56,12 @@ Status Tenants::load() {
 // --- Adding and removing tenants ---
 
 // Loads a new instance of the tenant from its directory, which is created if it is missing.
-Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachMode attach_mode) {
+Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachMode attach_mode,
+                                             std::optional<uint64_t> assignment) {
   const auto before = tenant(id);
   if (before) (*before)->stop();
   if (!options_.store.disk->exists(Tenant::dir(options_, id))) HELIUM_TRY(Tenant::make_dir(options_, id));
-  auto added = std::make_shared<Tenant>(id, options_, attach_mode,
+  auto added = std::make_shared<Tenant>(id, options_, attach_mode, assignment,
                                         [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
   const MutexLock lock(mutex_);
   return tenants_[id] = std::move(added);
@@ -100,14 +101,20 @@ Status Tenants::create_tenant(const TenantId& id) {
   return added->run_pending_work();
 }
 
-Status Tenants::attach_tenant(const TenantId& id) {
+Status Tenants::attach_tenant(const TenantId& id, std::optional<uint64_t> assignment) {
   const MutexLock exclusive_lock(lifecycle_mutex_);
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   const auto known = tenant(id);
   if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
     return fail(ErrorCode::kNotFound, fmt::format("the object store has no tenant {}", id));
-  if (known && (*known)->check_active() && (*known)->generation() == claim.generation) return {};
-  HELIUM_ASSIGN(const auto added, add(id, Tenant::AttachMode::kTakeOver));
+  if (assignment && !claim.yields_to(options_.owner, *assignment))
+    return fail(ErrorCode::kExists,
+                fmt::format("assignment {} of tenant {} is out of date, because the object store has assignment {}",
+                            *assignment, id, claim.assignment));
+  // The owner also writes a claim for a later order. Otherwise the order of a canceled migration could still succeed.
+  const bool is_current = claim.generation == 0 || assignment.value_or(claim.assignment) == claim.assignment;
+  if (is_current && known && (*known)->check_active() && (*known)->generation() == claim.generation) return {};
+  HELIUM_ASSIGN(const auto added, add(id, Tenant::AttachMode::kTakeOver, assignment));
   return added->run_pending_work();
 }
 

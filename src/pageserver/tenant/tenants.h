@@ -27,7 +27,11 @@ class Tenants {
 
   Status create_tenant(const TenantId& id);
   // Takes over a tenant from the object store. Its previous owner can then no longer publish or delete anything.
-  Status attach_tenant(const TenantId& id);
+  // `assignment` is the number of the control plane's order. If a later order was already executed, the call returns
+  // kExists and changes nothing. An order without a number is always executed.
+  Status attach_tenant(const TenantId& id, std::optional<uint64_t> assignment = std::nullopt);
+  // Returns the tenant's current claim in the object store. Its generation is 0 if there is none.
+  Result<layer::Claim> read_newest_claim(const TenantId& id) const;
   // Removes the tenant from this pageserver's disk. Its data stays in the object store.
   Status detach_tenant(const TenantId& id);
   // Removes the local files of a tenant that another pageserver now owns, and only reads the object store. The call may
@@ -63,11 +67,10 @@ class Tenants {
   explicit Tenants(TenantsOptions options);
   Status load();
   Result<std::shared_ptr<Tenant>> add(const TenantId& id,
-                                      Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner)
-      REQUIRES(lifecycle_mutex_);
+                                      Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner,
+                                      std::optional<uint64_t> assignment = std::nullopt) REQUIRES(lifecycle_mutex_);
   Status release_ownership(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
   Status remove(const TenantId& id) REQUIRES(lifecycle_mutex_);
-  Result<layer::Claim> read_newest_claim(const TenantId& id) const;
 
   void on_progress(const broker::TimelineProgress& progress);
   void replay_broker_updates(const TimelineEntry& entry) const;

@@ -27,13 +27,14 @@ std::string checksum_line(std::string_view text) { return fmt::format("crc32c {:
 
 }  // namespace
 
-Bytes encode_claim(std::string_view owner, uint64_t nonce) {
-  std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHeader, owner, nonce);
+Bytes encode_claim(const Claim& claim, uint64_t nonce) {
+  std::string text = fmt::format("{}{}\nnonce {:016x}\n", kClaimHeader, claim.owner, nonce);
+  if (claim.assignment != 0) text += fmt::format("assignment {:016x}\n", claim.assignment);
   text += checksum_line(text);
   return Bytes(as_bytes(text).begin(), as_bytes(text).end());
 }
 
-Result<std::string> decode_claim(ByteView bytes) {
+Result<Claim> decode_claim(ByteView bytes) {
   std::string_view text = as_text(bytes);
   const size_t last_line = text.rfind("crc32c ");
   if (last_line == text.npos || text.substr(last_line) != checksum_line(text.substr(0, last_line))) {
@@ -42,7 +43,14 @@ Result<std::string> decode_claim(ByteView bytes) {
   if (!text.starts_with(kClaimHeader))
     return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
   text.remove_prefix(kClaimHeader.size());
-  return std::string(text.substr(0, text.find('\n')));
+  Claim claim{.owner = std::string(text.substr(0, text.find('\n')))};
+  constexpr std::string_view kAssignment = "\nassignment ";
+  if (const size_t line = text.find(kAssignment); line != text.npos) {
+    text.remove_prefix(line + kAssignment.size());
+    if (!parse_all_hex(text.substr(0, text.find('\n')), claim.assignment))
+      return fail(ErrorCode::kCorrupt, "ownership claim: invalid assignment number");
+  }
+  return claim;
 }
 
 Status remove_objects(ObjectStore& store, std::string_view prefix) {
@@ -90,17 +98,19 @@ Result<Claim> RemoteTenant::newest_claim() const {
   if (generations.empty()) return Claim();
   const std::string key = with_generation(claim_prefix(), generations.back());
   HELIUM_ASSIGN(const Bytes bytes, store_->get(key));
-  Result<std::string> owner = decode_claim(bytes);
-  if (!owner) return fail(std::move(owner).error().context("read " + key));
-  return Claim{generations.back(), std::move(*owner)};
+  Result<Claim> claim = decode_claim(bytes);
+  if (!claim) return fail(std::move(claim).error().context("read " + key));
+  claim->generation = generations.back();
+  return claim;
 }
 
 Status RemoteTenant::claim(const Claim& claim) {
-  HELIUM_TRY(put_if_absent(with_generation(claim_prefix(), claim.generation), encode_claim(claim.owner, nonce_)));
+  HELIUM_TRY(put_if_absent(with_generation(claim_prefix(), claim.generation), encode_claim(claim, nonce_)));
   // Creating the claim object does not prove that we are the owner: a later owner may have removed an earlier claim of
   // this generation while cleaning up old claims. So check that no claim has a higher generation.
   HELIUM_ASSIGN(const std::vector<uint32_t> generations, generations_in(claim_prefix()));
   if (!generations.empty() && generations.back() > claim.generation) return fail(mark_lost());
+  assignment_ = claim.assignment;
   generation_ = claim.generation;
   // Remove old claim objects but keep the newest four. Otherwise a listing that runs concurrently could miss both the
   // newly created claim and the just removed previous one.

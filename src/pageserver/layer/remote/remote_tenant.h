@@ -31,9 +31,19 @@ struct Claim {
   static constexpr std::string_view kNobody = "nobody", kDeleted = "deleted";
   uint32_t generation = 0;
   std::string owner;
+  // The number of the control plane's latest order to attach the tenant that was executed, or 0 if there was none.
+  uint64_t assignment = 0;
+
+  // Returns true if `pageserver` may replace this claim for the order with the number `order`. The control plane
+  // numbers its orders, so an order that arrives late cannot take the tenant from the pageserver of a later one.
+  bool yields_to(std::string_view pageserver, uint64_t order) const {
+    return generation == 0 || order > assignment || (order == assignment && owner == pageserver);
+  }
 };
-Bytes encode_claim(std::string_view owner, uint64_t nonce);
-Result<std::string> decode_claim(ByteView bytes);  // Returns the owner. Errors: kCorrupt, kTooNew.
+// Convert between a claim and its object. The generation is part of the object's key, so decode_claim() leaves it 0.
+// Errors: kCorrupt, kTooNew.
+Bytes encode_claim(const Claim& claim, uint64_t nonce);
+Result<Claim> decode_claim(ByteView bytes);
 
 // The objects of one timeline in the object store.
 struct RemoteObjects {
@@ -62,6 +72,7 @@ class RemoteTenant {
   // belongs to this process, and was the newest at some moment during the call.
   Status claim(const Claim& claim);
   uint32_t generation() const { return generation_; }  // 0 until a claim has succeeded
+  uint64_t assignment() const { return assignment_; }  // Claim::assignment of this process's claim
   // Checks that this process still owns the tenant: its claim object was the newest at some moment during this call.
   Status confirm_ownership();
   bool is_lost() const { return is_lost_; }
@@ -92,6 +103,7 @@ class RemoteTenant {
   // process with the same pageserver id.
   const uint64_t nonce_ = random_u64();
   std::atomic<uint32_t> generation_{0};
+  std::atomic<uint64_t> assignment_{0};
   std::atomic<bool> is_lost_{false};
 };
 
