@@ -85,3 +85,24 @@ def test_no_start_takes_the_timeline_from_a_later_one(tmp_path):
 def test_a_broken_rule_of_starts_is_found(tmp_path, bug):
     errors, _ = search(tmp_path, "start_terms.pml", f"BUG_{bug}")
     assert errors == 1
+
+
+@pytest.mark.parametrize("model", ["fence.pml", "assignments.pml"])
+def test_a_late_primary_or_order_changes_nothing(tmp_path, model):
+    errors, states = search(tmp_path, model)
+    assert errors == 0
+    assert states > 2_000
+
+
+@pytest.mark.parametrize("model, bug", [
+    ("fence.pml", "PROMISE_IS_ENOUGH"),
+    ("fence.pml", "ADOPTED_BY_A_MINORITY"),
+    ("fence.pml", "SAME_START_NUMBER"),
+    ("assignments.pml", "NUMBER_IGNORED"),
+    ("assignments.pml", "EQUAL_NUMBER_OF_ANYBODY"),
+    ("assignments.pml", "OWNER_WRITES_NO_CLAIM"),
+    ("assignments.pml", "RESTART_DROPS_NUMBER"),
+])
+def test_a_broken_rule_of_fences_and_assignments_is_found(tmp_path, model, bug):
+    errors, _ = search(tmp_path, model, f"BUG_{bug}")
+    assert errors == 1

@@ -140,9 +140,10 @@ Error to_error(ByteView payload) {
 }
 
 Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimelineId& timeline, Timeout timeout,
-                                     std::string_view application_name) {
+                                     std::string_view application_name, std::string_view token) {
   const auto deadline = Clock::now() + timeout;
-  const auth::ClientToken pass = auth::own_client_token();
+  auth::ClientToken pass = auth::own_client_token();
+  if (!token.empty()) pass.token = token;
   HELIUM_ASSIGN(Fd fd, auth::connect_to_daemon(address, pass, timeout));
   PgSocket socket(std::move(fd));
   std::map<std::string, std::string> parameters{
@@ -182,8 +183,9 @@ Status start_copy(PgSocket& socket, const std::string& command, Timeout timeout)
 }
 
 Status read_wal(const HostPort& address, const TenantTimelineId& timeline, uint64_t term, Lsn start, Lsn end,
-                Timeout timeout, const std::function<Status(Lsn start, ByteView bytes)>& consume) {
-  HELIUM_ASSIGN(PgSocket socket, connect_wal_service(address, timeline, timeout, "catch_up"));
+                Timeout timeout, const std::function<Status(Lsn start, ByteView bytes)>& consume,
+                std::string_view token) {
+  HELIUM_ASSIGN(PgSocket socket, connect_wal_service(address, timeline, timeout, "catch_up", token));
   HELIUM_TRY(start_copy(socket, fmt::format("READ_WAL {} {} {}", term, to_string(start), to_string(end)), timeout));
   Lsn next = start;
   while (next < end) {

@@ -63,9 +63,10 @@ class PgSocket {
   size_t end_ = 0;
 };
 
-// Connects to a safekeeper for the given timeline. Returns when the connection is ready for a query.
+// Connects to a safekeeper for the given timeline. Returns when the connection is ready for a query. If `token` is not
+// empty, it is presented instead of this process's own token.
 Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimelineId& timeline, Timeout timeout,
-                                     std::string_view application_name);
+                                     std::string_view application_name, std::string_view token = {});
 
 // Sends a command and waits for CopyBothResponse or CopyOutResponse. A server error keeps its message, and to_error()
 // maps its SQLSTATE: for example, 42704 to kNotFound, 58P01 to kLsnTooOld, and unknown codes to kInvalid.
@@ -78,6 +79,7 @@ Error to_error(ByteView error_response_payload);
 // while `term` is its promised term or the term of its last WAL. Errors are those of connect_wal_service(),
 // start_copy() and `consume`.
 Status read_wal(const HostPort& address, const TenantTimelineId& timeline, uint64_t term, Lsn start, Lsn end,
-                Timeout timeout, const std::function<Status(Lsn start, ByteView bytes)>& consume);
+                Timeout timeout, const std::function<Status(Lsn start, ByteView bytes)>& consume,
+                std::string_view token = {});
 
 }  // namespace helium::walclient

@@ -53,6 +53,7 @@ class WalProposer {
     // The safekeepers to connect to first. The proposer learns the actual membership from them.
     std::vector<Safekeeper> safekeepers;
     EarlierTerms earlier;  // The result of terms() of this compute's previous proposer, if any.
+    std::string token;     // The token to present to the safekeepers. If empty, this process's own token is used.
     size_t buffer_bytes = 64 * 1024 * 1024;
     // Called when another compute holds a later term, so that this one must shut down. It is called at most once,
     // immediately, from a separate thread. Before elect() has won, it is called only if `earlier` shows that this

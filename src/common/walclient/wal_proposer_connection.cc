@@ -62,8 +62,8 @@ void WalProposer::Impl::run_peer(Peer& peer) {
 
 // Runs one connection until it ends. Always returns an error.
 Status WalProposer::Impl::serve_connection(Peer& peer) {
-  HELIUM_ASSIGN(PgSocket connected,
-                connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout, "proposer"));
+  HELIUM_ASSIGN(PgSocket connected, connect_wal_service(peer.safekeeper.address, options.timeline, kConnectTimeout,
+                                                        "proposer", options.token));
   const auto socket = std::make_shared<PgSocket>(std::move(connected));
   {
     const MutexLock lock(mutex_);

@@ -136,8 +136,9 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
             {{"safekeeper", peer.safekeeper.id}, {"from", from}, {"upto", upto}, {"donor", donor->id}});
   Status sent;
   Lsn reached = from;
-  const Status read_status =
-      read_wal(donor->address, options.timeline, term, from, upto, kResponseTimeout, [&](Lsn start, ByteView wal) {
+  const Status read_status = read_wal(
+      donor->address, options.timeline, term, from, upto, kResponseTimeout,
+      [&](Lsn start, ByteView wal) {
         while (sent && !wal.empty()) {
           const ByteView part = wal.first(std::min(wal.size(), wire::kMaxAppendBytes));
           sent = send_append(socket, {.generation = generation,
@@ -151,7 +152,8 @@ Result<Lsn> WalProposer::Impl::relay(Peer& peer, PgSocket& socket, Lsn from, Mut
           reached = start;
         }
         return sent;
-      });
+      },
+      options.token);
   // The donor no longer has the requested WAL, possibly because that WAL has expired (was deleted as too old). Send the
   // lagging safekeeper an empty append that starts after the missing range. That safekeeper then checks whether the
   // range has expired, skips the expired WAL and ends the connection.

@@ -34,6 +34,16 @@ void Compute::restart() {
   if (proposer_->fenced_by()) return;
   const walclient::EarlierTerms terms = proposer_->terms();
   world_.trace("compute {} restarts: highest term {}, last won term {}", address_, terms.highest, terms.won);
+  begin_run(terms);
+}
+
+void Compute::relaunch() {
+  world_.trace("compute {} is launched again", address_);
+  last_won_term_ = 0;
+  begin_run({.owned = world_.terms_of(address_)});
+}
+
+void Compute::begin_run(const walclient::EarlierTerms& terms) {
   ++run_number_;
   proposer_.emplace(proposer_id(), terms);
   votes_requested_ = term_registered_ = wrote_checkpoint_ = false;

@@ -37,6 +37,8 @@ class Compute {
   // Restarts this compute with a new proposer, as after a PostgreSQL crash, a long failing election, or an abandoned
   // term.
   void restart();
+  // Launches this compute again under the same start number, as a new process that remembers no earlier term.
+  void relaunch();
 
   // Sends the node the message that it needs next.
   void send_next_message(Node& node);
@@ -47,6 +49,7 @@ class Compute {
   void forge(Node& node, const Compute& successor);
 
  private:
+  void begin_run(const walclient::EarlierTerms& terms);
   void send(Node& node, const wire::ProposerMessage& message);
   void send_wal(Node& node, Lsn from);
   void on(Node& from, const wire::GreetingReply& reply);

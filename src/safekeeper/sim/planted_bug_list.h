@@ -39,6 +39,8 @@ inline constexpr PlantedBug kPlantedBugs[] = {
     {Bug::kVoteInUnownedTerm, "VoteInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
     {Bug::kElectedInUnownedTerm, "ElectedInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
     {Bug::kAppendInUnownedTerm, "AppendInUnownedTerm", Profile::kGeneral, kSeedsWithTokens + 6},
+    {Bug::kFenceEndsWithVotes, "FenceEndsWithVotes", Profile::kGeneral, 6},
+    {Bug::kFenceUnderOldStartNumber, "FenceUnderOldStartNumber", Profile::kGeneral, kSeedsWithTokens + 1},
     {Bug::kSkipsInAnyTerm, "SkipsInAnyTerm", Profile::kDisks, 119},
     {Bug::kServesSkippedFiles, "ServesSkippedFiles", Profile::kDisks, 247},
     {Bug::kAckBeforeFsync, "AckBeforeFsync", Profile::kGeneral, 6},

@@ -25,6 +25,7 @@ void Stats::add(const Stats& other) {
   changes_started += other.changes_started;
   changes_done += other.changes_done;
   changers_died += other.changers_died;
+  fences += other.fences;
 }
 
 std::string to_string(const Stats& f) {
@@ -32,10 +33,10 @@ std::string to_string(const Stats& f) {
       "schedules {}, events {}, elections {}, records {}, commits {}, records read {}, crashes {}, truncations {}, "
       "catch-ups {}, refusals by full disks {}, lost disks {}, damaged disks {}, lost pages {}, torn pages {}, lost names "
       "{}, histories shortened {}, skips {}, lagging histories {}, partitions {}, "
-      "membership changes {} (done {}, changer died {})",
+      "membership changes {} (done {}, changer died {}), fences {}",
       f.schedules, f.events, f.elections, f.records, f.commits, f.records_read, f.crashes, f.truncations, f.catch_ups,
       f.full_disks, f.lost_disks, f.damaged, f.lost_pages, f.torn_pages, f.lost_dir_entries, f.history_trims, f.skips,
-      f.lagging_histories, f.partitions, f.changes_started, f.changes_done, f.changers_died);
+      f.lagging_histories, f.partitions, f.changes_started, f.changes_done, f.changers_died, f.fences);
 }
 
 }  // namespace helium::sim

@@ -66,6 +66,7 @@ TEST_F(WalSim, FixedSchedulesViolateNoInvariant) {
   EXPECT_GT(sum.lost_dir_entries, sum.schedules);
   EXPECT_GT(sum.changes_done, sum.schedules / 10);
   EXPECT_GT(sum.skips, sum.schedules / 20);
+  EXPECT_GT(sum.fences, sum.schedules / 4);
   EXPECT_GT(sum.lagging_histories, sum.schedules / 50);
   EXPECT_GT(sum.records_read, 10 * sum.schedules);
 }

@@ -148,6 +148,7 @@ Changer* World::live_changer() {
   return live_changers_[random.below(live_changers_.size())];
 }
 wire::TermRange World::terms_of(Address compute) const {
+  if (compute == same_start_as_previous_) --compute;
   return has_tokens_ ? wire::TermRange::of_start(static_cast<uint64_t>(compute - kDeadCompute)) : wire::TermRange();
 }
 void World::new_compute() {
@@ -519,7 +520,8 @@ void World::check_progress() {
     if (target.is_valid() && compute.proposer().commit_lsn() >= target && have_all_reached(target) &&
         live_changers_.empty()) {
       check_peer_catch_up();
-      return check_abandoned_vote();
+      check_abandoned_vote();
+      return check_fence();
     }
   }
   std::string state;

@@ -38,7 +38,7 @@ struct Stats {
   uint64_t skips = 0;          // Times that a member skipped expired WAL.
   // Times that a reader received a term history that did not match its own yet, but differed only in uncommitted WAL.
   uint64_t lagging_histories = 0;
-  uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0;
+  uint64_t partitions = 0, changes_started = 0, changes_done = 0, changers_died = 0, fences = 0;
   void add(const Stats& other);
 };
 std::string to_string(const Stats& stats);
@@ -162,6 +162,10 @@ class World {
   void check_progress();
   void check_peer_catch_up();
   void check_abandoned_vote();
+  // -- the control plane's fence, defined in fence.cc
+  void check_fence();
+  bool run_fence(Compute& old, Compute& fence, const std::vector<Node*>& members);
+  void exchange_with_some(Compute& compute, const std::vector<Node*>& members);
   bool have_all_reached(Lsn target);
   void collect_disk_stats();
 
@@ -185,6 +189,7 @@ class World {
   std::deque<std::unique_ptr<Changer>> changers_;
   std::vector<Changer*> live_changers_;
   bool stalled_ = false;
+  Address same_start_as_previous_ = 0;  // For a planted bug: the compute that gets no start number of its own.
   std::deque<std::unique_ptr<Reader>> readers_;
   std::map<std::tuple<uint64_t, uint64_t, ProposerId>, Vote> votes_;
 };

@@ -65,6 +65,10 @@ enum class Bug {
   // A safekeeper accepts a compute's claim to have won a term outside the range that the compute's token allows.
   kElectedInUnownedTerm,
   kAppendInUnownedTerm,  // A safekeeper accepts WAL in a term outside the range that the compute's token allows.
+  // The control plane's fence counts as finished once it has won the votes, before a majority has adopted its term.
+  kFenceEndsWithVotes,
+  // The fence uses the old primary's start number, so that a new launch of that primary can win a later term.
+  kFenceUnderOldStartNumber,
   // A lagging safekeeper skips over expired (deliberately deleted) WAL without checking that its term history contains
   // the committed WAL at the LSN that it skips to.
   kSkipsInAnyTerm,
