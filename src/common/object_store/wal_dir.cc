@@ -50,11 +50,22 @@ Result<WalDir::Content> WalDir::list() const {
   HELIUM_ASSIGN(const auto objects, store_.list(prefix_));
   Content content;
   for (const ObjectInfo& object : objects) {
-    content.bytes += object.size;
+    if (!object.key.starts_with(chunk_prefix())) content.bytes += object.size;
     const auto segno = parse_segment_name(std::string_view(object.key).substr(prefix_.size()));
-    if (segno && object.size == pg::kWalSegmentSize) content.segments.insert(*segno);
+    if (segno) (object.size == pg::kWalSegmentSize ? content.segments : content.damaged_segments).insert(*segno);
+    if (!object.key.starts_with(chunk_prefix())) continue;
+    if (const auto range = parse_chunk_name(object.key.substr(chunk_prefix().size()))) content.chunks.push_back(*range);
   }
   return content;
+}
+
+Result<std::vector<WalRange>> WalDir::list_chunks() const {
+  HELIUM_ASSIGN(const auto objects, store_.list(chunk_prefix()));
+  std::vector<WalRange> chunks;
+  for (const ObjectInfo& object : objects) {
+    if (const auto range = parse_chunk_name(object.key.substr(chunk_prefix().size()))) chunks.push_back(*range);
+  }
+  return chunks;
 }
 
 Result<WalHorizon> WalDir::horizon() const {
@@ -75,6 +86,9 @@ Status WalDir::remove_before(const WalHorizon& horizon, const Content& content) 
   std::vector<std::string> keys;
   for (const uint64_t segno : content.segments) {
     if (segno < pg::wal_segment_number(horizon.lsn)) keys.push_back(segment_key(segno));
+  }
+  for (const WalRange chunk : content.chunks) {
+    if (chunk.end <= horizon.retained_from_lsn()) keys.push_back(chunk_key(chunk));
   }
   HELIUM_ASSIGN(const auto horizons, store_.list(horizon_prefix()));
   for (const ObjectInfo& object : horizons) {

@@ -2,6 +2,7 @@
 // timeline's pageserver expires it.
 //
 //   wal/TENANT/TIMELINE/SEGMENT            A finished segment.
+//   wal/TENANT/TIMELINE/tail/START-END     A chunk of a segment that is not finished yet (wal_chunk.h).
 //   wal/TENANT/TIMELINE/horizon/LSN_TERM   An empty object that records a WalHorizon. Only the highest is in effect.
 //                                          Segments before the one that contains LSN were deleted on purpose.
 //
@@ -13,10 +14,12 @@
 
 #include <optional>
 #include <set>
+#include <vector>
 
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/object_store/object_store.h"
+#include "common/object_store/wal_chunk.h"
 
 namespace helium {
 
@@ -47,22 +50,28 @@ class WalDir {
 
   const std::string& prefix() const { return prefix_; }
   std::string segment_key(uint64_t segno) const;
+  std::string chunk_key(WalRange range) const { return chunk_prefix() + chunk_name(range); }
 
   struct Content {
-    std::set<uint64_t> segments;  // The numbers of the complete segments.
-    uint64_t bytes = 0;           // The total size of all objects.
+    std::set<uint64_t> segments;            // The numbers of the complete segments.
+    std::set<uint64_t> damaged_segments{};  // The numbers of the segments whose objects have a wrong size.
+    std::vector<WalRange> chunks{};         // In ascending order.
+    uint64_t bytes = 0;  // The total size of all objects except the chunks, which a segment will replace.
+    friend bool operator==(const Content&, const Content&) = default;
   };
   Result<Content> list() const;
+  // Lists only the chunks, in ascending order. There are few of them, however many segments the timeline has.
+  Result<std::vector<WalRange>> list_chunks() const;
 
   // Returns the current horizon. Its lsn is invalid if no WAL has expired.
   Result<WalHorizon> horizon() const;
   Status put_horizon(const WalHorizon& horizon) const;
-  // Removes the segments before the horizon's segment, and all lower horizons. Call it after put_horizon(). Partial
-  // segments are left to the safekeepers that uploaded them.
+  // Removes the segments and chunks before the horizon's segment, and all lower horizons. Call it after put_horizon().
   Status remove_before(const WalHorizon& horizon, const Content& content) const;
 
  private:
   std::string horizon_prefix() const { return prefix_ + "horizon/"; }
+  std::string chunk_prefix() const { return prefix_ + std::string(kChunkDir); }
 
   ObjectStore& store_;
   const std::string prefix_;

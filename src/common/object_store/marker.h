@@ -1,0 +1,102 @@
+// A cluster's marker in the object store says which cluster directory may write there. It keeps a copy of the
+// directory, or an old image of the machine, from changing the objects of the original.
+//
+// The marker is a sequence of small records, markers/CLUSTER/INCARNATION-COUNTER, of which the highest is current. A
+// running cluster adds a record every few seconds: first to the directory `marker` on its own disk, and then to the
+// store with a conditional put. The cluster may write while the current record is one that its disk has, and while
+// that record names this directory. All processes of a cluster share the directory, and need no lock for it.
+//
+// docs/formats/marker.md describes the records and the rules. All calls block and are thread safe. They return the
+// errors of the store and the disk, kFenced if another directory owns the store, and kCorrupt or kTooNew for a record
+// that cannot be read.
+
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <compare>
+#include <cstdint>
+#include <filesystem>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/cluster_identity.h"
+#include "common/base/timestamp.h"
+#include "common/object_store/location.h"
+#include "common/object_store/object_store.h"
+
+namespace helium {
+
+struct MarkerVersion {
+  uint32_t incarnation = 0;  // Starts at 1, and increases with every restore or takeover.
+  uint64_t counter = 0;      // Starts at 1 in each incarnation.
+  friend auto operator<=>(const MarkerVersion&, const MarkerVersion&) = default;
+};
+
+struct MarkerRecord {
+  MarkerVersion version;
+  MarkerVersion previous;    // The store's current version when this record was created, or zero if it had none.
+  std::string dir;           // The cluster directory that wrote the record.
+  std::string dir_identity;  // The inode number and creation time of its marker directory, which a rename keeps.
+  uint64_t nonce = 0;        // Random. Two copies of a directory therefore never write the same record.
+  // Random. It changes when the cluster finds that the store has lost objects, so that everything is uploaded again.
+  uint64_t store_id = 0;
+  Timestamp time{};
+  std::chrono::milliseconds interval{0};  // The time until the next record, or 0 if the writer was stopping.
+  friend bool operator==(const MarkerRecord&, const MarkerRecord&) = default;
+};
+std::string encode_marker(const MarkerRecord& record);
+Result<MarkerRecord> decode_marker(std::string_view text);
+
+// Returns the cluster's current record, or nullopt if the store has none. It only reads.
+Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id);
+// Returns how long the current record must stay `record` before its writer can be assumed not to run any more.
+std::chrono::milliseconds marker_silence_timeout(const MarkerRecord& record);
+
+class Marker {
+ public:
+  struct Options {
+    ClusterIdentity cluster;  // The local records are in the directory `marker` of cluster.dir.
+    // True if the store is inside cluster.dir. A copy of the directory then has its own store, and may write to it.
+    bool is_store_inside = false;
+    std::chrono::milliseconds interval{10'000};
+  };
+  // Returns the options for a cluster whose store is at `location`.
+  static Options options_for(const ClusterIdentity& cluster, const StoreLocation& location);
+
+  Marker(std::shared_ptr<ObjectStore> store, Options options);
+
+  // Succeeds if this directory may write to the store. It costs two requests. The first call also adds a record.
+  Status check();
+  // Adds a record if this directory may write. `is_stopping` tells a later restore that it need not wait for long.
+  Status renew(bool is_stopping = false);
+  // Calls renew() unless a process of this cluster has added a record within the interval. Call it twice a second.
+  Status renew_if_due();
+  // Makes this directory the owner with the next incarnation, which it returns. The previous owner gets kFenced from
+  // then on. Returns kExists if another directory claimed that incarnation first.
+  Result<uint32_t> take_over();
+  // Returns the newest record on the local disk, without a request to the store.
+  Result<std::optional<MarkerRecord>> newest_local() const;
+
+ private:
+  // Returns the store's current record, or kFenced if it is not this directory's.
+  Result<std::optional<MarkerRecord>> read_if_owner() const;
+  Result<std::vector<MarkerVersion>> local_versions() const;  // In ascending order.
+  Result<std::optional<MarkerRecord>> read_local(MarkerVersion version) const;
+  // Completes `record` and saves it, unless another process has saved its version first. Returns the saved record.
+  Result<MarkerRecord> save_local(MarkerRecord record) const;
+  Status publish(const MarkerRecord& record) const;
+  void remove_old_records() const;
+  std::filesystem::path local_dir() const;
+
+  const std::shared_ptr<ObjectStore> store_;
+  const Options options_;
+  std::atomic<bool> has_renewed_{false};
+};
+
+// Returns a view of `store` that calls marker->check() before every put, copy and removal.
+std::shared_ptr<ObjectStore> fenced_store(std::shared_ptr<ObjectStore> store, std::shared_ptr<Marker> marker);
+
+}  // namespace helium
