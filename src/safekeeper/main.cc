@@ -12,6 +12,7 @@
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
 #include "common/base/log.h"
+#include "common/io/durable_file.h"
 #include "safekeeper/server/http_api.h"
 #include "safekeeper/inspect/inspect.h"
 #include "safekeeper/server/pg_server.h"
@@ -30,6 +31,7 @@ struct Arguments {
   StoreLocation object_store;
   uint64_t keep_wal_mb = 1024;
   uint64_t evict_idle_after = 15 * 60;
+  uint64_t wal_upload_interval = 60;
   ClusterIdentity cluster;
   std::string credentials;
 };
@@ -51,19 +53,24 @@ Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
                  "HOST:PORT of the storage broker. Without it, safekeepers do not exchange their WAL positions");
   app.add_option(
       "--object-store", arguments.object_store.text,
-      "Directory or s3://BUCKET/PREFIX to upload finished WAL segments to. Without it, all WAL stays in --datadir forever");
+      "Directory or s3://BUCKET/PREFIX to upload committed WAL to. Without it, all WAL stays in --datadir forever");
   add_s3_options(app, arguments.object_store.s3);
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
                  "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")
       ->capture_default_str();
   app.add_option(
          "--evict-idle-after", arguments.evict_idle_after,
-         "Seconds after which an idle timeline is unloaded from memory. With --object-store, its local WAL is removed too")
+         "Seconds after which an idle timeline is unloaded from memory. With --object-store, its segment files are removed too")
+      ->capture_default_str();
+  app.add_option("--wal-upload-interval", arguments.wal_upload_interval,
+                 "Seconds within which committed WAL is uploaded to --object-store")
+      ->check(CLI::Range(1, 86400))
       ->capture_default_str();
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id,
                  "Id of the cluster. Connections from processes of other clusters are refused");
-  app.add_option("--cluster-folder", arguments.cluster.dir, "Directory of the cluster, used only in error messages");
+  app.add_option("--cluster-folder", arguments.cluster.dir,
+                 "Directory of the cluster. With --cluster-id, its marker must allow each change to the object store");
   help_exit_code = -1;
   try {
     app.parse(argc, argv);
@@ -102,6 +109,13 @@ Status run(const Arguments& arguments) {
     };
     HELIUM_ASSIGN(environment.store, open_store(arguments.object_store, on_unavailable));
   }
+  WalBackup::Options backup{.interval = std::chrono::seconds(arguments.wal_upload_interval)};
+  if (environment.store && arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
+    Marker::Options options = Marker::options_for(arguments.cluster, arguments.object_store);
+    options.interval = std::min(options.interval, backup.interval);
+    backup.marker = std::make_shared<Marker>(environment.store, options);
+    environment.store = fenced_store(environment.store, backup.marker);
+  }
   std::error_code error;
   const std::filesystem::path datadir = std::filesystem::absolute(arguments.datadir, error);
   if (error) return fail_errno("get the current directory", error.value());
@@ -111,7 +125,11 @@ Status run(const Arguments& arguments) {
                                   .broker = arguments.broker,
                                   .environment = environment,
                                   .keep_wal_bytes = arguments.keep_wal_mb * 1024 * 1024,
-                                  .evict_idle_after = std::chrono::seconds(arguments.evict_idle_after)}));
+                                  .evict_idle_after = std::chrono::seconds(arguments.evict_idle_after),
+                                  .backup = backup}));
+  // After a stop, this file shows `helium stop` that the object store lacks committed WAL.
+  const std::filesystem::path incomplete_file = datadir / "upload_incomplete";
+  std::filesystem::remove(incomplete_file, error);
   PgServer pg(*safekeeper);
   HELIUM_TRY(pg.start(arguments.pg));
   // The HTTP server starts last, so that both ports are open once /v1/status responds.
@@ -132,6 +150,8 @@ Status run(const Arguments& arguments) {
                                    {"timelines", safekeeper->timelines().size()}});
   const int signal = wait_for_stop(DirWatch(arguments.datadir));
   log::info("safekeeper is shutting down", {{"signal", signal}});
+  safekeeper->observe_timelines();
+  if (safekeeper->backup() != nullptr && !safekeeper->backup()->finish()) (void)write_durable(incomplete_file, {});
   if (environment.store) environment.store->cancel();
   http.stop();
   pg.stop();

@@ -49,8 +49,14 @@ Result<std::unique_ptr<Safekeeper>> Safekeeper::open(Options options) {
   return safekeeper;
 }
 
+Safekeeper::Safekeeper(Options options) : options_(std::move(options)) {
+  if (options_.environment.store)
+    backup_ = std::make_unique<WalBackup>(options_.backup, *options_.environment.time, metrics_);
+}
+
 Safekeeper::~Safekeeper() {
   stop();
+  backup_.reset();  // Waits for the running uploads, which hold references to their timelines.
   // Destroy the timelines before our other members, because their destructors save the WAL positions and call hooks
   // that use those members.
   timelines_.clear();
@@ -257,6 +263,7 @@ Status Safekeeper::create_timeline(const ControlFile& initial) {
   register_timeline(*opened);
   metrics_.set_timelines(timelines_.size());
   schedule_publish(id);
+  if (backup_) backup_->on_branch_created(id.tenant, initial.acceptor.start_lsn);
   log::info("timeline created", {{"timeline", to_string(id)}, {"start_lsn", initial.acceptor.start_lsn}});
   return {};
 }
@@ -284,9 +291,10 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   }
   if (timeline) {
     timeline->stop();
-    // Remove this safekeeper's partial segments from the store. Finished segments stay, since other members may need
-    // them.
-    const Status removed = timeline->archive() ? timeline->archive()->remove_partials(options_.id, "") : Status();
+    if (backup_) backup_->remove_timeline(id);
+    // Remove the partial segments that an earlier release of this safekeeper uploaded. Finished segments and chunks
+    // stay, since the timeline may go on with other members.
+    const Status removed = timeline->archive() ? timeline->archive()->remove_partials(options_.id) : Status();
     if (!removed) {
       log::warn("could not remove a deleted timeline's partial segment from the object store",
                 {{"timeline", to_string(id)}, {"error", removed.error()}});
@@ -341,20 +349,8 @@ std::vector<Safekeeper::TimelineListing> Safekeeper::timelines() const {
 void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address) {
   wal_address_ = wal_address;
   http_address_ = http_address;
-  metrics_.set_positions_source([this] {
-    std::vector<Metrics::TimelinePositions> positions;
-    for (const TimelineListing& listing : timelines()) {
-      if (!listing.timeline || !listing.timeline->recovered()) continue;
-      const TimelineView view = listing.timeline->view();
-      positions.push_back({.id = listing.id,
-                           .term = view.term,
-                           .flush_lsn = view.flush_lsn,
-                           .commit_lsn = view.commit_lsn,
-                           .backup_lsn = view.backup_lsn,
-                           .local_start_lsn = view.local_start_lsn});
-    }
-    return positions;
-  });
+  metrics_.set_positions_source([this] { return timeline_positions(); });
+  if (backup_) backup_->start();
   housekeeping_thread_ = std::thread([this] { housekeeping_loop(); });
   recovery_thread_ = std::thread([this] { recovery_loop(); });
   offload_thread_ = std::thread([this] { offload_loop(); });
@@ -363,6 +359,27 @@ void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address
   broker_->subscribe(std::nullopt, [this](const broker::TimelineProgress& progress) { on_broker_message(progress); });
   publish_thread_ = std::thread([this] { publish_loop(); });
   catch_up_thread_ = std::thread([this] { catch_up_loop(); });
+}
+
+std::vector<Metrics::TimelinePositions> Safekeeper::timeline_positions() const {
+  std::map<TenantTimelineId, TimelineRecoveryPoint> points;
+  if (backup_) {
+    for (const TimelineRecoveryPoint& point : backup_->recovery_points()) points[point.id] = point;
+  }
+  std::vector<Metrics::TimelinePositions> positions;
+  for (const TimelineListing& listing : timelines()) {
+    if (!listing.timeline || !listing.timeline->recovered()) continue;
+    const TimelineView view = listing.timeline->view();
+    positions.push_back({.id = listing.id,
+                         .term = view.term,
+                         .flush_lsn = view.flush_lsn,
+                         .commit_lsn = view.commit_lsn,
+                         .backup_lsn = view.backup_lsn,
+                         .local_start_lsn = view.local_start_lsn,
+                         .uploaded_lsn = points[listing.id].uploaded_lsn,
+                         .upload_lag = points[listing.id].lag});
+  }
+  return positions;
 }
 
 void Safekeeper::on_broker_message(const broker::TimelineProgress& progress) {
@@ -491,10 +508,20 @@ void Safekeeper::housekeeping_loop() {
         continue;
       }
       listing.timeline->wal().run_housekeeping();
-      add_to_residency_stats(listing.timeline->retention_inputs(), residencies);
+      const RetentionInputs inputs = listing.timeline->retention_inputs();
+      add_to_residency_stats(inputs, residencies);
+      if (backup_ && listing.timeline->recovered()) backup_->observe(listing.timeline, inputs);
     }
     metrics_.set_residency_stats(residencies);
+    if (backup_) metrics_.set_recovery_point(backup_->max_lag(), !backup_->fence_reason().empty());
     lock.lock();
+  }
+}
+
+void Safekeeper::observe_timelines() {
+  for (const TimelineListing& listing : timelines()) {
+    if (backup_ && listing.timeline && listing.timeline->recovered())
+      backup_->observe(listing.timeline, listing.timeline->retention_inputs());
   }
 }
 

@@ -5,6 +5,7 @@
 // - <tenant>/<timeline>/, the files of a timeline.
 // - <tenant>/<timeline>.deleted, the tombstone of a deleted timeline.
 // - <tenant>/<timeline>.creating, a marker that exists while a creation is unfinished.
+// - upload_incomplete, which exists after a stop that could not upload all committed WAL.
 // - safekeeper.id, which stops a safekeeper with another id from using this state.
 //
 // Startup removes only the files of unfinished creations and deletions. A timeline with damaged or missing files fails
@@ -32,6 +33,7 @@
 #include "safekeeper/consensus/control_file.h"
 #include "safekeeper/server/metrics.h"
 #include "safekeeper/wal/offloader.h"
+#include "safekeeper/wal/wal_backup.h"
 #include "safekeeper/timeline/timeline.h"
 
 namespace helium::safekeeper {
@@ -46,6 +48,7 @@ class Safekeeper {
     Environment environment = {};
     uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;  // Maximum uploaded WAL that stays local for lagging readers.
     Age evict_idle_after{15 * 60 * 1000};
+    WalBackup::Options backup = {};  // Used only with an object store.
   };
   // Loads all timelines. Returns kInvalid if the directory belongs to another safekeeper, or kIo.
   static Result<std::unique_ptr<Safekeeper>> open(Options options);
@@ -76,9 +79,12 @@ class Safekeeper {
 
   uint64_t id() const { return options_.id; }
   Metrics& metrics() { return metrics_; }
+  WalBackup* backup() const { return backup_.get(); }  // Null without an object store.
+  // Reports the current positions of all timelines to backup(). This also happens once a second in the background.
+  void observe_timelines();
 
  private:
-  explicit Safekeeper(Options options) : options_(std::move(options)) {}
+  explicit Safekeeper(Options options);
   Status recover() EXCLUDES(mutex_);
   Status recover_tenant(const std::filesystem::path& dir, TenantId tenant) EXCLUDES(mutex_);
   std::filesystem::path timeline_dir(const TenantTimelineId& id) const;
@@ -96,6 +102,7 @@ class Safekeeper {
   void publish_loop();
   void publish(const TenantTimelineId& id, const Timeline& timeline);
   void housekeeping_loop();
+  std::vector<Metrics::TimelinePositions> timeline_positions() const;
   void recovery_loop();
   void offload_loop();
   void catch_up_loop();
@@ -105,6 +112,7 @@ class Safekeeper {
   const Options options_;
   std::shared_ptr<void> datadir_lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
   Metrics metrics_;
+  std::unique_ptr<WalBackup> backup_;
   HostPort wal_address_, http_address_;
 
   mutable Mutex mutex_;

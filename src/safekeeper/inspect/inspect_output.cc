@@ -64,9 +64,9 @@ std::string control_text(const ControlFile& control) {
   append_field(out, "backup_lsn", lsn_or_dash(control.backup_lsn), "WAL up to here is in the object store");
   append_field(out, "remote_consistent_lsn", lsn_or_dash(control.remote_consistent_lsn),
                "the pageserver needs no WAL before it");
-  if (control.evicted) append_field(out, "evicted", "yes", "no WAL is on this disk: all of it is in the object store");
+  if (control.evicted) append_field(out, "evicted", "yes", "the finished segments are only in the object store");
   if (!control.partial_object.empty()) {
-    append_field(out, "partial_object", control.partial_object, "the unfinished segment's name in the object store");
+    append_field(out, "partial_object", control.partial_object, "the unfinished segment, in a compressed file");
   }
   append_field(
       out, "clean_close", control.clean_close ? "yes" : "no",
@@ -152,7 +152,7 @@ json verdict_json(const TimelineReport& report) {
 std::string to_verdict(const TimelineReport& report) {
   const std::string name = to_string(report.id);
   if (!report.control) return fmt::format("{}: UNREADABLE: {}\n", name, report.control_error);
-  if (report.control->evicted) return fmt::format("{}: evicted, no WAL on this disk\n", name);
+  if (report.control->evicted) return fmt::format("{}: evicted, no segment files on this disk\n", name);
   if (const auto& damage = report.wal.damage) {
     return fmt::format("{}: BAD at {}, {}: {}; preceded by {} good records starting at {}\n", name,
                        to_string(damage->lsn), format_wal_location(damage->lsn), damage->description,

@@ -221,6 +221,40 @@ Result<json> catch_up(Safekeeper& safekeeper, const http::Request& request) {
   return to_json(*timeline);
 }
 
+// -- backup -----------------------------------------------------------------------------------------------------------
+
+Result<WalBackup*> find_backup(Safekeeper& safekeeper) {
+  if (safekeeper.backup() != nullptr) return safekeeper.backup();
+  return fail(ErrorCode::kInvalid, "this safekeeper runs without --object-store, so it uploads no WAL");
+}
+
+Result<json> upload_wal(Safekeeper& safekeeper, const http::Request& request) {
+  HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
+  HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));
+  HELIUM_ASSIGN(const Lsn uploaded_lsn, backup->upload(timeline));
+  return json{{"uploaded_lsn", to_string(uploaded_lsn)}};
+}
+
+Result<json> recovery_point(Safekeeper& safekeeper, const http::Request&) {
+  HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
+  // Report the current positions, and not those of up to a second ago.
+  safekeeper.observe_timelines();
+  json timelines = json::array();
+  for (const TimelineRecoveryPoint& point : backup->recovery_points()) {
+    timelines.push_back({{"tenant_id", to_string(point.id.tenant)},
+                         {"timeline_id", to_string(point.id.timeline)},
+                         {"commit_lsn", to_string(point.commit_lsn)},
+                         {"uploaded_lsn", to_string(point.uploaded_lsn)},
+                         {"lag_ms", point.lag.count()},
+                         {"is_known", point.is_known},
+                         {"error", point.error}});
+  }
+  return json{{"interval_ms", backup->interval().count()},
+              {"lag_ms", backup->max_lag().count()},
+              {"fence_reason", backup->fence_reason()},
+              {"timelines", timelines}};
+}
+
 // -- membership -------------------------------------------------------------------------------------------------------
 
 json to_json(const wire::MembershipReply& reply) { return json::parse(wire::encode_json(reply)); }
@@ -269,6 +303,8 @@ void add_routes(http::Server& server, Safekeeper& safekeeper) {
   route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", show, auth::Action::kReadTimelineStatus);
   route("DELETE", "/v1/tenant/:tenant_id/timeline/:timeline_id", remove);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up", catch_up);
+  route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/upload_wal", upload_wal);
+  route("GET", "/v1/recovery_point", recovery_point);
   route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership", membership, auth::Action::kReadTimelineStatus);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/prepare", prepare);
   route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/membership/accept", accept);

@@ -45,10 +45,14 @@ class PositionsRegistry : public prometheus::Registry {
         [](const Positions& t) { return t.flush_lsn.bytes(); });
     add("safekeeper_commit_lsn", "LSN up to which WAL is known to be committed, in bytes",
         [](const Positions& t) { return t.commit_lsn.bytes(); });
-    add("safekeeper_backup_lsn", "LSN up to which WAL is in the object store, in bytes, or 0 if none is",
+    add("safekeeper_backup_lsn", "LSN up to which finished segments are in the object store, in bytes, or 0 if none is",
         [](const Positions& t) { return t.backup_lsn.bytes(); });
     add("safekeeper_local_start_lsn", "LSN at which the WAL on the local disk starts, in bytes",
         [](const Positions& t) { return t.local_start_lsn.bytes(); });
+    add("safekeeper_uploaded_lsn", "LSN up to which the object store has committed WAL, including unfinished segments",
+        [](const Positions& t) { return t.uploaded_lsn.bytes(); });
+    add("safekeeper_upload_lag_seconds", "Age of the timeline's oldest commit that is not in the object store, or 0",
+        [](const Positions& t) { return std::chrono::duration<double>(t.upload_lag).count(); });
     prometheus::ClientMetric hidden;
     hidden.gauge.value = static_cast<double>(count - timelines.size());
     all.push_back({"safekeeper_timelines_not_shown",
@@ -132,6 +136,12 @@ struct Metrics::Impl {
   prometheus::Counter& offloaded = counter("safekeeper_offload_bytes_total", "WAL bytes uploaded to the object store");
   prometheus::Counter& offload_errors =
       counter("safekeeper_offload_errors_total", "Failed attempts to upload WAL to the object store");
+  prometheus::Counter& chunks = counter("safekeeper_chunks_total", "Uploaded chunks of unfinished WAL segments");
+  prometheus::Counter& chunk_bytes = counter("safekeeper_chunk_bytes_total", "Compressed size of the uploaded chunks");
+  prometheus::Gauge& recovery_point_lag =
+      gauge("safekeeper_recovery_point_lag_seconds", "Age of the oldest commit that is not in the object store, or 0");
+  prometheus::Gauge& fenced =
+      gauge("safekeeper_store_fenced", "1 if this cluster directory may not write to the object store");
   prometheus::Family<prometheus::Gauge>& residencies =
       prometheus::BuildGauge()
           .Name("safekeeper_timelines_by_residency")
@@ -172,6 +182,14 @@ void Metrics::observe_offload(Duration duration, size_t bytes) {
   impl_->offloaded.Increment(static_cast<double>(bytes));
 }
 void Metrics::count_offload_error() { impl_->offload_errors.Increment(); }
+void Metrics::count_chunk(size_t bytes) {
+  impl_->chunks.Increment();
+  impl_->chunk_bytes.Increment(static_cast<double>(bytes));
+}
+void Metrics::set_recovery_point(Duration lag, bool is_fenced) {
+  impl_->recovery_point_lag.Set(seconds(lag));
+  impl_->fenced.Set(is_fenced ? 1 : 0);
+}
 void Metrics::set_residency_stats(const ResidencyStats& stats) {
   impl_->recovering.Set(static_cast<double>(stats.recovering));
   impl_->open.Set(static_cast<double>(stats.open));

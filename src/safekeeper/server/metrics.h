@@ -38,6 +38,9 @@ class Metrics {
   void count_trimmed(size_t segments);
   void observe_offload(Duration duration, size_t bytes);  // Time to upload one segment.
   void count_offload_error();
+  void count_chunk(size_t bytes);  // Counts an uploaded chunk of an unfinished segment.
+  // `lag` is the age of the oldest commit of any timeline that the object store lacks.
+  void set_recovery_point(Duration lag, bool is_fenced);
   struct ResidencyStats {
     size_t recovering = 0, open = 0, closed = 0, evicted = 0, broken = 0;
     uint64_t local_wal_bytes = 0;
@@ -52,6 +55,8 @@ class Metrics {
     TenantTimelineId id;
     uint64_t term = 0;
     Lsn flush_lsn, commit_lsn, backup_lsn, local_start_lsn;
+    Lsn uploaded_lsn{};
+    Duration upload_lag{};
   };
   static constexpr size_t kMaxExportedTimelines = 100;
   void set_positions_source(std::function<std::vector<TimelinePositions>()> source);

@@ -11,7 +11,9 @@
 #include <thread>
 
 #include "common/io/durable_file.h"
+#include "common/object_store/stored_wal_reader.h"
 #include "safekeeper/wal/offloader.h"
+#include "safekeeper/wal/wal_backup.h"
 #include "safekeeper/test_support.h"
 #include "safekeeper/timeline/timeline_reader.h"
 #include "common/object_store/memory_store.h"
@@ -162,6 +164,23 @@ class TestTimeline {
     for (const auto& file : fs::directory_iterator(dir()))
       count += parse_segment_name(file.path().filename().string()).has_value();
     return count;
+  }
+  std::vector<fs::path> partial_files() const {
+    std::vector<fs::path> files;
+    for (const auto& file : fs::directory_iterator(dir())) {
+      if (file.path().filename().string().contains(".partial")) files.push_back(file.path());
+    }
+    return files;
+  }
+  // Uploads all committed WAL as a safekeeper does after its start.
+  Result<Lsn> back_up() { return WalBackup({}, real_time(), metrics).upload(timeline); }
+  // Checks that the object store alone has all acknowledged WAL.
+  void check_store_has_everything() {
+    StoredWalReader reader = StoredWalReader::open(*store, timeline->id()).value();
+    Bytes stored;
+    while (const auto piece = reader.read(kStart + stored.size()).value())
+      stored.insert(stored.end(), piece->wal.begin(), piece->wal.end());
+    EXPECT_TRUE(stored == wal);
   }
   // Reads all WAL from the first LSN through a TimelineReader.
   Bytes read_all(uint64_t piece = 300'000) {
@@ -361,10 +380,7 @@ TEST(TimelineResidency, IdleTimelineIsEvictedAndRestoredOnUse) {
       fixture.check_nothing_is_lost();  // Reading the WAL restores the evicted timeline to the local disk.
       EXPECT_EQ(fixture.timeline->view().residency, Residency::kOpen);
     }
-    size_t partials = 0;
-    const auto objects = *fixture.store->list("");
-    for (const ObjectInfo& object : objects) partials += object.key.ends_with(".partial");
-    EXPECT_LE(partials, 1u) << "superseded partial segments must be deleted";
+    EXPECT_EQ(fixture.partial_files().size(), restart == 2 ? 0u : 1u) << "superseded files must be deleted";
   }
 }
 
@@ -469,21 +485,94 @@ TEST(TimelineResidency, AcceptorWithADamagedPartialSegmentDoesNotVote) {
   ASSERT_TRUE(fixture.elect());
   ASSERT_TRUE(fixture.write(100'000));
   fixture.run_offloader(Age(0));
-  const auto objects = fixture.store->list("");
-  ASSERT_EQ(objects->size(), 1u);
-  const Bytes good = *fixture.store->get(objects->front().key);
+  const fs::path file = fixture.partial_files().at(0);
+  const Bytes good = *read_file(file);
+  EXPECT_LT(good.size(), 10'000u) << "the file must be compressed";
   Bytes damaged = good;
-  damaged[good.size() - 100] ^= std::byte{1};
+  damaged[good.size() / 2] ^= std::byte{1};
   const wire::VoteRequest request{.generation = 1, .term = 50, .proposer = random_id<ProposerId>()};
 
-  ASSERT_TRUE(fixture.store->put(objects->front().key, damaged, PutMode::kReplace));
+  ASSERT_TRUE(write_durable(file, damaged));
   EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kCorrupt);
-  ASSERT_TRUE(fixture.store->remove(objects->front().key));
+  fs::remove(file);
   EXPECT_EQ(fixture.timeline->acceptor().on_vote_request(request).error().code, ErrorCode::kUnavailable);
   EXPECT_EQ(fixture.timeline->view().term, fixture.promised_term) << "a failed vote must not change the promised term";
-  ASSERT_TRUE(fixture.store->put(objects->front().key, good, PutMode::kReplace));
+  ASSERT_TRUE(write_durable(file, good));
   ASSERT_TRUE(fixture.elect());
   fixture.check_nothing_is_lost();
+}
+
+TEST(TimelineResidency, PartialSegmentThatAnEarlierReleaseUploadedIsUsedAndMovedToTheDisk) {
+  for (const bool is_backed_up_first : {false, true}) {
+    TestTimeline fixture;
+    ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(100'000));
+    fixture.run_offloader(Age(0));
+    const fs::path file = fixture.partial_files().at(0);
+    const std::string key = WalDir(*fixture.store, fixture.timeline->id()).prefix() + file.stem().string();
+    const Bytes content = decompress_wal(*read_file(file), pg::wal_segment_offset(fixture.acknowledged)).value();
+    ASSERT_TRUE(fixture.store->put(key, content, PutMode::kIfAbsent));
+    fs::remove(file);
+    if (is_backed_up_first) {
+      ASSERT_TRUE(fixture.back_up());
+      EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted) << "an upload must not restore the timeline";
+      EXPECT_FALSE(fixture.store->size(key));
+      fixture.check_store_has_everything();
+    }
+    ASSERT_TRUE(fixture.elect());
+    fixture.check_nothing_is_lost();
+  }
+}
+
+TEST(TimelineBackup, OnlyNewCommittedWalIsUploadedAndALostStoreIsRefilled) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(kSegment));
+  ASSERT_EQ(fixture.back_up().value(), fixture.acknowledged);
+  const Lsn first_end = fixture.acknowledged;
+  ASSERT_TRUE(fixture.write(1000));
+  // This record is flushed but not committed.
+  ASSERT_TRUE(fixture.timeline->acceptor().append({.generation = 1,
+                                                   .term = fixture.promised_term,
+                                                   .reply_requested = true,
+                                                   .start_lsn = fixture.acknowledged,
+                                                   .commit_lsn = fixture.acknowledged,
+                                                   .wal = fixture.maker.record(100)}));
+  ASSERT_GT(fixture.timeline->acceptor().flush().flush_lsn, fixture.acknowledged);
+  ASSERT_EQ(fixture.back_up().value(), fixture.acknowledged);
+  EXPECT_EQ(WalDir(*fixture.store, fixture.timeline->id()).list_chunks()->back(),
+            (WalRange{first_end, fixture.acknowledged}));
+  fixture.check_store_has_everything();
+
+  const auto objects = *fixture.store->list("");
+  for (const ObjectInfo& object : objects) ASSERT_TRUE(fixture.store->remove(object.key));
+  ASSERT_TRUE(fixture.back_up());
+  fixture.check_store_has_everything();
+}
+
+TEST(TimelineBackup, DamagedWalIsNotUploaded) {
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(100'000));
+  const auto file = open_file(segment_path(fixture.dir(), pg::wal_segment_number(kStart)), O_RDWR);
+  ASSERT_TRUE(pwrite_all(*file, as_bytes("damage"), pg::wal_segment_offset(kStart) + 50'000));
+  EXPECT_EQ(fixture.back_up().error().code, ErrorCode::kCorrupt);
+  EXPECT_TRUE(fixture.store->list("")->empty());
+}
+
+TEST(TimelineBackup, AnIdleTimelineCausesNoRequest) {
+  ManualTime time;
+  TestTimeline fixture;
+  ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(1000));
+  WalBackup backup({}, time, fixture.metrics);
+  ASSERT_TRUE(backup.upload(fixture.timeline));
+  fixture.store->before = [](MemoryStore::Operation, std::string_view key) {
+    ADD_FAILURE() << "a request for " << key;
+    return Status();
+  };
+  for (int minute = 0; minute < 5; ++minute) {
+    time.advance(Age(60'000));
+    backup.observe(fixture.timeline, fixture.timeline->retention_inputs());
+  }
+  backup.finish();
+  EXPECT_EQ(backup.max_lag(), Age(0));
 }
 
 // Goal: a reader gets every byte while segments are removed concurrently.
@@ -518,6 +607,7 @@ void run_lifecycle(TestTimeline& fixture, const std::shared_ptr<Disk>& disk) {
   if (!fixture.elect()) return;
   if (!fixture.write(kSegment + 500'000)) return;
   fixture.run_offloader();          // Uploads the finished segment.
+  (void)fixture.back_up();          // Uploads the rest.
   fixture.run_offloader(Age(0));    // Removes the uploaded WAL from the disk and evicts the timeline.
   fixture.check_nothing_is_lost();  // Reads the WAL, which restores the timeline.
   if (!fixture.elect()) return;
@@ -594,6 +684,8 @@ TEST(TimelineResidency, AStoreThatFailsAtAnyStepLosesNothing) {
     fixture.run_offloader(Age(0));
     EXPECT_EQ(fixture.segments_on_disk(), 0u);
     fixture.check_nothing_is_lost();
+    ASSERT_TRUE(fixture.back_up());
+    fixture.check_store_has_everything();
   }
   EXPECT_GT(steps, 8u);
 }

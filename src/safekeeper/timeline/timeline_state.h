@@ -27,7 +27,7 @@ enum class Residency {
   kRecovering,  // The timeline was open during a crash, so the end of its WAL must be found first.
   kOpen,
   kClosed,   // WAL is on the local disk, and no files are open.
-  kEvicted,  // No WAL is on the local disk.
+  kEvicted,  // No segment file is on the local disk, only a compressed copy of the last one.
 };
 std::string_view residency_name(Residency residency);
 

@@ -6,6 +6,7 @@
 
 #include "common/base/log.h"
 #include "common/base/testing/planted_bugs.h"
+#include "common/object_store/wal_chunk.h"
 #include "common/pg/constants.h"
 
 namespace helium::safekeeper {
@@ -110,7 +111,7 @@ Status TimelineWal::open_locked() {
   }
   // Step 1: put the last segment on the disk, durably.
   if (control.evicted) HELIUM_TRY(restore(control));
-  // WAL from the store was already verified. WAL that stayed on the disk is read again, even if a clean close recorded
+  // A restored segment was already verified. WAL that stayed on the disk is read again, even if a clean close recorded
   // its end.
   auto opened = WalStorage::open(context_.environment.disk, context_.dir,
                                  {.verify_lsn = control.verify_lsn,
@@ -154,7 +155,7 @@ Status TimelineWal::open_locked() {
   recovered_ = true;
   state_.set_residency(Residency::kOpen);
   if (control.evicted) {
-    remove_local_partial_segments();
+    remove_partial_segments("");
     context_.metrics.count_restore();
     log::info("evicted timeline restored", {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}});
   }
@@ -192,8 +193,18 @@ Status TimelineWal::restore(const ControlFile& control) {
   return {};
 }
 
-// Reads the partial segment from the object store or from the timeline's directory, where WalEvictor::skip_expired()
-// puts it.
+Result<Bytes> TimelineWal::read_evicted_segment(Lsn lsn) {
+  MutexLock control_lock(control_file_.mutex);
+  const ControlFile control = control_file_.saved();
+  control_lock.unlock();
+  if (control.partial_object.empty() || segment_begin(lsn) != segment_begin(control.flushed_lsn)) return Bytes();
+  Result<Bytes> content = read_partial_segment(control);
+  // A concurrent restore removes the file.
+  return content || state_.wal_location().residency == Residency::kEvicted ? content : Bytes();
+}
+
+// Reads the partial segment from one of three places. An eviction saves it compressed, WalEvictor::skip_expired() saves
+// it uncompressed, and earlier releases uploaded it to the object store.
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
@@ -201,8 +212,12 @@ Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) cons
                 fmt::format("partial WAL segment '{}' does not match the control file, whose flush_lsn is {}",
                             control.partial_object, to_string(control.flushed_lsn)));
   }
-  if (const std::filesystem::path file = context_.dir / control.partial_object; context_.disk().exists(file)) {
+  for (const bool is_compressed : {true, false}) {
+    const std::filesystem::path file =
+        is_compressed ? compressed_partial_path(control.partial_object) : context_.dir / control.partial_object;
+    if (!context_.disk().exists(file)) continue;
     HELIUM_ASSIGN(Bytes content, context_.disk().read_all(file));
+    if (is_compressed) content = decompress_wal(content, pg::wal_segment_offset(name.flush_lsn)).value_or(Bytes());
     if (!matches_name(name, content)) {
       return fail(ErrorCode::kCorrupt,
                   fmt::format("partial WAL segment '{}' has a wrong size or checksum", file.string()));
@@ -223,12 +238,11 @@ Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) cons
   return fail(std::move(error).context(fmt::format("restore evicted timeline {}", to_string(context_.id()))));
 }
 
-// Removes the partial segment files that WalEvictor::skip_expired() wrote to the timeline's directory. Call it only
-// when the control file no longer refers to such a file. A file that cannot be removed is retried on the next call.
-void TimelineWal::remove_local_partial_segments() {
+void TimelineWal::remove_partial_segments(const std::string& keep) {
   Disk& disk = context_.disk();
   for (const Disk::Entry& file : disk.list_dir(context_.dir).value_or(std::vector<Disk::Entry>())) {
-    if (file.name.contains(".partial")) (void)disk.remove_file(context_.dir / file.name);
+    const bool is_needed = !keep.empty() && file.name.starts_with(keep);
+    if (file.name.contains(".partial") && !is_needed) (void)disk.remove_file(context_.dir / file.name);
   }
 }
 

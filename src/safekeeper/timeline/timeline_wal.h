@@ -1,7 +1,7 @@
 // TimelineWal opens, syncs and closes the WAL files of one timeline, and owns the mutex that writers hold.
 //
-// An idle timeline needs no open files or buffers, and with an object store no local WAL either (wal_evictor.h). The
-// first call that needs the files opens them. That recovers the end of WAL after a crash, and restores the last
+// An idle timeline needs no open files or buffers, and with an object store no segment files either (wal_evictor.h).
+// The first call that needs the files opens them. That recovers the end of WAL after a crash, and restores the last
 // segment of an evicted timeline. The order of the steps makes each transition crash safe. They are listed in
 // docs/internals/offload.md, "Steps".
 //
@@ -37,8 +37,8 @@ class TimelineWal {
   uint64_t files_epoch() const { return files_epoch_; }
   void advance_files_epoch() { ++files_epoch_; }
 
-  // Opens the WAL files unless they are open, restoring them from the object store if necessary. Returns kUnavailable
-  // if the store is unreachable, kNoSpace, or kCorrupt.
+  // Opens the WAL files unless they are open, restoring an evicted timeline if necessary. Returns kNoSpace, kCorrupt,
+  // or kUnavailable if the partial segment is not on the disk and cannot be read from the object store.
   Status ensure_open() EXCLUDES(write_mutex);
   // Closes the WAL files. Does nothing while a WriterGuard exists.
   Status unload() EXCLUDES(write_mutex);
@@ -47,6 +47,9 @@ class TimelineWal {
   // Prepares the next segment if needed, and periodically saves changed positions in the control file. Only one
   // thread may call it.
   void run_housekeeping() EXCLUDES(write_mutex);
+  // If the timeline is evicted and its last segment contains `lsn`, returns that segment up to flush_lsn without
+  // restoring it. Otherwise returns no bytes.
+  Result<Bytes> read_evicted_segment(Lsn lsn);
 
   // -- idle tracking --------------------------------------------------------------------------------------------------
   // Prevents unloading and eviction while it exists.
@@ -86,11 +89,17 @@ class TimelineWal {
 
   // Durably removes the segment files that `should_remove` selects, and returns their number.
   Result<size_t> remove_segments(const std::function<bool(uint64_t segno)>& should_remove);
+  // Returns the file in which an eviction saves the partial segment with this name.
+  std::filesystem::path compressed_partial_path(const std::string& name) const {
+    return context_.dir / (name + kCompressedPartialSuffix);
+  }
+  // Removes the files of all partial segments except `keep`, which must be the one that the control file names. A file
+  // that cannot be removed is retried on the next call.
+  void remove_partial_segments(const std::string& keep) REQUIRES(write_mutex);
 
  private:
   Status restore(const ControlFile& control) REQUIRES(write_mutex);
   Result<Bytes> read_partial_segment(const ControlFile& control) const;
-  void remove_local_partial_segments();
   void run_sync(WalStorage& storage, const WalStorage::PendingSync& pending);
 
   const TimelineContext& context_;

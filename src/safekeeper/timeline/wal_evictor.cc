@@ -6,38 +6,10 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/log.h"
+#include "common/object_store/wal_chunk.h"
 #include "common/pg/constants.h"
-#include "common/pg/wal/wal_segment.h"
-#include "common/pg/wal/wal_stream.h"
 
 namespace helium::safekeeper {
-namespace {
-
-// Checks that `content`, the beginning of a segment, holds valid records that end exactly at `end`. Returns kCorrupt
-// otherwise.
-Status check_partial_segment(ByteView content, Lsn timeline_start, Lsn end) {
-  const Lsn start = segment_begin(end);
-  Lsn first = timeline_start;
-  if (timeline_start < start) {
-    const auto found = pg::find_first_record(content, start);
-    // No record starts in `content`. It holds only the end of a record from an earlier segment, which cannot be checked
-    // here.
-    if (!found && found.error().code == ErrorCode::kTruncated) return {};
-    HELIUM_ASSIGN(first, found);
-  }
-  if (first >= end) return {};
-  pg::WalStreamDecoder decoder(first);
-  decoder.feed(content.subspan(first - start));
-  while (true) {
-    HELIUM_ASSIGN(const auto record, decoder.next());
-    if (!record) break;
-  }
-  if (decoder.record_end_lsn() == end) return {};
-  return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL: no valid record at {}, though WAL was synced up to {}",
-                                               to_string(decoder.record_end_lsn()), to_string(end)));
-}
-
-}  // namespace
 
 Status WalEvictor::check_in_store(Lsn from, Lsn to) const {
   const WalArchive& archive = *context_.archive;
@@ -70,35 +42,50 @@ Status WalEvictor::evict() {
     closed = state_.view();
     if (closed.residency != Residency::kClosed) return {};  // Already evicted.
   }
-  // Step 1: make sure that all WAL is in the store.
+  // Step 1: make sure that the finished segments are in the store, and save the rest in a compressed file.
   const Lsn flush_lsn = closed.flush_lsn;
   HELIUM_TRY(check_in_store(segment_begin(closed.local_start_lsn), segment_begin(flush_lsn)));
-  std::string object;
+  std::string partial_name;
   if (flush_lsn != closed.start_lsn && pg::wal_segment_offset(flush_lsn) != 0) {
     Bytes content(pg::wal_segment_offset(flush_lsn));
     HELIUM_TRY(WalReader(context_.environment.disk, context_.dir).read(segment_begin(flush_lsn), content));
-    HELIUM_TRY(check_partial_segment(content, closed.start_lsn, flush_lsn));
+    HELIUM_TRY(check_records(content, segment_begin(flush_lsn), closed.start_lsn));
     const PartialSegmentName name{.segno = pg::wal_segment_number(flush_lsn),
                                   .log_term = closed.log_term,
                                   .flush_lsn = flush_lsn,
                                   .commit_lsn = closed.commit_lsn,
+                                  .crc = crc32c(content),
                                   .safekeeper_id = safekeeper_id};
-    HELIUM_ASSIGN(object, context_.archive->put_partial(name, content));
+    partial_name = to_string(name);
+    HELIUM_TRY(context_.disk().replace_file(wal_.compressed_partial_path(partial_name), compress_wal(content)));
   }
+  const MutexLock write_lock(wal_.write_mutex);
+  HELIUM_TRY(state_.check_running());
+  // The timeline may have been written meanwhile. If it is closed and still has the same flush_lsn and log term, the
+  // file matches its WAL. Otherwise a later eviction removes the file.
+  const TimelineView current = state_.view();
+  if (wal_.storage() || current.flush_lsn != flush_lsn || current.log_term != closed.log_term) return {};
+  return finish_eviction(partial_name);
+}
+
+Status WalEvictor::fetch_partial_segment() {
+  CHECK(context_.archive);
+  const auto saved_name = [&] {
+    const MutexLock control_lock(control_file_.mutex);
+    return control_file_.saved().partial_object;
+  };
+  Disk& disk = context_.disk();
+  const std::string name = saved_name();
+  if (name.empty() || disk.exists(wal_.compressed_partial_path(name)) || disk.exists(context_.dir / name)) return {};
+  const Result<Bytes> content = context_.archive->get_partial(name);
   {
     const MutexLock write_lock(wal_.write_mutex);
     HELIUM_TRY(state_.check_running());
-    // The timeline may have been written during the upload. If it is closed and still has the same flush_lsn and log
-    // term, the uploaded object matches its WAL.
-    const TimelineView current = state_.view();
-    if (!wal_.storage() && current.flush_lsn == flush_lsn && current.log_term == closed.log_term) {
-      HELIUM_TRY(finish_eviction(object));
-    }
+    if (saved_name() != name) return {};  // The timeline was restored meanwhile.
+    if (!content) return fail(content.error());
+    HELIUM_TRY(disk.replace_file(wal_.compressed_partial_path(name), compress_wal(*content)));
   }
-  // Remove this safekeeper's older partial segments from the object store. Keep the one just uploaded, even if the
-  // eviction was abandoned because the timeline was used meanwhile. The next eviction may upload an object with the
-  // same name, and a delete request that was delayed in the network would remove that one.
-  return context_.archive->remove_partials(safekeeper_id, object);
+  return context_.archive->remove_partials(context_.constants.safekeeper_id);
 }
 
 Status WalEvictor::finish_eviction(const std::string& partial_object) {
@@ -120,9 +107,10 @@ Status WalEvictor::finish_eviction(const std::string& partial_object) {
   wal_.advance_files_epoch();
   context_.metrics.count_eviction();
   log::info("idle timeline fell asleep: its WAL was evicted from the local disk",
-            {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}, {"object", partial_object}});
+            {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}, {"file", partial_object}});
   // Step 3: remove the files.
   HELIUM_TRY(wal_.remove_segments([](uint64_t) { return true; }));
+  wal_.remove_partial_segments(partial_object);
   return {};
 }
 

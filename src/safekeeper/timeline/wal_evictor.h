@@ -2,7 +2,7 @@
 //
 // Each operation first makes sure that the remaining WAL can be found, then saves the control file, and only then
 // removes files, so a crash at any point loses nothing. The steps are listed in docs/internals/offload.md, "Steps".
-// Offloader decides when to evict and trim. No lock is held while the object store is checked or written, so a writer
+// Offloader decides when to evict and trim. No lock is held while the object store is checked or read, so a writer
 // does not wait for that. All calls are thread safe and pass on disk and object store errors.
 
 #pragma once
@@ -18,9 +18,13 @@ class WalEvictor {
   WalEvictor(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file, TimelineWal& wal)
       : context_(context), state_(state), control_file_(control_file), wal_(wal) {}
 
-  // Closes the WAL files, uploads the partial last segment, and removes all local WAL. Does nothing while the timeline
-  // has writers. Returns kInvalid if the object store lacks a finished segment. Requires an object store.
+  // Closes the WAL files, saves the partial last segment in a compressed file, and removes all segment files. Does
+  // nothing while the timeline has writers. Returns kInvalid if the object store lacks a finished segment. Requires an
+  // object store.
   Status evict();
+  // If an earlier release has evicted the timeline, moves its partial segment from the object store to the local disk.
+  // Requires an object store.
+  Status fetch_partial_segment();
 
   // Removes local WAL before `to` (see trim_to() in retention.h). Returns kInvalid if the object store does not have
   // it. Requires an object store.

@@ -99,15 +99,7 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
       timeline.advance_backup_lsn(backup_lsn);
       continue;
     }
-    const TimePoint begin = time_.now();
-    HELIUM_TRY(local_reader.read(start, segment));
-    HELIUM_TRY(verifier.check(*segno, segment));
-    // The object store may hard-link the local segment file instead of copying it. Do not allow that on a filling
-    // member (a new one that is still fetching WAL). After a crash it may have to truncate committed WAL, which would
-    // also change the linked object.
-    HELIUM_TRY(
-        archive.put_segment(*segno, segment, inputs.is_filling ? "" : segment_path(timeline.dir(), *segno).string()));
-    metrics_.observe_offload(time_.now() - begin, segment.size());
+    HELIUM_TRY(upload_segment(timeline, inputs, *segno, verifier));
     backup_lsn = pg::wal_segment_start(*segno + 1);
     timeline.advance_backup_lsn(backup_lsn);
     log::info("WAL segment offloaded", {{"timeline", to_string(timeline.id())},
@@ -115,6 +107,48 @@ Status Offloader::offload_segments(Timeline& timeline, const RetentionInputs& in
                                         {"backup_lsn", backup_lsn}});
   }
   has_more_work = segment_to_offload(inputs.start_lsn, backup_lsn, inputs.commit_lsn).has_value();
+  return {};
+}
+
+Status Offloader::upload_segment(Timeline& timeline, const RetentionInputs& inputs, uint64_t segno,
+                                 SegmentVerifier& verifier) {
+  const TimePoint begin = time_.now();
+  segment_.resize(pg::kWalSegmentSize);
+  HELIUM_TRY(WalReader(timeline.environment().disk, timeline.dir()).read(pg::wal_segment_start(segno), segment_));
+  HELIUM_TRY(verifier.check(segno, segment_));
+  // The object store may hard-link the local segment file instead of copying it. Do not allow that on a filling
+  // member (a new one that is still fetching WAL). After a crash it may have to truncate committed WAL, which would
+  // also change the linked object.
+  const std::string file = inputs.is_filling ? "" : segment_path(timeline.dir(), segno).string();
+  HELIUM_TRY(timeline.archive()->put_segment(segno, segment_, file));
+  metrics_.observe_offload(time_.now() - begin, segment_.size());
+  return {};
+}
+
+Status Offloader::upload_segments_before(Timeline& timeline, Lsn lsn) {
+  SegmentVerifier verifier(timeline.constants().start_lsn);
+  while (true) {
+    const RetentionInputs inputs = timeline.retention_inputs();
+    if (!segment_to_offload(inputs.start_lsn, inputs.backup_lsn, lsn)) return {};
+    bool has_more_work = false;
+    HELIUM_TRY(offload_segments(timeline, inputs, verifier, has_more_work));
+  }
+}
+
+Status Offloader::upload_lost_segments(Timeline& timeline) {
+  const RetentionInputs inputs = timeline.retention_inputs();
+  if (inputs.residency == Residency::kEvicted) return {};
+  SegmentVerifier verifier(inputs.start_lsn);
+  for (uint64_t segno = pg::wal_segment_number(inputs.local_start_lsn);
+       segno < pg::wal_segment_number(inputs.backup_lsn); ++segno) {
+    HELIUM_ASSIGN(const bool is_stored, timeline.archive()->has_segment(segno));
+    if (is_stored) continue;
+    HELIUM_ASSIGN(const WalHorizon horizon, timeline.archive()->horizon());
+    if (segno < pg::wal_segment_number(horizon.lsn)) continue;
+    HELIUM_TRY(upload_segment(timeline, inputs, segno, verifier));
+    log::info("uploaded a WAL segment that the object store had lost",
+              {{"timeline", to_string(timeline.id())}, {"segment", pg::wal_segment_name(1, segno)}});
+  }
   return {};
 }
 

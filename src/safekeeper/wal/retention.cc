@@ -57,6 +57,12 @@ bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, c
   return stuck_for >= rank * kUploaderStallTimeout;
 }
 
+size_t uploader_rank(uint64_t self, std::span<const UploaderCandidate> peers, const TimelineId& timeline) {
+  return static_cast<size_t>(std::ranges::count_if(peers, [&](const UploaderCandidate& peer) {
+    return uploader_weight(peer.safekeeper_id, timeline) > uploader_weight(self, timeline);
+  }));
+}
+
 Lsn trim_to(const TrimInputs& wal) {
   // WAL from safe_limit on must stay, because it is not uploaded, not committed, or needed for recovery.
   const Lsn safe_limit = segment_floor(std::min({wal.backup_lsn, wal.commit_lsn, wal.verify_lsn}));

@@ -64,6 +64,9 @@ inline constexpr uint64_t kUploaderMaxLag = 64ull * 1024 * 1024;
 bool should_offload(uint64_t self, std::span<const UploaderCandidate> members, const TimelineId& timeline,
                     Age stuck_for);
 
+// Returns how many of `peers` precede the safekeeper `self` in the timeline's ranking of uploaders.
+size_t uploader_rank(uint64_t self, std::span<const UploaderCandidate> peers, const TimelineId& timeline);
+
 // -- local disk -------------------------------------------------------------------------------------------------------
 
 struct TrimInputs {

@@ -67,6 +67,28 @@ bool matches_name(const PartialSegmentName& name, ByteView content) {
   return content.size() == pg::wal_segment_offset(name.flush_lsn) && crc32c(content) == name.crc;
 }
 
+Status check_records(ByteView wal, Lsn start, Lsn timeline_start) {
+  const Lsn end = start + wal.size();
+  Lsn first = std::max(start, timeline_start);
+  if (timeline_start < start && pg::wal_segment_offset(start) == 0) {
+    const auto found = pg::find_first_record(wal, start);
+    // No record starts in `wal`. It holds only the end of a record from an earlier segment, which cannot be checked
+    // here.
+    if (!found && found.error().code == ErrorCode::kTruncated) return {};
+    HELIUM_ASSIGN(first, found);
+  }
+  if (first >= end) return {};
+  pg::WalStreamDecoder decoder(first);
+  decoder.feed(wal.subspan(first - start));
+  while (true) {
+    HELIUM_ASSIGN(const auto record, decoder.next());
+    if (!record) break;
+  }
+  if (decoder.record_end_lsn() == end) return {};
+  return fail(ErrorCode::kCorrupt, fmt::format("damaged WAL: no valid record at {}, though WAL was synced up to {}",
+                                               helium::to_string(decoder.record_end_lsn()), helium::to_string(end)));
+}
+
 WalArchive::WalArchive(std::shared_ptr<ObjectStore> store, const TenantTimelineId& timeline)
     : store_(std::move(store)), wal_dir_(*store_, timeline) {}
 
@@ -126,15 +148,6 @@ Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
   return pg::wal_segment_start(next);
 }
 
-Result<std::string> WalArchive::put_partial(PartialSegmentName name, ByteView content) {
-  CHECK(content.size() == pg::wal_segment_offset(name.flush_lsn));
-  name.crc = crc32c(content);
-  const std::string text = to_string(name);
-  HELIUM_TRY(store_->put(wal_dir_.prefix() + text, content, PutMode::kReplace));
-  HELIUM_TRY(get_partial(text));
-  return text;
-}
-
 Result<Bytes> WalArchive::get_partial(std::string_view text) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(text));
   HELIUM_ASSIGN(Bytes content, store_->get(wal_dir_.prefix() + std::string(text)));
@@ -148,12 +161,12 @@ Result<Bytes> WalArchive::get_partial(std::string_view text) const {
   return content;
 }
 
-Status WalArchive::remove_partials(uint64_t safekeeper_id, std::string_view keep) {
+Status WalArchive::remove_partials(uint64_t safekeeper_id) {
   HELIUM_ASSIGN(const auto objects, store_->list(wal_dir_.prefix()));
   for (const ObjectInfo& object : objects) {
     const std::string_view text = std::string_view(object.key).substr(wal_dir_.prefix().size());
     const auto name = parse_partial_name(text);
-    if (name && name->safekeeper_id == safekeeper_id && text != keep) HELIUM_TRY(store_->remove(object.key));
+    if (name && name->safekeeper_id == safekeeper_id) HELIUM_TRY(store_->remove(object.key));
   }
   return {};
 }

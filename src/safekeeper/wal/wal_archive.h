@@ -1,5 +1,5 @@
 // WalArchive accesses one timeline's WAL in the object store. That consists of finished segments, and of the partial
-// last segments of members that evicted the timeline.
+// last segments that earlier releases uploaded when they evicted a timeline. WalBackup uploads unfinished segments.
 //
 // docs/formats/object_store.md defines the names and contents, and retention.h decides what is uploaded.
 // Besides store errors, calls return kCorrupt if an object does not match its name or a finished segment already exists
@@ -29,11 +29,17 @@ struct PartialSegmentName {
   uint64_t safekeeper_id = 0;
   friend bool operator==(const PartialSegmentName&, const PartialSegmentName&) = default;
 };
-// Returns the object's name without the key prefix.
+// Returns the name of the file, or of the object without its key prefix.
 std::string to_string(const PartialSegmentName& name);
 Result<PartialSegmentName> parse_partial_name(std::string_view text);
 // Returns true if the size and checksum of `content` match the name.
 bool matches_name(const PartialSegmentName& name, ByteView content);
+// An evicted timeline's partial segment is compressed, in a file whose name has this additional suffix.
+inline constexpr const char* kCompressedPartialSuffix = ".zst";
+
+// Checks that `wal`, which begins at `start`, holds valid records that end exactly at its end. `start` must be a record
+// end or the start of a segment. Returns kCorrupt otherwise.
+Status check_records(ByteView wal, Lsn start, Lsn timeline_start);
 
 class WalArchive {
  public:
@@ -53,13 +59,10 @@ class WalArchive {
   // period and may have been deleted.
   Result<WalHorizon> horizon() const { return wal_dir_.horizon(); }
 
-  // Uploads a partial segment, verifies it by reading it back, and returns its name. `content` is the segment up to
-  // name.flush_lsn. This function sets name.crc.
-  Result<std::string> put_partial(PartialSegmentName name, ByteView content);
   // Downloads a partial segment and verifies it against its name.
   Result<Bytes> get_partial(std::string_view name) const;
-  // Removes this safekeeper's partial segments except the one named `keep`, which may be empty.
-  Status remove_partials(uint64_t safekeeper_id, std::string_view keep);
+  // Removes this safekeeper's partial segments.
+  Status remove_partials(uint64_t safekeeper_id);
 
   // Returns the key prefix and the store's name, for messages.
   std::string describe() const;

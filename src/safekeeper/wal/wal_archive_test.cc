@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "common/base/crc32c.h"
 #include "safekeeper/test_support.h"
 #include "common/object_store/memory_store.h"
 
@@ -18,6 +19,12 @@ class Archive : public ::testing::Test {
   Bytes segment(uint8_t filler) const { return Bytes(kArchiveSegment, static_cast<std::byte>(filler)); }
   std::string key(std::string_view name) const {
     return fmt::format("wal/{}/{}/{}", to_string(id_.tenant), to_string(id_.timeline), name);
+  }
+  // Uploads a partial segment as earlier releases did, and returns its name.
+  Result<std::string> put_partial(PartialSegmentName name, ByteView content) {
+    name.crc = crc32c(content);
+    HELIUM_TRY(store_->put(key(to_string(name)), content, PutMode::kReplace));
+    return to_string(name);
   }
   const TenantTimelineId id_{random_id<TenantId>(), random_id<TimelineId>()};
   const std::shared_ptr<MemoryStore> store_ = std::make_shared<MemoryStore>();
@@ -95,12 +102,12 @@ TEST(PartialNames, RoundTripAndEveryDamagedName) {
 
 TEST_F(Archive, APartialSegmentComesBackAsItWas) {
   const Bytes content(1000, std::byte{'p'});
-  const auto name = archive_.put_partial({.segno = 2,
-                                          .log_term = 7,
-                                          .flush_lsn = Lsn(2 * kArchiveSegment + 1000),
-                                          .commit_lsn = Lsn(2 * kArchiveSegment + 800),
-                                          .safekeeper_id = 3},
-                                         content);
+  const auto name = put_partial({.segno = 2,
+                                 .log_term = 7,
+                                 .flush_lsn = Lsn(2 * kArchiveSegment + 1000),
+                                 .commit_lsn = Lsn(2 * kArchiveSegment + 800),
+                                 .safekeeper_id = 3},
+                                content);
   ASSERT_TRUE(name) << name.error().message;
   EXPECT_EQ(*archive_.get_partial(*name), content);
   // Damage is found.
@@ -114,22 +121,20 @@ TEST_F(Archive, APartialSegmentComesBackAsItWas) {
   EXPECT_EQ(archive_.get_partial(*name).error().code, ErrorCode::kNotFound);
 }
 
-TEST_F(Archive, OldPartialsOfThisSafekeeperAreRemovedAndNothingElse) {
+TEST_F(Archive, PartialsOfThisSafekeeperAreRemovedAndNothingElse) {
   ASSERT_TRUE(archive_.put_segment(1, segment('a')));
   const auto put = [&](uint64_t safekeeper, uint64_t size) {
-    return *archive_.put_partial({.segno = 2,
-                                  .log_term = 1,
-                                  .flush_lsn = Lsn(2 * kArchiveSegment + size),
-                                  .commit_lsn = Lsn(2 * kArchiveSegment),
-                                  .safekeeper_id = safekeeper},
-                                 Bytes(size, std::byte{'x'}));
+    return *put_partial({.segno = 2,
+                         .log_term = 1,
+                         .flush_lsn = Lsn(2 * kArchiveSegment + size),
+                         .commit_lsn = Lsn(2 * kArchiveSegment),
+                         .safekeeper_id = safekeeper},
+                        Bytes(size, std::byte{'x'}));
   };
-  const std::string old = put(3, 8), retained = put(3, 16), others = put(4, 8);
-  ASSERT_TRUE(archive_.remove_partials(3, retained));
-  EXPECT_EQ(archive_.get_partial(old).error().code, ErrorCode::kNotFound);
-  EXPECT_TRUE(archive_.get_partial(retained));
+  const std::string own = put(3, 8), others = put(4, 8);
+  ASSERT_TRUE(archive_.remove_partials(3));
+  EXPECT_EQ(archive_.get_partial(own).error().code, ErrorCode::kNotFound);
   EXPECT_TRUE(archive_.get_partial(others));
-  ASSERT_TRUE(archive_.remove_partials(3, ""));
   EXPECT_EQ(store_->list("")->size(), 2u);
 }
 

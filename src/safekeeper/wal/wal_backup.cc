@@ -1,0 +1,260 @@
+#include "safekeeper/wal/wal_backup.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/log.h"
+#include "common/base/threads/backoff.h"
+#include "common/object_store/wal_tail.h"
+#include "common/pg/constants.h"
+#include "safekeeper/timeline/timeline_reader.h"
+#include "safekeeper/wal/offloader.h"
+
+namespace helium::safekeeper {
+namespace {
+
+constexpr size_t kBackupThreads = 8;
+constexpr Backoff kBackupBackoff{Age(1000), Age(8000)};
+constexpr Age kMarkerPollInterval{500};
+constexpr Age kMarkerRetryDelay{2000};
+// A failure is a warning only if it lasts this much longer than the interval. Shorter ones are normal.
+constexpr Age kLateUploadGrace{60'000};
+// A stopping safekeeper gives up when no upload has ended for this long, or after kFinishTimeout in all.
+constexpr std::chrono::seconds kFinishStallTimeout{8}, kFinishTimeout{40};
+
+// Returns committed WAL of the last segment, after checking its records. An evicted timeline stays evicted.
+Result<Bytes> read_tail(Timeline& timeline, WalRange range) {
+  HELIUM_ASSIGN(const Bytes evicted, timeline.wal().read_evicted_segment(range.start));
+  Bytes wal(range.size());
+  if (const uint64_t offset = pg::wal_segment_offset(range.start); offset + wal.size() <= evicted.size())
+    std::ranges::copy(ByteView(evicted).subspan(offset, wal.size()), wal.begin());
+  else
+    HELIUM_TRY(TimelineReader(timeline).read(range.start, wal));
+  HELIUM_TRY(check_records(wal, range.start, timeline.constants().start_lsn));
+  return wal;
+}
+
+}  // namespace
+
+WalBackup::WalBackup(Options options, const TimeSource& time, Metrics& metrics)
+    : options_(std::move(options)), time_(time), metrics_(metrics), uploads_(kBackupThreads, 1) {}
+
+// -- scheduling -------------------------------------------------------------------------------------------------------
+
+WalBackup::Entry& WalBackup::entry_of(const std::shared_ptr<Timeline>& timeline) {
+  if (const auto found = entries_.find(timeline->id()); found != entries_.end()) return found->second;
+  const UploadSchedule schedule(timeline->constants().start_lsn, options_.interval, time_.now());
+  return entries_.emplace(timeline->id(), Entry{.timeline = timeline, .schedule = schedule}).first->second;
+}
+
+void WalBackup::observe(const std::shared_ptr<Timeline>& timeline, const RetentionInputs& inputs) {
+  const MutexLock lock(mutex_);
+  if (timeline->stopping()) return;
+  const TimePoint now = time_.now();
+  Entry& entry = entry_of(timeline);
+  // A timeline without WAL cannot be missing any in the store.
+  if (inputs.commit_lsn == inputs.start_lsn) entry.is_compared = true;
+  entry.schedule.on_commit(inputs.commit_lsn, now);
+  if (entry.is_compared) entry.schedule.on_uploaded(inputs.backup_lsn);
+  if (!entry.schedule.has_backlog()) return;
+  if (!inputs.has_writers || !entry.is_compared) entry.schedule.make_urgent(now);
+  if (entry.is_queued || now < entry.retry_at || is_finishing_) return;
+  const size_t rank = uploader_rank(timeline->constants().safekeeper_id, inputs.peers, timeline->id().timeline);
+  if (entry.schedule.is_due(rank, now)) queue_upload(entry);
+}
+
+// The safekeeper does not know the branch's parent, so this selects every timeline that could be an ancestor.
+void WalBackup::on_branch_created(const TenantId& tenant, Lsn lsn) {
+  const MutexLock lock(mutex_);
+  for (auto at = entries_.lower_bound({tenant, {}}); at != entries_.end() && at->first.tenant == tenant; ++at) {
+    Entry& entry = at->second;
+    const std::shared_ptr<Timeline> timeline = entry.timeline.lock();
+    if (!timeline || entry.schedule.uploaded_lsn() >= lsn) continue;
+    entry.schedule.on_commit(timeline->view().commit_lsn, time_.now());
+    entry.schedule.make_urgent(time_.now());
+  }
+}
+
+void WalBackup::remove_timeline(const TenantTimelineId& id) {
+  MutexLock lock(mutex_);
+  const auto removed = entries_.extract(id);
+  lock.unlock();
+  if (removed.empty()) return;
+  const MutexLock upload_lock(*removed.mapped().upload_mutex);
+}
+
+void WalBackup::queue_upload(Entry& entry) {
+  entry.is_queued = true;
+  ++queued_uploads_;
+  uploads_.submit([this, weak = entry.timeline] {
+    const std::shared_ptr<Timeline> timeline = weak.lock();
+    if (timeline) (void)upload(timeline);  // The entry records the error.
+    const MutexLock lock(mutex_);
+    if (timeline && entries_.contains(timeline->id())) entries_.at(timeline->id()).is_queued = false;
+    --queued_uploads_;
+    upload_ended_.notify_all();
+  });
+}
+
+// -- uploading --------------------------------------------------------------------------------------------------------
+
+Result<Lsn> WalBackup::upload(const std::shared_ptr<Timeline>& timeline) {
+  const auto canceled = [] { return fail(ErrorCode::kCanceled, "the timeline is stopping"); };
+  MutexLock lock(mutex_);
+  if (timeline->stopping()) return canceled();
+  const std::shared_ptr<Mutex> upload_mutex = entry_of(timeline).upload_mutex;
+  const bool must_compare = !entry_of(timeline).is_compared;
+  const uint64_t store_losses = store_losses_;
+  lock.unlock();
+
+  const MutexLock upload_lock(*upload_mutex);
+  if (timeline->stopping()) return canceled();
+  const Result<Lsn> uploaded = upload_to_store(*timeline, must_compare);
+
+  lock.lock();
+  if (timeline->stopping() || store_losses != store_losses_) return uploaded;
+  Entry& entry = entry_of(timeline);
+  if (!uploaded) {
+    on_upload_failed(timeline->id(), entry, uploaded.error());
+    return uploaded;
+  }
+  entry.schedule.on_uploaded(*uploaded);
+  entry.is_compared = true;
+  entry.is_reported_late = false;
+  entry.backoff = Age(0);
+  entry.error.clear();
+  return uploaded;
+}
+
+Result<Lsn> WalBackup::upload_to_store(Timeline& timeline, bool must_compare) {
+  const TimelineView view = timeline.view();
+  Offloader offloader({.safekeeper_id = timeline.constants().safekeeper_id}, time_, metrics_);
+  if (must_compare) HELIUM_TRY(offloader.upload_lost_segments(timeline));
+  HELIUM_TRY(offloader.upload_segments_before(timeline, view.commit_lsn));
+  const WalTail tail{.id = timeline.id(),
+                     .range = {last_segment_start(view.commit_lsn, view.start_lsn), view.commit_lsn},
+                     .history = view.committed_history,
+                     .read = [&](WalRange range) { return read_tail(timeline, range); }};
+  HELIUM_ASSIGN(const TailUpload result, upload_wal_tail(*timeline.environment().store, tail));
+  if (result.bytes > 0) metrics_.count_chunk(result.bytes);
+  if (must_compare) HELIUM_TRY(timeline.evictor().fetch_partial_segment());
+  return result.uploaded_lsn;
+}
+
+void WalBackup::on_upload_failed(const TenantTimelineId& id, Entry& entry, const Error& error) {
+  if (error.code == ErrorCode::kCanceled) return;
+  metrics_.count_offload_error();
+  entry.backoff = kBackupBackoff.next(entry.backoff);
+  entry.retry_at = time_.now() + entry.backoff;
+  const bool is_first_failure = std::exchange(entry.error, error.full_text()).empty();
+  if (error.code == ErrorCode::kFenced) return;  // renew_marker() logs this once for all timelines.
+  const Age lag = entry.schedule.lag(time_.now());
+  const bool is_serious = error.code == ErrorCode::kCorrupt || lag > options_.interval + kLateUploadGrace;
+  if (is_serious ? std::exchange(entry.is_reported_late, true) : !is_first_failure) return;
+  log::write(is_serious ? log::Level::kWarn : log::Level::kInfo, "could not offload WAL",
+             {{"timeline", to_string(id)}, {"error", error}, {"lag_ms", lag.count()}});
+}
+
+bool WalBackup::finish() {
+  const auto deadline = std::chrono::steady_clock::now() + kFinishTimeout;
+  MutexLock lock(mutex_);
+  is_finishing_ = true;
+  const auto wait_for_uploads = [&]() REQUIRES(mutex_) {
+    while (queued_uploads_ > 0) {
+      const auto until = std::min(deadline, std::chrono::steady_clock::now() + kFinishStallTimeout);
+      if (upload_ended_.wait_until(lock, until) == std::cv_status::timeout) return false;
+    }
+    return true;
+  };
+  // A timeline that is already queued gets a second upload, because the first may have begun before the last commit.
+  for (auto& [id, entry] : entries_) {
+    if (entry.schedule.has_backlog()) queue_upload(entry);
+  }
+  const bool has_ended = wait_for_uploads();
+  const auto incomplete =
+      std::ranges::count_if(entries_, [](const auto& each) { return each.second.schedule.has_backlog(); });
+  if (incomplete > 0)
+    log::info("stopping before all committed WAL is in the object store", {{"timelines", incomplete}});
+  if (!has_ended || incomplete > 0 || !options_.marker) return incomplete == 0;
+  ++queued_uploads_;
+  uploads_.submit([this] {
+    (void)options_.marker->renew(true);  // Without this record, a restore merely waits longer.
+    const MutexLock task_lock(mutex_);
+    --queued_uploads_;
+    upload_ended_.notify_all();
+  });
+  upload_ended_.wait_for(lock, kMarkerRetryDelay, [&]() REQUIRES(mutex_) { return queued_uploads_ == 0; });
+  return true;
+}
+
+// -- the marker -------------------------------------------------------------------------------------------------------
+
+void WalBackup::start() {
+  if (!options_.marker) return;
+  marker_task_ = PeriodicTask(kMarkerPollInterval, PeriodicTask::FirstRun::kImmediately, [this] { renew_marker(); });
+}
+
+void WalBackup::renew_marker() {
+  {
+    const MutexLock lock(mutex_);
+    if (is_finishing_ || time_.now() < renew_at_) return;
+  }
+  const Status renewed = options_.marker->renew_if_due();
+  const std::optional<MarkerRecord> record = options_.marker->newest_local().value_or(std::nullopt);
+  const MutexLock lock(mutex_);
+  if (record && store_id_ && record->store_id != *store_id_) {
+    ++store_losses_;
+    for (auto& [id, entry] : entries_) {
+      const std::shared_ptr<Timeline> timeline = entry.timeline.lock();
+      if (!timeline) continue;
+      entry.schedule = UploadSchedule(timeline->constants().start_lsn, options_.interval, time_.now());
+      entry.schedule.on_commit(timeline->view().commit_lsn, time_.now());
+      entry.is_compared = false;
+      entry.retry_at = {};
+    }
+  }
+  if (record) store_id_ = record->store_id;
+  if (renewed) {
+    fence_reason_.clear();
+    return;
+  }
+  renew_at_ = time_.now() + kMarkerRetryDelay;
+  // An unreachable store or a full disk says nothing about the owner. The uploads report those errors.
+  const ErrorCode code = renewed.error().code;
+  if (code != ErrorCode::kFenced && code != ErrorCode::kCorrupt && code != ErrorCode::kTooNew) return;
+  if (std::exchange(fence_reason_, renewed.error().full_text()).empty())
+    log::error("stopped uploading WAL to the object store", {{"error", renewed.error()}});
+}
+
+// -- reporting --------------------------------------------------------------------------------------------------------
+
+std::vector<TimelineRecoveryPoint> WalBackup::recovery_points() const {
+  const MutexLock lock(mutex_);
+  const TimePoint now = time_.now();
+  std::vector<TimelineRecoveryPoint> points;
+  points.reserve(entries_.size());
+  for (const auto& [id, entry] : entries_) {
+    points.push_back({.id = id,
+                      .commit_lsn = entry.schedule.commit_lsn(),
+                      .uploaded_lsn = entry.schedule.uploaded_lsn(),
+                      .lag = entry.schedule.lag(now),
+                      .is_known = entry.is_compared,
+                      .error = entry.schedule.has_backlog() ? entry.error : ""});
+  }
+  return points;
+}
+
+Age WalBackup::max_lag() const {
+  const MutexLock lock(mutex_);
+  const TimePoint now = time_.now();
+  Age lag{0};
+  for (const auto& [id, entry] : entries_) lag = std::max(lag, entry.schedule.lag(now));
+  return lag;
+}
+
+std::string WalBackup::fence_reason() const {
+  const MutexLock lock(mutex_);
+  return fence_reason_;
+}
+
+}  // namespace helium::safekeeper

@@ -1,0 +1,108 @@
+// WalBackup makes sure that the committed WAL of all timelines reaches the object store in time, and knows how far the
+// store lags (the recovery point). It also renews the cluster's marker.
+//
+// Offloader uploads finished segments as soon as they exist. This class uploads the rest when upload_schedule.h says
+// so. It saves no state. After a start, and when the marker shows that the store has lost objects, it compares each
+// timeline with the store once and uploads what is missing. After that, an idle timeline causes no request.
+// docs/internals/wal-backup.md has the details. All calls are thread safe.
+
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
+#include "common/base/threads/thread_pool.h"
+#include "common/object_store/marker.h"
+#include "safekeeper/timeline/timeline.h"
+#include "safekeeper/wal/upload_schedule.h"
+
+namespace helium::safekeeper {
+
+// How far the object store lags behind one timeline, as far as this member knows. Another member may have uploaded
+// more.
+struct TimelineRecoveryPoint {
+  TenantTimelineId id;
+  Lsn commit_lsn, uploaded_lsn;
+  // The age of the oldest commit that the store lacks, or zero. Until `is_known`, it is the time since the comparison
+  // with the store became necessary.
+  Age lag{0};
+  bool is_known = false;  // False until the timeline has been compared with the store.
+  std::string error;      // Why the last upload failed, or empty.
+};
+
+class WalBackup {
+ public:
+  struct Options {
+    Age interval{60'000};            // The time within which committed WAL must be in the store.
+    std::shared_ptr<Marker> marker;  // Null for a safekeeper that belongs to no cluster directory.
+  };
+  // `time` and `metrics` must outlive this object. The destructor waits for running uploads, so cancel the store first.
+  WalBackup(Options options, const TimeSource& time, Metrics& metrics);
+
+  // Starts the thread that renews the marker.
+  void start();
+  // Takes note of a timeline's positions, and starts an upload in the background if one is due. Call it once a second
+  // for each recovered timeline. It does no I/O.
+  void observe(const std::shared_ptr<Timeline>& timeline, const RetentionInputs& inputs);
+  // Hurries the upload of the WAL that a new branch of `tenant` at `lsn` may depend on.
+  void on_branch_created(const TenantId& tenant, Lsn lsn);
+  // Forgets a stopped timeline. Waits for its running upload, so that no object appears after its deletion.
+  void remove_timeline(const TenantTimelineId& id);
+
+  // Uploads the timeline's committed WAL now, and returns the LSN up to which the store has it. Passes on the errors of
+  // the store and the disk.
+  Result<Lsn> upload(const std::shared_ptr<Timeline>& timeline);
+  // Uploads the committed WAL of all observed timelines, and records in the marker that the cluster is stopping. Gives
+  // up and returns false if the store fails, or stalls for a few seconds.
+  bool finish();
+
+  Age interval() const { return options_.interval; }
+  std::vector<TimelineRecoveryPoint> recovery_points() const;
+  Age max_lag() const;  // The highest lag of any timeline.
+  // Returns why this cluster directory may not write to the store, or an empty string if nothing says so.
+  std::string fence_reason() const;
+
+ private:
+  using TimePoint = TimeSource::TimePoint;
+  struct Entry {
+    std::weak_ptr<Timeline> timeline;
+    UploadSchedule schedule;
+    std::shared_ptr<Mutex> upload_mutex = std::make_shared<Mutex>();  // Held during an upload. Locked before mutex_.
+    bool is_compared = false;  // Whether the store was checked for WAL that it should already have.
+    bool is_queued = false;
+    bool is_reported_late = false;
+    TimePoint retry_at{};
+    Age backoff{0};
+    std::string error{};
+  };
+  Entry& entry_of(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
+  void queue_upload(Entry& entry) REQUIRES(mutex_);
+  Result<Lsn> upload_to_store(Timeline& timeline, bool must_compare);
+  void on_upload_failed(const TenantTimelineId& id, Entry& entry, const Error& error) REQUIRES(mutex_);
+  void renew_marker();
+
+  const Options options_;
+  const TimeSource& time_;
+  Metrics& metrics_;
+
+  mutable Mutex mutex_;
+  CondVar upload_ended_;
+  std::map<TenantTimelineId, Entry> entries_ GUARDED_BY(mutex_);
+  size_t queued_uploads_ GUARDED_BY(mutex_) = 0;
+  std::optional<uint64_t> store_id_ GUARDED_BY(mutex_);  // MarkerRecord::store_id, once it is known.
+  uint64_t store_losses_ GUARDED_BY(mutex_) = 0;         // How often store_id_ has changed.
+  std::string fence_reason_ GUARDED_BY(mutex_);
+  bool is_finishing_ GUARDED_BY(mutex_) = false;
+  TimePoint renew_at_{};  // Used only by the marker's thread.
+
+  // The threads use the members above, so they must be destroyed first.
+  ThreadPool uploads_;
+  PeriodicTask marker_task_;
+};
+
+}  // namespace helium::safekeeper
