@@ -8,6 +8,7 @@
 
 #include <CLI/CLI.hpp>
 
+#include <algorithm>
 #include <cstdio>
 
 #include "common/auth/identity.h"
@@ -22,6 +23,7 @@
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/compaction/rate_limiter.h"
 #include "pageserver/layer/files/version_cache.h"
+#include "pageserver/recovery/backup_check.h"
 #include "pageserver/server/api.h"
 #include "pageserver/tenant/imports.h"
 #include "pageserver/server/page_service_server.h"
@@ -51,7 +53,7 @@ struct Arguments {
   StoreLocation object_store;
   std::string disk_budget, memory_budget = "1GB", job_budget = "256MB";
   uint64_t disk_reserve_bytes = 0;
-  std::string fsck_tenant;
+  std::string fsck_tenant, backup_tenant;
   ClusterIdentity cluster;
   std::string credentials;
 };
@@ -61,14 +63,25 @@ int print_error(const Error& error) {
   return 1;
 }
 
+Result<std::shared_ptr<ObjectStore>> open_store_for_reading(const StoreLocation& location) {
+  // Do not use open_store() for a directory-backed store, because it would create a missing directory.
+  if (location.is_directory()) return DirectoryStore::open_unavailable(location.text);
+  return open_store(location);
+}
+
+// Prints up to where each timeline of a tenant could be recovered from the object store.
+Result<int> run_backup_check(const Arguments& arguments) {
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.backup_tenant));
+  HELIUM_ASSIGN(const auto store, open_store_for_reading(arguments.object_store));
+  HELIUM_ASSIGN(const auto checks, check_backup(store, tenant));
+  fmt::print("{}\n", format_backup_checks(checks));
+  return std::ranges::all_of(checks, [](const auto& each) { return each.second.problems.empty(); }) ? 0 : 1;
+}
+
 // Checks a tenant's data in the object store. This needs neither the data directory nor a running pageserver.
 Result<int> run_fsck(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.fsck_tenant));
-  // Do not use open_store() for a directory-backed store. It would create a missing directory, and fsck only reads.
-  std::shared_ptr<ObjectStore> store = DirectoryStore::open_unavailable(arguments.object_store.text);
-  if (!arguments.object_store.is_directory()) {
-    HELIUM_ASSIGN(store, open_store(arguments.object_store));
-  }
+  HELIUM_ASSIGN(const auto store, open_store_for_reading(arguments.object_store));
   auto last_printed = Clock::now();
   const auto progress = [&](const layer::FsckReport& partial_report) {
     if (Clock::now() - last_printed < std::chrono::seconds(1)) return;
@@ -124,6 +137,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
 }
 
 Result<int> run(const Arguments& arguments) {
+  if (arguments.data_dir.empty()) return fail(ErrorCode::kInvalid, "--datadir is required");
   block_stop_signals();
   layer::set_background_nice(arguments.background_nice);
   HELIUM_ASSIGN(const HostPort listen_pg, parse_host_port(arguments.listen_pg));
@@ -183,7 +197,7 @@ int main(int argc, char** argv) {
   Arguments arguments;
   CLI::App app("Helium's pageserver. It ingests WAL from the safekeepers and serves pages at any LSN to computes.");
   app.add_option("--id", arguments.id, "Numeric id of this pageserver")->capture_default_str();
-  app.add_option("--datadir", arguments.data_dir, "Directory for the pageserver's data")->required();
+  app.add_option("--datadir", arguments.data_dir, "Directory for the pageserver's data. Required except for a check");
   app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT on which the page service listens for computes")
       ->capture_default_str();
   app.add_option("--listen-http", arguments.listen_http, "HOST:PORT on which the management API listens")
@@ -234,6 +248,9 @@ int main(int argc, char** argv) {
       ->capture_default_str();
   app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit")
       ->needs(store);
+  app.add_option("--check-backup", arguments.backup_tenant,
+                 "Print as JSON up to where this tenant's timelines can be recovered from the object store, and exit")
+      ->needs(store);
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id,
                  "Id of the cluster. Connections from processes of other "
@@ -244,6 +261,8 @@ int main(int argc, char** argv) {
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)
     return print_error(adopted.error());
-  const auto exit_code = arguments.fsck_tenant.empty() ? run(arguments) : run_fsck(arguments);
+  const auto exit_code = !arguments.backup_tenant.empty() ? run_backup_check(arguments)
+                         : !arguments.fsck_tenant.empty() ? run_fsck(arguments)
+                                                          : run(arguments);
   return exit_code ? *exit_code : print_error(exit_code.error());
 }

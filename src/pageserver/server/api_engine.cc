@@ -3,6 +3,7 @@
 
 #include "pageserver/server/api_support.h"
 #include "pageserver/read/lsn_at_time.h"
+#include "pageserver/recovery/stored_wal_ingest.h"
 #include "common/pg/wal/wal_position.h"
 
 namespace helium::pageserver {
@@ -176,6 +177,24 @@ Result<json> show_retained_wal(Tenants& tenants, const http::Request& request) {
       {"wal_bytes", content.bytes}, {"wal_needed_from_lsn", to_string(need.from_lsn)}, {"wal_held_by", need.needed_by}};
 }
 
+// Ingests WAL from the object store for about two seconds. The client repeats the request until it is done.
+Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
+  HELIUM_ASSIGN(const json body, request.body.empty() ? Result<json>(json::object()) : parse_body(request));
+  wire::JsonReader fields(body);
+  const StoredWalRequest options{.deadline = Clock::now() + std::chrono::seconds(2),
+                                 .stop_at_gap = fields.get_or<bool>("stop_at_gap", false)};
+  HELIUM_TRY(fields.status());
+  if (!tenants.options().object_store) return fail(ErrorCode::kInvalid, "this pageserver has no object store");
+  HELIUM_ASSIGN(const StoredWalProgress progress,
+                ingest_stored_wal(*tenant, *tenants.options().object_store, id.timeline, options));
+  json response = to_json(id.timeline, progress.end);
+  response["done"] = progress.is_done;
+  response["stored_lsn"] = to_string(progress.stored_lsn);
+  return response;
+}
+
 // Advances the GC cutoff by the system clock instead of HistoryClock. HistoryClock guards against a wrong system clock,
 // but an operator's explicit request is taken as confirmation that it is right.
 Result<json> collect_garbage(Tenants& tenants, const http::Request& request) {
@@ -257,6 +276,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
   route("GET", "/timeline/:timeline_id/size", timeline_size);
   route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
+  route("POST", "/timeline/:timeline_id/ingest_stored_wal", ingest_from_store);
   route("PUT", "/timeline/:timeline_id/gc", collect_garbage);
   route("PUT", "/timeline/:timeline_id/compact", compact);
   route("PUT", "/timeline/:timeline_id/evict", move_layers<evict>);

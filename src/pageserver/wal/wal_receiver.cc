@@ -1,6 +1,7 @@
 #include "pageserver/wal/wal_receiver.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
@@ -83,6 +84,20 @@ void WalReceiver::stop() {
   set_unattended_locked(false);
 }
 
+Status WalReceiver::run_paused(const std::function<Status()>& ingest) {
+  MutexLock lock(mutex_);
+  if (std::exchange(is_paused_, true))
+    return fail(ErrorCode::kUnavailable, "another request is ingesting the timeline's stored WAL", "Try again later.");
+  if (feed_) feed_->stop();
+  changed_.wait(lock, [&]() REQUIRES(mutex_) { return !is_streaming_; });
+  lock.unlock();
+  const Status status = ingest();
+  lock.lock();
+  is_paused_ = false;
+  changed_.notify_all();
+  return status;
+}
+
 std::vector<HostPort> WalReceiver::known_sources() const {
   MutexLock lock(mutex_);
   return sources_.addresses_by_commit_lsn();
@@ -126,12 +141,15 @@ std::optional<HostPort> WalReceiver::next_source() {
     };
     const bool may_wait = within_thread_limit_locked(kUnattendedMax / 2);
     // Ingest no WAL before the ancestor reaches the branch point (rule 22 in docs/internals/invariants.md).
-    if (!is_ancestor_ready) {
+    if (!is_ancestor_ready || is_paused_) {
       if (!may_wait) return exit_thread();
       changed_.wait_for(lock, kAncestorPollInterval);
       continue;
     }
-    if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->max_awaited_lsn())) return source;
+    if (auto source = sources_.choose(timeline_->last_record_lsn(), now, timeline_->max_awaited_lsn())) {
+      is_streaming_ = true;
+      return source;
+    }
     if (const auto safekeeper = choose_for_report_locked(timeline_->store()->remote().remote_consistent_lsn())) {
       sources_.on_report(now);
       lock.unlock();
@@ -153,8 +171,10 @@ void WalReceiver::run() {
     MutexLock lock(mutex_);
     feed_.reset();
     current_.reset();
+    is_streaming_ = false;
+    if (is_paused_) changed_.notify_all();
     if (stopping_) return;
-    if (status) continue;  // The stream was idle, or was left for a better source.
+    if (status || is_paused_) continue;  // The stream was idle or interrupted, or was left for a better source.
     sources_.on_failure(*source, Clock::now());
     const Error error = std::move(status).error();
     timeline_->set_ingest_error("from " + to_string(*source) + ": " + error.full_text());
@@ -176,7 +196,7 @@ Status WalReceiver::stream(const HostPort& source) {
   std::shared_ptr<WalFeed> feed(std::move(connected));
   {
     MutexLock lock(mutex_);
-    if (stopping_) return fail(ErrorCode::kCanceled, "the WAL receiver is stopping");
+    if (stopping_ || is_paused_) return fail(ErrorCode::kCanceled, "the WAL receiver is stopping");
     feed_ = feed;
     current_ = source;
   }

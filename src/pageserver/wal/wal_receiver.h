@@ -15,10 +15,11 @@
 // otherwise wait for a free one. Only half of those threads may be idle, waiting for more WAL or for an ancestor.
 //
 // Errors are logged once per failed stream, and shown as the timeline's ingest error until WAL arrives again. All
-// functions are thread safe. Only stop() blocks, to wait for the thread.
+// functions are thread safe. Only stop() and run_paused() block.
 
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <thread>
 
@@ -52,6 +53,9 @@ class WalReceiver {
   // wait or a source's backoff ends.
   void poll();
   void stop();
+  // Ends the current stream, and calls `ingest` while no stream runs, so that it can ingest WAL from another source.
+  // Returns its result, or kUnavailable if another such call is running.
+  Status run_paused(const std::function<Status()>& ingest);
 
   // Returns the known safekeepers of this timeline, the one with the most WAL first.
   std::vector<HostPort> known_sources() const;
@@ -82,6 +86,8 @@ class WalReceiver {
   CondVar changed_;
   WalSources sources_ GUARDED_BY(mutex_);
   bool stopping_ GUARDED_BY(mutex_) = false;
+  bool is_paused_ GUARDED_BY(mutex_) = false;
+  bool is_streaming_ GUARDED_BY(mutex_) = false;  // True from the choice of a source until its stream has ended.
   std::shared_ptr<walclient::WalFeed> feed_
       GUARDED_BY(mutex_);  // Set while streaming, so that stop() can interrupt the stream.
   std::optional<HostPort> current_ GUARDED_BY(mutex_);

@@ -1,0 +1,34 @@
+// Ingests a timeline's WAL from the object store, for a recovery after its safekeepers were lost.
+//
+// The store has only committed WAL, so this is as safe as ingest from a safekeeper, and may be repeated. Ancestors
+// that have not reached the branch point are ingested first. The work is bounded by the WAL after the last uploaded
+// layer, and does not depend on the size of the data.
+//
+// The function blocks and is thread safe. It returns kCorrupt with the object's name if an object is missing or
+// damaged. The records before that object stay ingested.
+
+#pragma once
+
+#include "common/object_store/object_store.h"
+#include "pageserver/recovery/recovery_end.h"
+#include "pageserver/tenant/tenant.h"
+
+namespace helium::pageserver {
+
+struct StoredWalRequest {
+  Clock::time_point deadline;  // After this time, the call returns as soon as it has made some progress.
+  bool stop_at_gap = false;    // If true, a missing object ends the WAL, and later objects are ignored.
+};
+
+struct StoredWalProgress {
+  // If true, `end` is final, and all data up to it is in layers in the object store. A branch can then be created at
+  // exactly that LSN.
+  bool is_done = false;
+  RecoveryEnd end;
+  Lsn stored_lsn;  // The end of the stored WAL of end.timeline_id, but at least end.lsn.
+};
+
+Result<StoredWalProgress> ingest_stored_wal(Tenant& tenant, ObjectStore& store, const TimelineId& id,
+                                            const StoredWalRequest& request);
+
+}  // namespace helium::pageserver
