@@ -1,4 +1,5 @@
 // Declares the commands for tenants and branches, and their options.
+#include "cli/commands/object_store.h"
 #include "cli/arguments.h"
 #include "cli/commands/transfer.h"
 
@@ -220,9 +221,9 @@ void add_lifecycle_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
   command = add_command(tenant, "attach",
                         "Attach a tenant to its pageserver from the object store, even if another "
-                        "pageserver had it before.");
+                        "pageserver, or a copy of this cluster, had it before.");
   add_tenant_id_option(command, id, "--tenant-id,tenant_id");
-  command->callback([&line] { line.action = [] { return set_tenant_attached(id, true); }; });
+  command->callback([&line] { line.action = [] { return attach_tenant_and_take_store_over(id); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
   command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
   command->callback([&line] { line.action = [] { return delete_tenant_command(id); }; });

@@ -52,13 +52,18 @@ void add_cluster_commands(CommandLine& line) {
                     "Make the pageserver compare its WAL replay with the page images that wal_consistency_checking "
                     "writes.");
   command->add_option("--object-store", init.config.object_store,
-                      "Where layer files and completed WAL segments are stored: a directory, s3://BUCKET/PREFIX, or "
+                      "Where layer files and committed WAL are stored: a directory, s3://BUCKET/PREFIX, or "
                       "'none' to keep everything on the daemons' local disks. Default: object_store in the cluster "
                       "directory.");
   add_s3_options(*command, init.config.s3);
   command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
                       "Megabytes of WAL that a safekeeper keeps on its disk for lagging readers after uploading it "
                       "to the object store. Default: 1024.");
+  command
+      ->add_option("--wal-upload-interval", init.config.wal_upload_interval,
+                   "Seconds within which committed WAL reaches the object store. The loss of the machine can cost "
+                   "the commits of this period. Default: 60.")
+      ->check(CLI::Range(1, 86400).description(""));
   command->add_option("--evict-idle-after", init.config.evict_idle_after,
                       "Seconds after which an unused branch is evicted from the safekeepers' memory and disks. "
                       "Default: 900.");

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "cli/commands/object_store.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer.h"
 #include "control/node/front.h"
@@ -241,6 +242,7 @@ Status stop_cluster(node::StopMode mode) {
   std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
   std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
   HELIUM_TRY(node::stop_daemons(daemons, mode));
+  warn_of_incomplete_uploads(cluster);
   return mode == node::StopMode::kFast ? control::check_stopped_cleanly(cluster, running) : Status();
 }
 

@@ -22,6 +22,8 @@
 #include "control/clients/load_status.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
+#include "control/clients/recovery_point.h"
+#include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
 
@@ -135,6 +137,22 @@ void diagnose_storage(const state::Cluster& cluster, Findings& findings) {
   }
 }
 
+void diagnose_wal_backup(const state::Cluster& cluster, Findings& findings) {
+  if (!cluster.object_store())
+    return findings.warning("the cluster has no object store, so the loss of this machine loses all data");
+  if (clients::is_store_on_same_disk(cluster))
+    findings.warning("the object store is on the same disk as the cluster, so the loss of that disk loses all data. "
+                     "Use S3 or another disk; see docs/operations/backup.md");
+  const clients::RecoveryPoint point = clients::fetch_recovery_point(cluster);
+  if (point.is_late)
+    findings.warning(
+        fmt::format("the recovery point is late ({}): {}", clients::describe_lag(point.lag), point.problem));
+  else if (!point.problem.empty() && !point.timelines.empty())
+    findings.warning(fmt::format("the recovery point is {}: {}", clients::describe_lag(point.lag), point.problem));
+  else if (point.lag)
+    findings.ok("the object store has all commits up to " + clients::describe_lag(point.lag));
+}
+
 // Reports the storage problems of each branch. It reports nothing if the whole cluster is stopped, because
 // diagnose_daemon() already lists each stopped daemon.
 void diagnose_branches(const state::Cluster& cluster, Findings& findings) {
@@ -241,6 +259,7 @@ Status run_doctor() {
     diagnose_auth(cluster, findings);
     for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
     diagnose_storage(cluster, findings);
+    diagnose_wal_backup(cluster, findings);
     diagnose_branches(cluster, findings);
     diagnose_histories(cluster, findings);
     for (const control::Endpoint& endpoint : control::load_endpoints(cluster))

@@ -11,6 +11,7 @@
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/pageserver_call.h"
+#include "control/clients/recovery_point.h"
 #include "control/clients/timelines.h"
 
 namespace helium::cli {
@@ -94,6 +95,32 @@ std::string summarize_findings(const json& findings, const TenantId& tenant) {
   return fmt::format("{}", fmt::join(kinds, ", "));
 }
 
+json recovery_point_overview(const state::Cluster& cluster) {
+  const auto seconds = [](clients::UploadLag lag) {
+    return lag ? json(std::chrono::duration<double>(*lag).count()) : json();
+  };
+  const clients::RecoveryPoint point = clients::fetch_recovery_point(cluster);
+  json timelines = json::array();
+  for (const auto& [id, timeline] : point.timelines) {
+    const state::TimelineConfig* config = cluster.config.find_timeline(id);
+    timelines.push_back({{"tenant_id", to_string(id.tenant)},
+                         {"timeline_id", to_string(id.timeline)},
+                         {"branch_name", config != nullptr ? json(config->branch_name) : json()},
+                         {"commit_lsn", to_string(timeline.commit_lsn)},
+                         {"uploaded_lsn", to_string(timeline.uploaded_lsn)},
+                         {"lag_seconds", seconds(timeline.lag)}});
+  }
+  std::string summary = point.lag ? "the object store has all commits up to " + clients::describe_lag(point.lag)
+                                  : "the recovery point is unknown";
+  if (point.is_late) summary = "LATE: " + summary;
+  if (!point.problem.empty()) summary += ": " + point.problem;
+  return {{"lag_seconds", seconds(point.lag)},
+          {"is_late", point.is_late},
+          {"problem", point.problem},
+          {"summary", summary},
+          {"timelines", timelines}};
+}
+
 Result<json> overview(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   std::error_code ignored;
@@ -111,6 +138,7 @@ Result<json> overview(const state::Cluster& cluster) {
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);
+  page["recovery_point"] = recovery_point_overview(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
     if (tenant_problems[tenant.id].state.empty())
       tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
@@ -157,6 +185,7 @@ Status cluster_status(bool as_json) {
              page.value("api", ""), page.value("proxy", ""), page.value("domain", ""),
              format_size(clients::number_field(page["disk"], "free_bytes")),
              format_size(clients::number_field(page["disk"], "total_bytes")));
+  print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});

@@ -116,7 +116,7 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
   }));
   tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), [&engine](HealthMeter& meter) {
-    if (const auto cluster = engine.borrow_cluster()) meter.measure((*cluster)->config);
+    if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
   }));
   return tasks;
 }

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "control/clients/health_check.h"
+#include "control/clients/recovery_point.h"
 
 namespace helium::api {
 namespace {
@@ -18,11 +19,18 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
     : daemon_up_(health_gauges(registry, "storage_daemon_up", "1 if the safekeeper or pageserver responds")),
       wal_copies_(health_gauges(registry, "branch_wal_copies", "Number of safekeepers that have the branch's WAL")),
       wal_quorum_(health_gauges(registry, "branch_wal_quorum", "1 if a majority of safekeepers can accept WAL")),
-      ingest_stalled_(health_gauges(registry, "branch_ingest_stalled", "1 if the pageserver is down or stalled")) {}
+      ingest_stalled_(health_gauges(registry, "branch_ingest_stalled", "1 if the pageserver is down or stalled")),
+      recovery_point_lag_(health_gauges(registry, "recovery_point_lag_seconds",
+                                        "Age of the oldest commit that is not in the object store, or 0")),
+      recovery_point_late_(health_gauges(registry, "recovery_point_late", "1 if WAL is not uploaded in time")),
+      branch_upload_lag_(health_gauges(registry, "branch_upload_lag_seconds",
+                                       "Age of the branch's oldest commit that is not in the object store, or 0")) {}
 
-void HealthMeter::measure(const state::ClusterConfig& config) {
+void HealthMeter::measure(const state::Cluster& cluster) {
   using Kind = clients::HealthFinding::Kind;
-  const clients::StorageHealth storage = clients::check_storage_health(config);
+  const clients::StorageHealth storage = clients::check_storage_health(cluster.config);
+  const clients::RecoveryPoint recovery_point = clients::fetch_recovery_point(cluster);
+  const auto seconds = [](std::chrono::duration<double> lag) { return lag.count(); };
   auto outdated = std::exchange(published_, {});
   const auto publish = [&](Gauges& family, const std::map<std::string, std::string>& labels, double value) {
     prometheus::Gauge& gauge = family.Add(labels, value);
@@ -34,6 +42,8 @@ void HealthMeter::measure(const state::ClusterConfig& config) {
     publish(daemon_up_, {{"daemon", "safekeeper"}, {"id", std::to_string(id)}}, is_up);
   for (const auto& [id, is_up] : storage.pageservers_up)
     publish(daemon_up_, {{"daemon", "pageserver"}, {"id", std::to_string(id)}}, is_up);
+  if (recovery_point.lag) publish(recovery_point_lag_, {}, seconds(*recovery_point.lag));
+  publish(recovery_point_late_, {}, recovery_point.is_late);
   for (const clients::BranchHealth& branch : storage.branches) {
     if (!branch.has_wal) continue;
     const std::map<std::string, std::string> labels{{"project", to_string(branch.id.tenant)},
@@ -43,6 +53,9 @@ void HealthMeter::measure(const state::ClusterConfig& config) {
     publish(wal_quorum_, labels, !branch.health.has(Kind::kNoQuorum));
     publish(ingest_stalled_, labels,
             branch.health.has(Kind::kIngestStalled) || branch.health.has(Kind::kPageserverDown));
+    const auto uploads = recovery_point.timelines.find(branch.id);
+    if (uploads != recovery_point.timelines.end() && uploads->second.lag)
+      publish(branch_upload_lag_, labels, seconds(*uploads->second.lag));
   }
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
 }

@@ -1,4 +1,4 @@
-// Publishes the result of clients::check_storage_health() as Prometheus gauges (docs/reference/metrics.md).
+// Publishes the health of storage and the recovery point as Prometheus gauges (docs/reference/metrics.md).
 // One thread calls measure(), which may block for some seconds.
 #pragma once
 
@@ -7,7 +7,7 @@
 
 #include <map>
 
-#include "control/state/config.h"
+#include "control/state/cluster.h"
 
 namespace helium::api {
 
@@ -17,7 +17,7 @@ class HealthMeter {
   explicit HealthMeter(prometheus::Registry& registry);
 
   // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  void measure(const state::ClusterConfig& config);
+  void measure(const state::Cluster& cluster);
 
  private:
   using Gauges = prometheus::Family<prometheus::Gauge>;
@@ -26,6 +26,9 @@ class HealthMeter {
   Gauges& wal_copies_;
   Gauges& wal_quorum_;
   Gauges& ingest_stalled_;
+  Gauges& recovery_point_lag_;
+  Gauges& recovery_point_late_;
+  Gauges& branch_upload_lag_;
   std::map<prometheus::Gauge*, Gauges*> published_;
 };
 

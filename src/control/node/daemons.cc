@@ -211,6 +211,8 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
   if (config.keep_wal_mb) {
     daemon.arguments.insert(daemon.arguments.end(), {"--keep-wal-mb", std::to_string(*config.keep_wal_mb)});
   }
+  if (config.wal_upload_interval)
+    daemon.arguments.push_back(fmt::format("--wal-upload-interval={}", *config.wal_upload_interval));
   if (config.evict_idle_after) {
     daemon.arguments.insert(daemon.arguments.end(), {"--evict-idle-after", std::to_string(*config.evict_idle_after)});
   }

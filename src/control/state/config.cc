@@ -160,6 +160,7 @@ ClusterConfig decode_or_throw(const json& in) {
                  s3->value("ca_file", "")};
   }
   if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
+  if (in.contains("wal_upload_interval")) config.wal_upload_interval = in["wal_upload_interval"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
   if (in.contains("disk_reserve_bytes")) config.disk_reserve_bytes = in["disk_reserve_bytes"].get<uint64_t>();
   if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
@@ -366,6 +367,7 @@ std::string encode_config(const ClusterConfig& config) {
         {"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
   }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
+  if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;

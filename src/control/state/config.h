@@ -186,6 +186,8 @@ struct ClusterConfig {
   // The values of the safekeepers' options --keep-wal-mb and --evict-idle-after (in seconds). If unset, the
   // safekeepers' defaults apply.
   std::optional<uint64_t> keep_wal_mb, evict_idle_after;
+  // The seconds within which committed WAL must reach the object store, from 1 to 86400. If unset, it is 60.
+  std::optional<uint64_t> wal_upload_interval;
   // The free disk space that is kept for the safekeepers and the control plane (disk_reserve.h). If unset, it is
   // derived from the size of the disk.
   std::optional<uint64_t> disk_reserve_bytes;

@@ -20,6 +20,7 @@ ClusterConfig sample() {
   config.s3 = {"https://s3.example.com", "north-1", "/etc/keys", "/etc/ca.pem"};
   config.keep_wal_mb = 0;
   config.evict_idle_after = 60;
+  config.wal_upload_interval = 5;
   config.safekeepers[1].advertised = {"storage.example", 15455, 17677};
   config.advertised_broker = {"10.0.0.7", 1};
   config.pageservers.push_back({3, 64002, 9900, HostPort{"10.0.0.8", 2}, "10GB", "2GB"});

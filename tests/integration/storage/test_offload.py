@@ -25,7 +25,7 @@ def stored(cluster, timeline_id=None):
 
 
 def partials(cluster):
-    return sorted(path.name for path in (cluster.repo / "object_store").rglob("*.partial"))
+    return sorted(path.name for path in (cluster.repo / "safekeepers").rglob("*.partial.zst"))
 
 
 def segment_name(segno):

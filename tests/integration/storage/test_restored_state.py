@@ -24,7 +24,7 @@ from harness.cluster import Cluster, parse_lsn, pid_alive, wait_until
 
 SK1, SK2, SK3 = SAFEKEEPERS = [f"safekeepers/sk{n}" for n in (1, 2, 3)]
 PAGESERVER, STORE, CONTROL_DB, ENDPOINTS, KEYS = "pageserver_1", "object_store", "control.db*", "endpoints", "keys"
-MACHINE = [*SAFEKEEPERS, PAGESERVER, CONTROL_DB, ENDPOINTS, KEYS]  # everything but the object store
+MACHINE = [*SAFEKEEPERS, PAGESERVER, CONTROL_DB, ENDPOINTS, KEYS, "marker"]  # everything but the object store
 PUT_BACK = "were put back to an earlier state"
 
 
@@ -331,6 +331,7 @@ def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(clu
         wait_until(lambda: list((cluster.repo / STORE / "wal").glob("*/*/0000000100*")), 60, "an offloaded segment")
     cluster.stop("immediate")
     restore_copy(cluster, "old", *MACHINE)
+    cluster.expect_log("stopped uploading WAL")
     cluster.start()
     refusal = cluster.expect_error("endpoint", "start", "main")
     assert PUT_BACK in refusal and "LOSES the commits after" in refusal, refusal

@@ -45,7 +45,7 @@ def test_wal_is_offloaded_to_s3_and_read_back_despite_server_errors(make_s3_clus
     endpoint = cluster.endpoint()
 
     # An unresponsive server does not block a commit, a stop or a start.
-    s3_server.inject("stall", "^(?!GET .*horizon)", times=None)  # the horizon is checked before each upload
+    s3_server.inject("stall", "^(?!GET .*horizon|.*markers)", times=None)  # both are checked before each upload
     write_a_segment(endpoint)
     wait_until(lambda: any(request.startswith("PUT /helium/cluster/wal/") for request in s3_server.requests), 60, "an upload")
     s3_server.inject("stall", times=None)
@@ -55,7 +55,7 @@ def test_wal_is_offloaded_to_s3_and_read_back_despite_server_errors(make_s3_clus
         s3_server.heal()
         s3_server.inject("lost", "PUT .*/wal/")
         s3_server.inject("503", "HEAD .*/wal/", times=2)
-        s3_server.inject("cut", "GET .*partial")
+        s3_server.inject("cut", "GET .*/markers/")
         s3_server.inject("short_range", "GET .*/wal/.*[0-9A-F]$", times=2)
     check_that_wal_leaves_and_comes_back(cluster, endpoint, temp_dir)
     assert s3_server.heal() == 0, "an injected fault was never triggered"
