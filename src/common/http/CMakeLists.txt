@@ -1,4 +1,5 @@
 find_package(prometheus-cpp REQUIRED)
 find_package(Boost 1.81 REQUIRED CONFIG)
-add_component(http DEPS base io auth LIBS Boost::headers prometheus-cpp::core nlohmann_json::nlohmann_json
+find_package(OpenSSL REQUIRED)
+add_component(http DEPS base io auth LIBS Boost::headers OpenSSL::SSL prometheus-cpp::core nlohmann_json::nlohmann_json
               FUZZED target.cc WAITS)

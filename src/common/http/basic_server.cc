@@ -5,6 +5,7 @@
 #include <netdb.h>
 #include <strings.h>
 
+#include <algorithm>
 #include <boost/asio/basic_stream_socket.hpp>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/generic/stream_protocol.hpp>
@@ -66,6 +67,8 @@ struct Connection {
   std::optional<Exchange> exchange;
   std::string output;
   size_t sent_bytes = 0;
+  bool has_received = false;
+  std::optional<TlsSession> tls;  // If set, `input` holds decrypted bytes and `output` holds encrypted ones.
 };
 using ConnectionPtr = std::shared_ptr<Connection>;
 using Phase = Connection::Phase;
@@ -244,14 +247,34 @@ class BasicServer::Impl {
   void read(const ConnectionPtr& connection) {
     if (is_grace_period_over_ || (is_stopping_ && connection->phase == Phase::kDraining)) return close(connection);
     restart_timer(connection);
-    const auto on_read = [this, connection](error_code error, size_t size) {
-      const size_t received_bytes = connection->exchange->received_bytes += size;
-      if (error || !connection->socket.is_open() || received_bytes > 16 * max_request_bytes()) return close(connection);
-      if (connection->phase == Phase::kDraining) return read(connection);
-      connection->input.commit(size);
-      parse(connection);
+    const asio::mutable_buffer space = connection->input.prepare(kReadBytes);
+    const auto on_read = [this, connection, space](error_code error, size_t size) {
+      if (error || !connection->socket.is_open()) return close(connection);
+      if (connection->phase != Phase::kDraining) return receive(connection, {static_cast<char*>(space.data()), size});
+      if ((connection->exchange->received_bytes += size) > 16 * max_request_bytes()) return close(connection);
+      read(connection);
     };
-    connection->socket.async_read_some(connection->input.prepare(kReadBytes), on_read);
+    connection->socket.async_read_some(space, on_read);
+  }
+
+  // Adds received bytes to the input, after decrypting them if the connection uses TLS. `bytes` is the beginning of the
+  // input buffer's free space.
+  void receive(const ConnectionPtr& connection, std::string_view bytes) {
+    if (!std::exchange(connection->has_received, true) && options_.tls_context && begins_tls_handshake(bytes)) {
+      const TlsContext context = options_.tls_context();
+      if (!context) return close(connection);
+      connection->tls.emplace(context);
+    }
+    size_t size = bytes.size();
+    if (connection->tls) {
+      const Result<std::string> plain = connection->tls->decrypt(bytes);
+      if (!plain) return close(connection);
+      size = asio::buffer_copy(connection->input.prepare(plain->size()), asio::buffer(*plain));
+    }
+    connection->input.commit(size);
+    connection->exchange->received_bytes += size;
+    if (connection->tls && connection->tls->has_output()) return send(connection, "");
+    parse(connection);
   }
 
   uint64_t max_request_bytes() const { return limits_.max_header_bytes + limits_.max_body_bytes; }
@@ -263,7 +286,7 @@ class BasicServer::Impl {
     while (!error && connection->input.size() > 0 && !exchange.parser.is_done()) {
       connection->input.consume(exchange.parser.put(connection->input.cdata(), error));
       if (!error && !exchange.request && exchange.parser.is_header_done()) {
-        exchange.request = Request{.peer = connection->peer};
+        exchange.request = Request{.peer = connection->peer, .is_tls = connection->tls.has_value()};
         exchange.validity = convert_headers(exchange.parser.get(), *exchange.request);
       }
     }
@@ -316,13 +339,7 @@ class BasicServer::Impl {
     Exchange& exchange = *connection->exchange;
     exchange.is_admitted = true;
     if (!exchange.parser.is_done() && ::strcasecmp(exchange.request->header("expect").c_str(), "100-continue") == 0) {
-      // The interim response is sent without blocking. It fits into the socket's buffer, unless the client has stopped
-      // reading earlier responses.
-      constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
-      const int socket = connection->socket.native_handle();
-      if (::send(socket, kContinue.data(), kContinue.size(), MSG_DONTWAIT | MSG_NOSIGNAL) != std::ssize(kContinue)) {
-        return close(connection);
-      }
+      return send(connection, "HTTP/1.1 100 Continue\r\n\r\n");
     }
     parse(connection);
   }
@@ -379,17 +396,31 @@ class BasicServer::Impl {
     Exchange& exchange = *connection->exchange;
     exchange.is_last |= is_stopping_;
     const std::string_view reason = beast::http::obsolete_reason(beast::http::int_to_status(response.status));
-    std::string& output = connection->output;
-    output = fmt::format(
-        "HTTP/1.1 {} {}\r\nContent-Type: {}\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
-        "Connection: {}\r\n",
-        response.status, reason, response.content_type, exchange.is_last ? "close" : "keep-alive");
+    std::string output =
+        fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\nX-Content-Type-Options: nosniff\r\nConnection: {}\r\n",
+                    response.status, reason, response.content_type, exchange.is_last ? "close" : "keep-alive");
+    if (std::ranges::none_of(response.headers, [](const auto& each) { return each.first == "Cache-Control"; }))
+      output += "Cache-Control: no-store\r\n";
+    for (const auto& [name, value] : response.headers) {
+      if (value.find_first_of("\r\n") == value.npos) output += fmt::format("{}: {}\r\n", name, value);
+    }
     for (const auto& [name, value] : options_.response_headers) output += fmt::format("{}: {}\r\n", name, value);
     if (response.status != 204) output += fmt::format("Content-Length: {}\r\n", response.body.size());
     output += "\r\n";
     if (!exchange.request || exchange.request->method != "HEAD") output += response.body;
-    connection->sent_bytes = 0;
     enter_phase(*connection, Phase::kSending);
+    send(connection, std::move(output));
+  }
+
+  // Sends `bytes` after any pending messages of the TLS handshake. In the phase kReceiving, parsing then continues.
+  void send(const ConnectionPtr& connection, std::string bytes) {
+    if (connection->tls) {
+      if (!connection->tls->encrypt(bytes)) return close(connection);
+      if (connection->phase == Phase::kSending && connection->exchange->is_last) connection->tls->finish();
+      bytes = connection->tls->take_output();
+    }
+    connection->output = std::move(bytes);
+    connection->sent_bytes = 0;
     write(connection);
   }
 
@@ -400,6 +431,7 @@ class BasicServer::Impl {
       connection->sent_bytes += size;
       if (connection->sent_bytes < connection->output.size()) return write(connection);
       std::string().swap(connection->output);
+      if (connection->phase == Phase::kReceiving) return parse(connection);
       if (!connection->exchange->is_last && !is_stopping_) return begin_request(connection);
       connection->socket.shutdown(Socket::shutdown_send, error);
       // Discard further input until the client closes the connection. phase_start is not reset, so sending the response

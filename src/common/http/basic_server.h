@@ -18,6 +18,7 @@
 #include <optional>
 
 #include "common/http/message.h"
+#include "common/http/tls.h"
 #include "common/io/net.h"
 
 namespace helium::http {
@@ -54,6 +55,9 @@ class BasicServer {
     std::function<std::optional<Response>(const Request&)> check_headers = {};
     std::map<std::string, std::string> response_headers = {};  // These are added to every response.
     Limits limits = {};
+    // Optional. If set, the listener accepts TLS as well as plain HTTP, and Request::is_tls shows which was used. It is
+    // called for each TLS connection and must not block. If it returns null, the connection is closed.
+    std::function<TlsContext()> tls_context = {};
   };
 
   // Starts serving on a listening TCP or Unix socket. Fails if the system has no free threads or descriptors.

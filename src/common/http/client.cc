@@ -5,10 +5,12 @@
 #include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
+#include <functional>
 #include <nlohmann/json.hpp>
 
 #include "common/base/cluster_identity.h"
 #include "common/base/text/percent_encoding.h"
+#include "common/http/remote_client.h"
 
 namespace helium::http {
 namespace {
@@ -38,7 +40,9 @@ std::string format_headers(const auth::ClientToken& pass, std::string_view metho
   return headers + "\r\n";
 }
 
-Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Timeout timeout) {
+// `receive` works like recv_some().
+Result<Response> receive_response(const std::function<Result<size_t>(MutableByteView)>& receive,
+                                  uint64_t max_body_bytes) {
   using ParseError = boost::beast::http::error;
   boost::beast::http::response_parser<boost::beast::http::string_body> parser;
   parser.header_limit(kMaxResponseHeaderBytes);
@@ -46,7 +50,7 @@ Result<Response> receive_response(const Fd& socket, uint64_t max_body_bytes, Tim
   boost::beast::flat_buffer input;
   for (uint64_t received_bytes = 0; !parser.is_done();) {
     auto* const space = static_cast<std::byte*>(input.prepare(kReceiveBytes).data());
-    const Result<size_t> size = recv_some(socket, {space, kReceiveBytes}, timeout);
+    const Result<size_t> size = receive({space, kReceiveBytes});
     if (!size) {
       const ErrorCode code = size.error().code;
       if (code == ErrorCode::kTimeout) return fail(code, "timed out waiting for the response");
@@ -88,7 +92,8 @@ Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort&
     return fail(ErrorCode::kUnavailable, sent.error().message);
   }
   const bool is_trusted = pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status");
-  return receive_response(*socket, is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes, timeout);
+  return receive_response([&](MutableByteView space) { return recv_some(*socket, space, timeout); },
+                          is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
 }
 
 bool is_success(const Response& response) { return response.status >= 200 && response.status < 300; }
@@ -133,6 +138,29 @@ Result<Response> request(const auth::ClientToken& pass, const HostPort& server, 
   Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout);
   if (response) return response;
   return fail(std::move(response).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
+}
+
+Result<Response> request_remote(const RemoteServer& server, std::string_view method, const std::string& target,
+                                const std::string& json_body, Timeout timeout) {
+  constexpr uint64_t kMaxRemoteBodyBytes = 256 << 20;
+  // glibc does not resolve subdomains of localhost.
+  const std::string host = server.address.host.ends_with(".localhost") ? "localhost" : server.address.host;
+  const Result<Fd> socket = tcp_connect({host, server.address.port}, std::min(timeout, 2 * kMaxConnectTimeout));
+  if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
+  set_send_timeout(*socket, timeout);
+  const std::string text =
+      fmt::format("{} {} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nAuthorization: Bearer {}\r\n"
+                  "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
+                  method, target, to_string(server.address), server.token, json_body.size(), json_body);
+  if (!server.tls) {
+    HELIUM_TRY(send_all(*socket, as_bytes(text)));
+    return receive_response([&](MutableByteView space) { return recv_some(*socket, space, timeout); },
+                            kMaxRemoteBodyBytes);
+  }
+  TlsClientStream stream(*socket, server.tls, server.address.host, timeout);
+  HELIUM_TRY(stream.handshake());
+  HELIUM_TRY(stream.send(text));
+  return receive_response([&](MutableByteView space) { return stream.receive(space); }, kMaxRemoteBodyBytes);
 }
 
 Result<std::string> expect_ok(Result<Response> response) {

@@ -4,6 +4,7 @@
 
 #include <map>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "common/base/cluster_identity.h"
@@ -19,6 +20,7 @@ struct Request {
   std::map<std::string, std::string> headers;  // The names are in lower case.
   std::string body;
   std::string peer;  // The client's IP address. It is empty for a Unix socket.
+  bool is_tls = false;
 
   // Returns the value of a header, or an empty string if the request lacks it. `name` must be in lower case.
   std::string header(const std::string& name) const {
@@ -32,6 +34,8 @@ struct Response {
   std::string body;
   std::string content_type = "application/json";
   ClusterIdentity cluster = {};  // In a received response, the cluster that the server named, if any.
+  // Further headers for a server to send. A Cache-Control header replaces the default, which is no-store.
+  std::vector<std::pair<std::string, std::string>> headers = {};
 };
 
 }  // namespace helium::http
