@@ -1,3 +1,15 @@
 add_component(api DEPS core http)
+
+# Compiles the OpenAPI description into the program (openapi.h). The relative URL stands for the server that sends it.
+set(description_file ${PROJECT_SOURCE_DIR}/docs/reference/openapi.yaml)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${description_file})
+file(READ ${description_file} description)
+string(REPLACE "url: http://127.0.0.1:7480/api/v2" "url: /api/v2" description "${description}")
+file(CONFIGURE OUTPUT openapi.cc @ONLY CONTENT [[
+#include "control/api/openapi.h"
+const char helium::api::kOpenApiDescription[] = R"yaml(@description@)yaml";
+]])
+target_sources(api PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/openapi.cc)
+
 target_compile_options(api PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 add_daemon(helium_control main.cc DEPS api)

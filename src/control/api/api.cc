@@ -9,7 +9,9 @@
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
+#include "control/api/admission.h"
 #include "control/api/call.h"
+#include "control/api/openapi.h"
 #include "control/api/handlers/protection.h"
 
 namespace helium::api {
@@ -52,9 +54,12 @@ http::Response serve_or_report_error(const std::string& peer,
     error.message = exception.what();
   }
   log_failure(error, request);
-  return {static_cast<int>(control::http_status(error)),
-          control::json_text(
-              {{"code", ""}, {"message", control::public_text(error, request.id)}, {"request_id", request.id}})};
+  http::Response response{
+      static_cast<int>(control::http_status(error)),
+      control::json_text(
+          {{"code", ""}, {"message", control::public_text(error, request.id)}, {"request_id", request.id}})};
+  if (error.code == control::kTooManyRequests) response.headers.emplace_back("Retry-After", "1");
+  return response;
 }
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
@@ -156,6 +161,8 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
 }  // namespace
 
 http::Response serve_api(control::Engine& engine, const http::Request& request) {
+  if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "openapi.yaml"})
+    return {200, std::string(kOpenApiDescription), "application/yaml"};
   return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const control::ApiKey key = authenticate_request(*cluster, request);
@@ -171,6 +178,7 @@ http::Response serve_api(control::Engine& engine, const http::Request& request) 
       log_fields.project = call.path["project"];
     call.request = log_fields;
     check_scope(key, route);
+    const control::RequestShares::Slot slot = admit_request(call);
     call.check_permissions = [&] { check_protected_target(call, route); };
     call.check_permissions();
     if (route.submit != nullptr && !run_operation(call, route, request)) return {204, ""};
@@ -188,6 +196,7 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     const Input input(&body, "");
     const std::string id = input["id"].text();
     log_fields.route = "wake " + id;
+    const control::RequestShares::Slot slot = admit_wake(*cluster, id);
     const clients::PointInTime moment{input["lsn"].text(), input["timestamp"].text()};
     if (id.starts_with("br-"))
       return {200, control::json_text({{"folder", or_throw(control::wake_point_in_time(*cluster, id, moment))}})};

@@ -97,7 +97,7 @@ struct BranchSource {
   control::Catalog catalog;  // `stored`, updated with PostgreSQL's current state.
 };
 BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time);
-// Checks the branch quota, and stages the roles and databases of the timeline that was just added. In a restore,
+// Stages the roles and databases of the timeline that was just added. In a restore,
 // `replaced` is the branch's old timeline, whose passwords stay valid on the new one. Call it within submit().
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
                                                std::optional<TimelineId> replaced = std::nullopt);

@@ -14,7 +14,9 @@
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
+#include "control/api/admission.h"
 #include "control/api/api.h"
+#include "control/api/api_tls.h"
 #include "control/api/health_meter.h"
 #include "control/api/input.h"
 #include "control/api/handlers/schedules.h"
@@ -107,12 +109,11 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
       repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
-  // Hung agents are replaced in a task of their own, because the Housekeeper task sends requests to agents and could
-  // itself be blocked by a hung one.
-  tasks.push_back(repeat(1s, std::make_shared<control::HungAgentMonitor>(), [&engine](control::HungAgentMonitor& hung) {
-    if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
-  }));
-  tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(*metrics.registry), [&engine](StorageMeter& meter) {
+  tasks.push_back(
+      repeat(1s, std::make_shared<control::HungAgentMonitor>(engine), [&engine](control::HungAgentMonitor& hung) {
+        if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
+      }));
+  tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(engine, *metrics.registry), [&engine](StorageMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
   }));
   tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), [&engine](HealthMeter& meter) {
@@ -164,10 +165,14 @@ Status serve_cluster() {
   const auto make_error = [](int code, const std::string& message) {
     return http::Response{code, control::json_text({{"code", ""}, {"message", message}})};
   };
+  const http::Limits limits{.max_connections = 2 * kRequestThreads, .max_workers = kRequestThreads};
+  ApiTls tls(engine);
   HELIUM_ASSIGN(const auto api_server,
-                http::BasicServer::start(std::move(api_listener), {handler("api", serve_api), make_error}));
-  HELIUM_ASSIGN(const auto wake_server,
-                http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error}));
+                http::BasicServer::start(std::move(api_listener),
+                                         tls.secure({handler("api", serve_api), make_error, {}, {}, limits})));
+  HELIUM_ASSIGN(
+      const auto wake_server,
+      http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error, {}, {}, limits}));
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 

@@ -5,8 +5,16 @@
 #include "control/clients/pageserver_call.h"
 
 namespace helium::api {
+namespace {
 
-StorageMeter::StorageMeter(prometheus::Registry& registry)
+std::map<std::string, std::string> branch_labels(const TenantId& tenant, const std::string& branch_id,
+                                                 const TimelineId& timeline) {
+  return {{"project", to_string(tenant)}, {"branch", branch_id}, {"timeline_id", to_string(timeline)}};
+}
+
+}  // namespace
+
+StorageMeter::StorageMeter(control::Engine& engine, prometheus::Registry& registry)
     : infos_(prometheus::BuildGauge()
                  .Name("helium_control_branch_info")
                  .Help("Always 1. The labels map a branch to its timeline")
@@ -14,7 +22,8 @@ StorageMeter::StorageMeter(prometheus::Registry& registry)
       sizes_(prometheus::BuildGauge()
                  .Name("helium_control_branch_logical_bytes")
                  .Help("Total size of the branch's relations")
-                 .Register(registry)) {}
+                 .Register(registry)),
+      jobs_(engine) {}
 
 void StorageMeter::remove_deleted_series(const state::ClusterConfig& config) {
   auto deleted = std::exchange(series_, {});
@@ -29,30 +38,40 @@ void StorageMeter::remove_deleted_series(const state::ClusterConfig& config) {
 }
 
 void StorageMeter::measure(const state::Cluster& cluster) {
-  remove_deleted_series(cluster.config);
   std::set<TimelineId> written;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (endpoint.is_primary() && process::running_pid(cluster.endpoint_files(endpoint.name).pid_file))
       written.insert(endpoint.timeline);
   }
   const auto now = std::chrono::steady_clock::now();
+  const MutexLock lock(mutex_);
+  remove_deleted_series(cluster.config);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    std::vector<SeriesKey> due;
     for (const state::TimelineConfig& timeline : tenant.timelines) {
-      const auto labels = [&]() -> std::map<std::string, std::string> {
-        return {
-            {"project", to_string(tenant.id)}, {"branch", timeline.branch.id}, {"timeline_id", to_string(timeline.id)}};
-      };
       Series& series = series_[{timeline.branch.id, timeline.id}];
-      if (series.info == nullptr) series.info = &infos_.Add(labels(), 1.0);
-      series.may_have_changed |= written.contains(timeline.id);
-      if (!series.may_have_changed || now < series.due) continue;
-      const std::string path = clients::timeline_path({tenant.id, timeline.id}) + "/size";
-      const auto size = clients::call_pageserver(cluster.config, "GET", path, nullptr, std::chrono::seconds(5));
-      if (!size) continue;
-      series = {series.info, &sizes_.Add(labels()), written.contains(timeline.id), now + std::chrono::minutes(1)};
-      series.size->Set(static_cast<double>(clients::number_field(*size, "logical_bytes")));
+      if (!series.info) series.info = &infos_.Add(branch_labels(tenant.id, timeline.branch.id, timeline.id), 1.0);
+      series.is_written = written.contains(timeline.id);
+      series.may_have_changed |= series.is_written;
+      if (series.may_have_changed && now >= series.due) due.emplace_back(timeline.branch.id, timeline.id);
     }
+    if (due.empty()) continue;
+    jobs_.start(to_string(tenant.id), [this, id = tenant.id, due](state::Cluster& own) {
+      for (const SeriesKey& key : due) measure_size(own.config, id, key);
+    });
   }
+}
+
+void StorageMeter::measure_size(const state::ClusterConfig& config, const TenantId& tenant, const SeriesKey& key) {
+  const std::string path = clients::timeline_path({tenant, key.second}) + "/size";
+  const auto size = clients::call_pageserver(config, "GET", path, nullptr, std::chrono::seconds(5));
+  const MutexLock lock(mutex_);
+  if (!size || !series_.contains(key)) return;
+  Series& series = series_[key];
+  series.size = &sizes_.Add(branch_labels(tenant, key.first, key.second));
+  series.size->Set(static_cast<double>(clients::number_field(*size, "logical_bytes")));
+  series.may_have_changed = series.is_written;
+  series.due = std::chrono::steady_clock::now() + std::chrono::minutes(1);
 }
 
 }  // namespace helium::api

@@ -26,6 +26,7 @@ inline constexpr ErrorCode kObjectConflict{409};     // The name is taken, or Po
 inline constexpr ErrorCode kPasswordNotStored{412};  // The password is not stored.
 inline constexpr ErrorCode kNotAllowed{422};         // A rule or a quota forbids the request.
 inline constexpr ErrorCode kObjectLocked{423};       // Another operation locks the object. The request can be retried.
+inline constexpr ErrorCode kTooManyRequests{429};    // The project's share is used up. The request can be retried.
 inline constexpr ErrorCode kTemporarilyUnavailable{
     503};                                      // A component is unavailable or busy. The request can be retried.
 inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but has lost its unlogged tables.
@@ -34,7 +35,7 @@ inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but 
 inline bool is_retryable(const Error& error) {
   using enum ErrorCode;
   return error.code == kTimeout || error.code == kUnavailable || error.code == kClosed || error.code == kNoSpace ||
-         error.code == kObjectLocked || error.code == kTemporarilyUnavailable;
+         error.code == kObjectLocked || error.code == kTooManyRequests || error.code == kTemporarilyUnavailable;
 }
 
 }  // namespace helium::control

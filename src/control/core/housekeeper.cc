@@ -12,6 +12,8 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/operations/stale_deletion.h"
+#include "control/core/log_limiter.h"
+#include "control/core/quotas.h"
 #include "control/clients/timelines.h"
 
 namespace helium::control {
@@ -26,6 +28,50 @@ constexpr size_t kExpiryTasksPerTick = 20;
 bool has_deleted_objects(const state::TenantConfig& tenant) {
   return tenant.project.deleted ||
          std::ranges::any_of(tenant.timelines, [](const auto& each) { return bool(each.branch.deleted); });
+}
+
+std::map<TenantId, std::vector<Endpoint>> by_project(const std::vector<Endpoint>& endpoints) {
+  std::map<TenantId, std::vector<Endpoint>> groups;
+  for (const Endpoint& endpoint : endpoints) groups[endpoint.tenant].push_back(endpoint);
+  return groups;
+}
+
+// Logs the failure of a background job, which the next tick repeats.
+void log_job_failure(const Status& status) {
+  static LogLimiter failures(1);
+  if (!status && failures.admit(status.error().message))
+    log::warn("housekeeping failed and will be retried", {{"error", status.error()}});
+}
+
+// Deletes purged timelines at the safekeepers, but only if all of them respond. A stopped safekeeper receives the
+// deletions when it is started.
+Status finish_purges(state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  if (clients::reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
+  return cluster.update([&](state::ClusterConfig&) { return clients::finish_deletions(cluster); });
+}
+
+// Saves the catalogs, so that a crash loses at most a minute of role changes made in SQL.
+void save_catalogs(state::Cluster& cluster, const std::vector<Endpoint>& running) {
+  for (const Endpoint& endpoint : running) {
+    if (endpoint.is_primary() && endpoint.api_settings.effective_suspend_timeout_seconds() > 0)
+      (void)sync_catalog(cluster, endpoint);
+    else
+      (void)save_observed_catalog(cluster, endpoint);
+  }
+}
+
+// An endpoint that was taking over a branch may have died, along with the command that started it, after a safekeeper
+// voted for it. That safekeeper now rejects the WAL of the primary that is still running, so this function restarts
+// that primary to make it hold a new election.
+void restart_superseded_primaries(state::Cluster& cluster, const TenantId& tenant,
+                                  const std::vector<Endpoint>& running) {
+  for (const Endpoint& candidate : endpoints_on(cluster, {tenant, {}})) {
+    const auto has_superseded = [&](const Endpoint& primary) {
+      return primary.conflicts_with(candidate) && is_superseded(cluster, primary);
+    };
+    if (std::ranges::any_of(running, has_superseded)) restart_previous_primary(cluster, candidate);
+  }
 }
 
 }  // namespace
@@ -51,7 +97,12 @@ Status Housekeeper::tick() {
   HELIUM_ASSIGN(const state::Instant now, read_clocks(*cluster));
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
-  HELIUM_TRY(remove_suspended_points(*cluster, endpoints));
+  std::vector<Endpoint> points = endpoints;
+  std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
+  for (const auto& [tenant, group] : by_project(points)) {
+    jobs_.start("points " + to_string(tenant),
+                [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
+  }
   return ticks_ % kTicksPerCleanUp == 0 ? clean_up(*cluster, running) : Status();
 }
 
@@ -90,42 +141,38 @@ Status Housekeeper::record_usage(state::Cluster& cluster, const std::vector<Endp
   HELIUM_TRY(add_usage(cluster, unstored_usage_, state::unix_millis()));
   unstored_usage_.clear();
   if (unstored_time_.count() > 0) HELIUM_TRY(advance_running_time(cluster, std::exchange(unstored_time_, {})));
+  for (const auto& [id, group] : by_project(running)) {
+    if (const state::TenantConfig* tenant = cluster.config.find_tenant(id); tenant != nullptr && has_quota(*tenant))
+      quota_jobs_.start(to_string(id), [this, group](state::Cluster& own) { enforce_quotas(own, group); });
+  }
+  if (!cluster.config.deletions.empty())
+    jobs_.start("purges", [](state::Cluster& own) { log_job_failure(finish_purges(own)); });
+  return {};
+}
+
+// Suspends those of one project's running endpoints that exceed a quota. Runs on a background thread.
+void Housekeeper::enforce_quotas(state::Cluster& cluster, const std::vector<Endpoint>& running) {
+  const std::vector<Operation> open =
+      open_operations(cluster, running.front().tenant).value_or(std::vector<Operation>());
   for (const Endpoint& endpoint : running) {
+    const auto suspends_it = [&](const Operation& each) {
+      return is_quota_suspension(each) && each.endpoint_id == endpoint.id();
+    };
+    if (std::ranges::any_of(open, suspends_it)) continue;
     const Status quota_status = check_quota(cluster, endpoint);
     if (quota_status || quota_status.error().code != kNotAllowed) continue;
     log::info("suspending an endpoint that exceeds a quota",
               {{"endpoint", endpoint.name}, {"why", quota_status.error()}});
-    Operation suspend{.action = "suspend_compute",
-                      .tenant = endpoint.tenant,
-                      .endpoint_id = endpoint.id(),
-                      .holds = {endpoint.id()},
-                      .steps = {{.kind = StepKind::kSuspend, .endpoint = endpoint.name}}};
-    (void)engine_.submit(cluster, std::move(suspend), [](Operation&, state::Instant) { return Status(); });
+    (void)engine_.submit(cluster, quota_suspension(endpoint), [](Operation&, state::Instant) { return Status(); });
   }
-  // Delete purged timelines at the safekeepers only if all of them respond, because an unresponsive one would keep the
-  // cluster lock held. A stopped safekeeper receives the deletions when it is started.
-  const state::ClusterConfig& config = cluster.config;
-  if (config.deletions.empty() || clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
-    return {};
-  return cluster.update([&](state::ClusterConfig&) { return clients::finish_deletions(cluster); });
 }
 
 Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running) {
-  // Save the catalogs, so that a crash loses at most a minute of role changes made in SQL.
-  for (const Endpoint& endpoint : running) {
-    if (endpoint.is_primary() && endpoint.api_settings.effective_suspend_timeout_seconds() > 0)
-      (void)sync_catalog(cluster, endpoint);
-    else
-      (void)save_observed_catalog(cluster, endpoint);
-  }
-  // An endpoint that was taking over a branch may have died, along with the command that started it, after a safekeeper
-  // voted for it. That safekeeper now rejects the WAL of the primary that is still running, so restart that primary to
-  // make it hold a new election.
-  for (const Endpoint& candidate : load_endpoints(cluster)) {
-    const auto has_superseded = [&](const Endpoint& primary) {
-      return primary.conflicts_with(candidate) && is_superseded(cluster, primary);
-    };
-    if (std::ranges::any_of(running, has_superseded)) restart_previous_primary(cluster, candidate);
+  for (const auto& [tenant, group] : by_project(running)) {
+    jobs_.start("clean up " + to_string(tenant), [tenant, group](state::Cluster& own) {
+      save_catalogs(own, group);
+      restart_superseded_primaries(own, tenant, group);
+    });
   }
   HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", state::unix_millis() - kOperationRetentionMs));
   HELIUM_TRY(delete_old_usage(cluster, state::unix_millis()));

@@ -1,8 +1,10 @@
 // Housekeeper runs the control plane's periodic tasks. It expires branches, purges deleted ones, counts running time,
-// and suspends computes that exceed a quota. One thread calls tick() about once a second, and the call may block.
+// and suspends computes that exceed a quota. One thread calls tick() about once a second. Everything that waits for
+// an endpoint or for storage runs as BackgroundWork, so one project cannot delay another.
 #pragma once
 
 #include "control/core/operations/engine.h"
+#include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
 
 namespace helium::control {
@@ -18,6 +20,7 @@ class Housekeeper {
  private:
   void submit_due_tasks(state::Cluster& cluster, state::Instant now);
   Status record_usage(state::Cluster& cluster, const std::vector<Endpoint>& running);
+  void enforce_quotas(state::Cluster& cluster, const std::vector<Endpoint>& running);
   Status clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running);
 
   Engine& engine_;
@@ -26,6 +29,8 @@ class Housekeeper {
   std::chrono::steady_clock::time_point last_tick_ = std::chrono::steady_clock::now();
   std::map<TenantId, UsageByBranch> unstored_usage_;
   Timeout unstored_time_{0};
+  // Quotas have threads of their own, because tenants can make the other jobs wait.
+  BackgroundWork quota_jobs_{engine_}, jobs_{engine_};
 };
 
 }  // namespace helium::control

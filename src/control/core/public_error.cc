@@ -11,15 +11,11 @@ namespace {
 // Returns the HTTP status for an error code that tenants may see (a public code), or nullopt for any other code.
 std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
   constexpr std::pair<ErrorCode, HttpStatus> kStatuses[] = {
-      {kInvalidRequest, HttpStatus::kBadRequest},
-      {kUnauthenticated, HttpStatus::kUnauthorized},
-      {kPermissionDenied, HttpStatus::kForbidden},
-      {kObjectNotFound, HttpStatus::kNotFound},
-      {kObjectConflict, HttpStatus::kConflict},
-      {kPasswordNotStored, HttpStatus::kPreconditionFailed},
-      {kNotAllowed, HttpStatus::kUnprocessableContent},
-      {kObjectLocked, HttpStatus::kLocked},
-      {kTemporarilyUnavailable, HttpStatus::kServiceUnavailable},
+      {kInvalidRequest, HttpStatus::kBadRequest},       {kUnauthenticated, HttpStatus::kUnauthorized},
+      {kPermissionDenied, HttpStatus::kForbidden},      {kObjectNotFound, HttpStatus::kNotFound},
+      {kObjectConflict, HttpStatus::kConflict},         {kPasswordNotStored, HttpStatus::kPreconditionFailed},
+      {kNotAllowed, HttpStatus::kUnprocessableContent}, {kObjectLocked, HttpStatus::kLocked},
+      {kTooManyRequests, HttpStatus::kTooManyRequests}, {kTemporarilyUnavailable, HttpStatus::kServiceUnavailable},
       {kUncleanStop, HttpStatus::kInsufficientStorage},
   };
   for (const auto& [public_code, status] : kStatuses) {

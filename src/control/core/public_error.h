@@ -8,7 +8,7 @@
 
 namespace helium::control {
 
-// The statuses of the API's error responses (RFC 9110 and RFC 4918).
+// The statuses of the API's error responses (RFC 9110, RFC 4918 and RFC 6585).
 enum class HttpStatus {
   kBadRequest = 400,
   kUnauthorized = 401,
@@ -18,6 +18,7 @@ enum class HttpStatus {
   kPreconditionFailed = 412,
   kUnprocessableContent = 422,
   kLocked = 423,
+  kTooManyRequests = 429,
   kInternalServerError = 500,
   kServiceUnavailable = 503,
   kInsufficientStorage = 507,

@@ -32,7 +32,7 @@ TEST(PublicError, APrivateErrorRefersToTheLog) {
 }
 
 TEST(PublicError, TheCodesInStoredOperationsKeepTheirStatus) {
-  for (const uint16_t code : {400, 401, 403, 404, 409, 412, 422, 423, 503, 507}) {
+  for (const uint16_t code : {400, 401, 403, 404, 409, 412, 422, 423, 429, 503, 507}) {
     const Error error{ErrorCode{code}, "message"};
     EXPECT_EQ(static_cast<int>(http_status(error)), code);
     EXPECT_EQ(public_text(error), "message");

@@ -66,9 +66,11 @@ Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now) {
   return cluster.state().remove_below(kUsageKind, "keep_until", now);
 }
 
+bool has_quota(const state::TenantConfig& tenant) { return tenant.project.settings.contains("\"quota\""); }
+
 Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint) {
   const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
-  if (tenant == nullptr || tenant->project.settings.empty()) return {};
+  if (tenant == nullptr || !has_quota(*tenant)) return {};
   const nlohmann::json quota = nlohmann::json::parse(tenant->project.settings)["settings"]["quota"];
   if (quota.empty()) return {};
   const auto check = [&](const char* name, double used) -> Status {

@@ -28,6 +28,8 @@ Status add_usage(const state::Cluster& cluster, const std::map<TenantId, UsageBy
 // Deletes old usage records: hourly ones after 200 hours, daily ones after 200 days, and monthly ones after 200 months.
 Status delete_old_usage(const state::Cluster& cluster, state::UnixMillis now);
 
+// Returns true if the project may have a quota. Does no I/O.
+bool has_quota(const state::TenantConfig& tenant);
 // Returns kNotAllowed if the endpoint's project has used up this month's quota of running time, or if the endpoint's
 // branch exceeds its size quota.
 Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint);

@@ -1,4 +1,5 @@
-"""A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description."""
+"""A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description
+and our own (openapi.py)."""
 
 import datetime
 import functools
@@ -14,6 +15,7 @@ import psycopg
 import pytest
 import yaml
 
+from harness import openapi
 from harness.cluster import BIN, ROOT, Cluster, cache_initdb_images, link_cached_initdb_images, wait_until
 
 
@@ -64,6 +66,7 @@ class Api:
         finally:
             connection.close()
         validate_response(method, path, status, content)
+        openapi.validate(method, path, status, content)
         return status, content
 
     def __call__(self, method, path, body=None, headers=None, wait=True):

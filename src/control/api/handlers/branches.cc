@@ -11,14 +11,6 @@
 namespace helium::api {
 namespace {
 
-void check_branch_quota(Call& call) {
-  const uint32_t limit = call.cluster.config.control.branches_max;
-  if (std::ranges::count_if(call.project().timelines, [](const auto& each) { return !each.branch.deleted; }) > limit)
-    reject_request(control::kNotAllowed,
-                   fmt::format("the project has reached its limit of {} branches and snapshots", limit),
-                   "Delete one first.");
-}
-
 std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
   const std::string search = call.query["search"].text();
   const bool with_deleted = call.query["include_deleted"].flag();
@@ -137,7 +129,6 @@ void recover_branch(Call& call) {
     state::TimelineConfig& timeline = call.any_branch(call.path["branch"]);
     if (timeline.branch.is_snapshot()) reject_request(control::kObjectNotFound, "branch not found");
     or_throw(control::plan_recovery(call.project(), operation, timeline));
-    check_branch_quota(call);
     or_throw(control::recover_endpoints(call.cluster, {operation.tenant, timeline.id}, operation));
   });
 }
@@ -208,7 +199,6 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
 
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
                                                std::optional<TimelineId> replaced) {
-  check_branch_quota(call);
   state::TenantConfig& tenant = call.project();
   check_may_copy(call, *tenant.find_timeline(source.spec.ancestor), source.spec.creation.ancestor_lsn);
   const TimelineId ancestor = source.spec.ancestor;

@@ -159,13 +159,6 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
   if (is_primary &&
       (control::primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(control::kObjectConflict, "a read_write endpoint already exists on this branch");
-  size_t count =
-      all.size() + std::ranges::count(operation.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
-  for (const control::Operation& open : or_throw(control::open_operations(call.cluster, operation.tenant)))
-    count += std::ranges::count(open.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
-  if (const uint32_t limit = call.cluster.config.control.endpoints_max; count >= limit)
-    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} endpoints", limit),
-                   "Delete one first.");
 
   control::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
                              .tenant = operation.tenant,

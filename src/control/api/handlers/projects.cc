@@ -134,11 +134,6 @@ void create_project(Call& call) {
   // Wait longer, because initdb is slow and some clients never poll the operation.
   call.timeout = std::chrono::seconds(8);
   call.submit([&](control::Operation& operation, state::Instant now) {
-    if (std::ranges::count_if(config.tenants, [](const auto& each) { return !each.project.deleted; }) >=
-        config.control.projects_max)
-      reject_request(control::kNotAllowed,
-                     fmt::format("the server has reached its limit of {} projects", config.control.projects_max),
-                     "Delete one first.");
     state::TenantConfig& tenant = config.tenants.emplace_back(
         state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
     tenant.project = {.name = state::readable_id("project", operation.id),

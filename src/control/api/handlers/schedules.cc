@@ -105,24 +105,32 @@ control::ScheduleItem read_schedule_item(const Input& input) {
 Status Scheduler::tick() {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
   HELIUM_ASSIGN(const std::vector<state::Document> schedules, cluster->state().list_all(kScheduleKind));
-  const auto before = std::exchange(failing_branches_, {});
-  for (const state::Document& each : schedules) {
-    const auto log_failure_once = [&](const std::string& error_text) {
-      if (!before.contains(each.id))
-        log::warn("a scheduled snapshot failed and will be retried", {{"branch", each.id}, {"error", error_text}});
-      failing_branches_.insert(each.id);
-    };
-    try {
-      or_throw(cluster->refresh());
-      Call call{engine_, *cluster, {}, {{"project", each.owner}, {"branch", each.id}}, {nullptr, ""}, {nullptr, ""}};
-      take_if_due(call);
-    } catch (const Error& error) {
-      log_failure_once(error.full_text());
-    } catch (const std::exception& exception) {
-      log_failure_once(exception.what());
-    }
+  std::map<std::string, std::vector<std::string>> branches_by_project;
+  for (const state::Document& each : schedules) branches_by_project[each.owner].push_back(each.id);
+  for (const auto& [project, branches] : branches_by_project) {
+    jobs_.start(project, [this, project, branches](state::Cluster& own) {
+      for (const std::string& branch : branches) serve_schedule(own, project, branch);
+    });
   }
   return {};
+}
+
+void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch) {
+  std::optional<std::string> failure;
+  try {
+    or_throw(cluster.refresh());
+    Call call{engine_, cluster, {}, {{"project", project}, {"branch", branch}}, {nullptr, ""}, {nullptr, ""}};
+    take_if_due(call);
+  } catch (const Error& error) {
+    failure = error.full_text();
+  } catch (const std::exception& exception) {
+    failure = exception.what();
+  }
+  const MutexLock lock(mutex_);
+  if (!failure)
+    failing_branches_.erase(branch);
+  else if (failing_branches_.insert(branch).second)
+    log::warn("a scheduled snapshot failed and will be retried", {{"branch", branch}, {"error", *failure}});
 }
 
 Routes schedule_routes() {

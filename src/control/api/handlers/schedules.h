@@ -1,11 +1,13 @@
-// Scheduler takes the snapshots that backup schedules require. One thread calls tick() every few seconds, and the call
-// may block. A snapshot that cannot be taken is logged once and retried at each tick.
+// Scheduler takes the snapshots that backup schedules require. One thread calls tick() every few seconds. Each
+// project's snapshots are taken in the background. A snapshot that cannot be taken is logged once and retried at each
+// tick.
 #pragma once
 
 #include <set>
 
 #include "control/api/call.h"
 #include "control/core/schedule.h"
+#include "control/core/shares/background_work.h"
 
 namespace helium::api {
 
@@ -18,8 +20,12 @@ class Scheduler {
   Status tick();
 
  private:
+  void serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch);
+
   control::Engine& engine_;
-  std::set<std::string> failing_branches_;  // Ids of the branches whose failure was already logged.
+  Mutex mutex_;
+  std::set<std::string> failing_branches_ GUARDED_BY(mutex_);  // Ids of the branches whose failure was already logged.
+  control::BackgroundWork jobs_{engine_};
 };
 
 }  // namespace helium::api

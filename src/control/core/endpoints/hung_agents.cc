@@ -159,8 +159,10 @@ void HungAgentMonitor::replace_hung(state::Cluster& cluster) {
     if (watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) continue;
     watch = {};
     if (waits_for_disk(heartbeat->pid)) continue;
-    if (const Status replaced = replace_hung_agent(cluster, endpoint.name, *heartbeat); !replaced)
-      log::error("could not replace a hung agent", {{"endpoint", endpoint.name}, {"error", replaced.error()}});
+    replacements_.start(endpoint.name, [name = endpoint.name, heartbeat](state::Cluster& own) {
+      if (const Status replaced = replace_hung_agent(own, name, *heartbeat); !replaced)
+        log::error("could not replace a hung agent", {{"endpoint", name}, {"error", replaced.error()}});
+    });
   }
 }
 

@@ -11,6 +11,7 @@
 #include <string>
 
 #include "control/core/endpoints/endpoints.h"
+#include "control/core/shares/background_work.h"
 
 namespace helium::control {
 
@@ -49,12 +50,14 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoi
 
 class HungAgentMonitor {
  public:
-  // Call this about once a second. It kills each hung agent, and starts a new one
+  explicit HungAgentMonitor(Engine& engine) : replacements_(engine) {}
+  // Call this about once a second. In the background, it kills each hung agent and starts a new one
   // unless the endpoint was being stopped or another endpoint serves its branch. Failures are logged.
   void replace_hung(state::Cluster& cluster);
 
  private:
   std::map<std::string, HeartbeatWatch> watches_;  // by endpoint name
+  BackgroundWork replacements_;
 };
 
 }  // namespace helium::control

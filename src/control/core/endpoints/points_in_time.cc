@@ -5,25 +5,15 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
+#include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
 #include "control/core/operations/named_lock.h"
 
 namespace helium::control {
 namespace {
 
-constexpr int kPointsPerProject = 8;
-constexpr int64_t kPointIdleSeconds = 60;
-
 std::string point_name(const state::TimelineConfig& branch, Lsn lsn) {
   return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes());
-}
-
-Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
-  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject)
-    return {};
-  return fail(kNotAllowed,
-              fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
-              fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
 }
 
 // Takes a lease that protects the point in time from garbage collection, and returns the endpoint that reads at it.

@@ -11,6 +11,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
 #include "control/core/operations/named_lock.h"
+#include "control/core/quotas.h"
 #include "control/core/usage.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
@@ -86,9 +87,12 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
   return requested.api_settings.is_disabled ? Status() : send_suspend_timeout(cluster, requested);
 }
 
-Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
+Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const Step& step) {
   const std::vector<Endpoint> running = running_among(cluster, {endpoint});
-  if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning)
+  // A quota must not wait for sync_catalog(), which the tenant can block with a lock in PostgreSQL.
+  if (is_quota_suspension(step))
+    (void)save_observed_catalog(cluster, endpoint);
+  else if (endpoint.is_primary() && compute_state(cluster, endpoint) == ComputeState::kRunning)
     (void)sync_catalog(cluster, endpoint);
   // Ask the agent to suspend itself before stopping it by force. Unless it is busy, the agent then saves a copy of its
   // roles, with which the proxy can reject unauthenticated clients without waking the endpoint.
@@ -140,7 +144,7 @@ Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, cons
   const bool stops = step.kind == StepKind::kSuspend || step.kind == StepKind::kRemoveEndpoint;
   if (stops && exists && endpoint->is_primary() && endpoint->api_settings.is_disabled)
     HELIUM_TRY(stop_point_in_time_endpoints(cluster, *endpoint));
-  if (step.kind == StepKind::kSuspend) return exists ? suspend_endpoint(cluster, *endpoint) : Status();
+  if (step.kind == StepKind::kSuspend) return exists ? suspend_endpoint(cluster, *endpoint, step) : Status();
   if (step.kind == StepKind::kRemoveEndpoint) return exists ? remove_endpoints(cluster, {*endpoint}) : Status();
   if (!exists) return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' no longer exists", step.endpoint));
   HELIUM_TRY(wake_endpoint(cluster, step.endpoint));

@@ -6,13 +6,18 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/quotas.h"
 
 namespace helium::control {
 namespace {
 
 constexpr const char* kClockKind = "clock";
-constexpr size_t kOpenOperationsMax = 100;  // Per project.
 constexpr size_t kIdleClustersMax = 32;
+
+// Returns the name of the share of worker threads in which the operation runs.
+std::string worker_share(const Operation& operation) {
+  return to_string(operation.tenant) + (is_quota_suspension(operation) ? " quota" : "");
+}
 
 }  // namespace
 
@@ -55,13 +60,10 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     }
     HELIUM_ASSIGN(const state::Instant now, read_clocks(cluster));
     operation.created_at = operation.updated_at = now.at;
+    const ObjectCounts before = count_objects(cluster.config, operation.tenant);
     HELIUM_TRY(plan(operation, now));
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
-    HELIUM_TRY(check_no_conflict(operation, open));
-    if (open.size() >= kOpenOperationsMax)
-      return fail(kObjectLocked,
-                  fmt::format("the project has {} unfinished operations, which is the limit", open.size()),
-                  "Try again when some of them have finished.");
+    HELIUM_TRY(admit_operation(cluster, operation, before, open));
     stage_operation(cluster, operation);
     is_new = true;
     return {};
@@ -99,14 +101,15 @@ Status Engine::resume(const state::Cluster& cluster) {
 void Engine::schedule(const Operation& operation) {
   const MutexLock lock(mutex_);
   jobs_[operation.id];
-  workers_.submit([this, operation] { run(operation); });
+  workers_.submit(worker_share(operation), [this, operation] { run(operation); });
 }
 
 void Engine::retry_due() {
   const MutexLock lock(mutex_);
   while (!retry_queue_.empty() && retry_queue_.begin()->first <= std::chrono::steady_clock::now()) {
     ++counts_.retries;
-    workers_.submit([this, operation = retry_queue_.extract(retry_queue_.begin()).mapped()] { run(operation); });
+    const Operation operation = retry_queue_.extract(retry_queue_.begin()).mapped();
+    workers_.submit(worker_share(operation), [this, operation] { run(operation); });
   }
 }
 
@@ -193,7 +196,7 @@ void Engine::run(Operation operation) {
 
 void Engine::start_in_background(const std::string& endpoint) {
   if (background_starts_++ >= std::thread::hardware_concurrency()) return void(--background_starts_);
-  workers_.submit([this, endpoint] {
+  workers_.submit(endpoint, [this, endpoint] {
     const auto cluster = borrow_cluster();
     const Status started = cluster ? wake_endpoint(**cluster, endpoint) : fail(cluster.error());
     if (!started)

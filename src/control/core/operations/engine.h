@@ -9,7 +9,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
-#include "common/base/threads/thread_pool.h"
+#include "control/core/shares/shared_pool.h"
 
 namespace helium::control {
 
@@ -73,7 +73,7 @@ class Engine {
   std::multimap<std::chrono::steady_clock::time_point, Operation> retry_queue_ GUARDED_BY(mutex_);
   Counts counts_ GUARDED_BY(mutex_);
   std::atomic<unsigned> background_starts_ = 0;
-  ThreadPool workers_{64};
+  SharedPool workers_{/*max_threads=*/512, /*threads_per_owner=*/16};
 };
 
 }  // namespace helium::control

@@ -1,0 +1,30 @@
+#include "control/api/admission.h"
+
+namespace helium::api {
+namespace {
+
+TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
+  if (!id.starts_with("br-")) return control::find_endpoint_by_id(cluster, id).value_or(control::Endpoint()).tenant;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (std::ranges::any_of(tenant.timelines, [&](const auto& each) { return each.branch.id == id; })) return tenant.id;
+  }
+  return {};
+}
+
+}  // namespace
+
+control::RequestShares::Slot admit_request(Call& call) {
+  static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
+  const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
+  const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
+  if (tenant == nullptr || !call.can_access(*tenant))
+    return or_throw(shares.acquire(fmt::format("key {} {}", call.key.id, call.key.name)));
+  return or_throw(shares.acquire(to_string(*id) + (call.key.project.empty() ? " owners" : " project keys")));
+}
+
+control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id) {
+  static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
+  return or_throw(shares.acquire(to_string(tenant_to_wake(cluster, id))));
+}
+
+}  // namespace helium::api

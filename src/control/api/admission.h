@@ -1,0 +1,19 @@
+// Gives each project a bounded share of the request threads of the API and of the wake socket. The functions throw
+// kTooManyRequests if the share is used up. Otherwise the request counts until the result is destroyed. Thread safe.
+#pragma once
+
+#include "control/api/call.h"
+#include "control/core/shares/request_shares.h"
+
+namespace helium::api {
+
+inline constexpr size_t kRequestThreads = 512;  // For each server. Threads are created only when they are needed.
+inline constexpr size_t kRequestsPerProject = 32;
+
+// Call it after routing. Keys that are limited to the project have a share of their own, so that they cannot lock out
+// the project's owner. A request that names no project, or one that the caller cannot see, counts toward the caller.
+control::RequestShares::Slot admit_request(Call& call);
+// `id` is the id of an endpoint or, for a point in time, of a branch.
+control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id);
+
+}  // namespace helium::api

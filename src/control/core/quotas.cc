@@ -1,0 +1,102 @@
+#include "control/core/quotas.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+namespace helium::control {
+namespace {
+
+constexpr int kPointsPerProject = 8;
+constexpr const char* kQuotaStepInput = "quota";  // Stored in control.db as Step::input.
+
+// Adds the names of the endpoints that the operation's remaining steps create or update.
+void add_planned_endpoints(const Operation& operation, std::set<std::string>& names) {
+  for (size_t i = operation.next_step; i < operation.steps.size(); ++i) {
+    if (operation.steps[i].kind == StepKind::kPutEndpoint) names.insert(operation.steps[i].endpoint);
+  }
+}
+
+// Returns the names of the project's endpoints, including those that unfinished operations are about to create.
+std::set<std::string> endpoint_names(const state::Cluster& cluster, const TenantId& tenant,
+                                     const std::vector<Operation>& open) {
+  std::set<std::string> names;
+  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
+    if (!endpoint.is_point_in_time) names.insert(endpoint.name);
+  }
+  for (const Operation& other : open) add_planned_endpoints(other, names);
+  return names;
+}
+
+}  // namespace
+
+ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& tenant) {
+  ObjectCounts counts;
+  for (const state::TenantConfig& each : config.tenants) {
+    if (!each.project.deleted) ++counts.projects;
+    if (each.id != tenant) continue;
+    for (const state::TimelineConfig& timeline : each.timelines) {
+      if (!timeline.branch.deleted) ++counts.branches;
+    }
+  }
+  return counts;
+}
+
+Status check_limits(const state::ControlConfig& limits, const ObjectCounts& before, const ObjectCounts& after) {
+  const auto exceeds = [&](size_t ObjectCounts::* count, uint32_t limit) {
+    return after.*count > limit && after.*count > before.*count;
+  };
+  std::string problem;
+  if (exceeds(&ObjectCounts::projects, limits.projects_max))
+    problem = fmt::format("the server has reached its limit of {} projects", limits.projects_max);
+  else if (exceeds(&ObjectCounts::branches, limits.branches_max))
+    problem = fmt::format("the project has reached its limit of {} branches and snapshots", limits.branches_max);
+  else if (exceeds(&ObjectCounts::endpoints, limits.endpoints_max))
+    problem = fmt::format("the project has reached its limit of {} endpoints", limits.endpoints_max);
+  if (problem.empty()) return {};
+  return fail(kNotAllowed, std::move(problem), "Delete one first, or ask the server's operator to raise the limit.");
+}
+
+Status admit_operation(const state::Cluster& cluster, const Operation& operation, ObjectCounts before,
+                       const std::vector<Operation>& open) {
+  if (is_quota_suspension(operation)) return {};
+  ObjectCounts after = count_objects(cluster.config, operation.tenant);
+  if (std::ranges::count(operation.steps, StepKind::kPutEndpoint, &Step::kind) > 0) {
+    std::set<std::string> names = endpoint_names(cluster, operation.tenant, open);
+    before.endpoints = names.size();
+    add_planned_endpoints(operation, names);
+    after.endpoints = names.size();
+  }
+  HELIUM_TRY(check_limits(cluster.config.control, before, after));
+  HELIUM_TRY(check_no_conflict(operation, open));
+  // An operation without steps is finished by its commit, so it needs no share.
+  if (open.size() < kOpenOperationsPerProject || operation.steps.empty()) return {};
+  return fail(kTooManyRequests,
+              fmt::format("the project has {} unfinished operations, which is the limit", open.size()),
+              "Try again when some of them have finished.");
+}
+
+Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject)
+    return {};
+  return fail(kNotAllowed,
+              fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
+              fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));
+}
+
+Operation quota_suspension(const Endpoint& endpoint) {
+  return {.action = "suspend_compute",
+          .tenant = endpoint.tenant,
+          .branch_id = endpoint.branch_id,
+          .endpoint_id = endpoint.id(),
+          .steps = {{.kind = StepKind::kSuspend, .endpoint = endpoint.name, .input = kQuotaStepInput}}};
+}
+
+bool is_quota_suspension(const Step& step) { return step.kind == StepKind::kSuspend && step.input == kQuotaStepInput; }
+
+bool is_quota_suspension(const Operation& operation) {
+  return operation.steps.size() == 1 && is_quota_suspension(operation.steps.front());
+}
+
+}  // namespace helium::control

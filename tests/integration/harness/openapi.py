@@ -1,0 +1,60 @@
+"""Validates the API's responses against its own description, docs/reference/openapi.yaml."""
+
+import datetime
+import functools
+import re
+
+import jsonschema
+import yaml
+
+from harness.cluster import ROOT
+
+FILE = ROOT / "docs" / "reference" / "openapi.yaml"
+
+
+def to_json_schema(node, closed):
+    """Converts OpenAPI's `nullable`. With `closed`, an object may have only the fields that are described."""
+    if isinstance(node, list):
+        return [to_json_schema(each, closed) for each in node]
+    if not isinstance(node, dict):
+        return node
+    node = {name: to_json_schema(child, closed and name != "allOf") for name, child in node.items()}
+    if closed and node.get("type") == "object" and "properties" in node:
+        node.setdefault("additionalProperties", False)
+    return {"anyOf": [{"type": "null"}, node]} if node.get("nullable") is True else node
+
+
+@functools.cache
+def description(closed=False):
+    return to_json_schema(yaml.load(FILE.read_text(), yaml.CSafeLoader), closed)
+
+
+def route_of(method, path):
+    """Returns the path template that describes a request, or None."""
+    templates = [each for each, methods in description()["paths"].items()
+                 if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
+    return min(templates, key=lambda each: each.count("{"), default=None)
+
+
+@functools.cache
+def validator(method, template, status, closed):
+    components = description(closed)["components"]
+    if status >= 400:
+        response = components["responses"]["Error"]
+    else:
+        responses = description(closed)["paths"][template][method.lower()]["responses"]
+        assert str(status) in responses, f"{FILE.name} lacks status {status} of {method} {template}"
+        response = responses[str(status)]
+    if "$ref" in response:
+        response = components["responses"][response["$ref"].split("/")[-1]]
+    schema = response["content"]["application/json"]["schema"] if "content" in response else {"type": "null"}
+    formats = jsonschema.FormatChecker(())
+    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
+    return jsonschema.Draft4Validator(schema | {"components": components}, format_checker=formats)
+
+
+def validate(method, path, status, body, closed=False):
+    """Checks the route, the status and the body of a response. `path` is relative to /api/v2."""
+    template = route_of(method, path)
+    assert template or status >= 400, f"{FILE.name} lacks {method} {path}"
+    validator(method, template, status, closed).validate(body)
