@@ -1,6 +1,5 @@
 // Declares the commands for the cluster and its daemons, and their options.
 #include "cli/arguments.h"
-#include "cli/safekeeper_change.h"
 
 namespace helium::cli {
 
@@ -143,14 +142,14 @@ void add_safekeeper_commands(CommandLine& line) {
                         "timeline. The safekeeper may be running.");
   add_timeline_options(command);
   command->callback([&line] { line.action = [] { return verify_safekeeper(options); }; });
-  static SafekeeperAddOptions add;
+  static control::SafekeeperAddOptions add;
   command = add_command(*group, "add",
                         "Create and start a spare safekeeper, for use with 'helium safekeeper "
                         "replace'.");
   command->add_option("--pg-port", add.pg_port, "WAL service port of the new safekeeper. Default: a free port.");
   command->add_option("--http-port", add.http_port, "HTTP port of the new safekeeper. Default: a free port.");
-  command->callback([&line] { line.action = [] { return add_safekeeper(add); }; });
-  static SafekeeperReplaceOptions replace;
+  command->callback([&line] { line.action = [] { return add_safekeeper_command(add); }; });
+  static control::SafekeeperReplaceOptions replace;
   command = add_command(*group, "replace", "Replace a safekeeper with another one while commits continue.");
   command->add_option("old", replace.old_id, "ID of the safekeeper to replace. It does not need to be running.")
       ->required();
@@ -160,7 +159,7 @@ void add_safekeeper_commands(CommandLine& line) {
                    "and started.")
       ->required();
   command->add_flag("--abort", replace.abort, "Undo an unfinished replacement.");
-  command->callback([&line] { line.action = [] { return replace_safekeeper(replace); }; });
+  command->callback([&line] { line.action = [] { return replace_safekeeper_command(replace); }; });
 }
 
 void add_pageserver_commands(CommandLine& line) {

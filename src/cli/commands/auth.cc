@@ -14,6 +14,7 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/error_codes.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
@@ -49,15 +50,19 @@ Status enable_auth(bool pgpass) {
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
   if (!stopped)
     print_progress("warning: {}", stopped.error().full_text());  // The cluster did stop, although not cleanly.
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+  {
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    HELIUM_TRY(cluster.load());
     if (!probe_authentication(cluster).empty())
       return fail(ErrorCode::kExists, "the cluster was started while authentication was being enabled",
                   "Run the command again.");
-    HELIUM_TRY(control::reclaim_registrations(cluster));
-    config.auth = true;
-    config.pgpass = pgpass;
-    return state::create_keys(cluster);
-  }));
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+      HELIUM_TRY(control::reclaim_registrations(cluster));
+      config.auth = true;
+      config.pgpass = pgpass;
+      return state::create_keys(cluster);
+    }));
+  }
   print_line(
       "Roles without a password can no longer log in. Plain PostgreSQL standbys need a token from 'helium auth token "
       "--replica NAME'.");

@@ -18,6 +18,8 @@
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
+#include "control/state/work_lock.h"
+#include "control/core/operations/command_operations.h"
 
 namespace helium::cli {
 namespace {
@@ -115,8 +117,10 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
            (state::port_owner(config, candidate) || !process::is_port_free({config.host, candidate})))
       ++candidate;
     print_line("{}; using port {} instead", port_status.error().message, candidate);
-    port = candidate;
-    return cluster.store();
+    return cluster.update([&](state::ClusterConfig&) -> Status {
+      port = candidate;
+      return {};
+    });
   };
   HELIUM_TRY(move(config.broker_port, defaults.broker_port, "the storage broker"));
   return move(config.broker_http_port, defaults.broker_http_port, "the storage broker's HTTP");
@@ -181,20 +185,23 @@ Status start_cluster(bool with_endpoints) {
   // command, must not prevent unrelated endpoints from starting.
   Status first_error;
   {
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
-    HELIUM_TRY(cluster.ensure_id());
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    {
+      HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
+      HELIUM_TRY(cluster.load());
+      HELIUM_TRY(cluster.ensure_id());
+    }
     HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
-    HELIUM_TRY(control::clean_up_moved_tenants(cluster));
   }
+  keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
   const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const state::SafekeeperConfig& safekeeper : safekeepers) {
     if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
     keep_first_error(first_error, clients::create_missed_timelines(cluster, safekeeper.id));
   }
   keep_first_error(first_error, control::finish_migrations(cluster));
-  keep_first_error(first_error, clients::finish_all_creations(cluster));
+  keep_first_error(first_error, control::finish_interrupted_commands(cluster));
   for (const auto& [id, problem] : clients::find_tenant_problems(cluster.config)) {
     if (problem.state != "detached")
       print_progress("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
@@ -218,7 +225,7 @@ Status start_cluster(bool with_endpoints) {
 
 Status stop_cluster(node::StopMode mode) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Stop the control plane and the proxy first, because they would wake endpoints and may hold the cluster lock.
+  // Stop the control plane and the proxy first, because they would wake endpoints.
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });
   HELIUM_TRY(node::stop_daemons(front, mode));
@@ -226,7 +233,9 @@ Status stop_cluster(node::StopMode mode) {
     for (const control::Endpoint& endpoint : control::running_among(cluster, control::load_endpoints(cluster)))
       (void)control::save_observed_catalog(cluster, endpoint);
   }
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
+  HELIUM_TRY(cluster.load());
   const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
   Status computes = control::stop_computes(cluster, endpoints, mode,
@@ -248,7 +257,7 @@ Status stop_cluster(node::StopMode mode) {
 
 Status start_broker() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   return start_one(node::broker_daemon(cluster));
 }
 

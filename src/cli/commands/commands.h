@@ -13,6 +13,7 @@
 #include "control/state/config.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/clients/branch_point.h"
+#include "control/core/safekeeper_change.h"
 
 namespace helium::cli {
 
@@ -64,10 +65,6 @@ struct BranchOptions {
   clients::PointInTime moment;
 };
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options);
-// Records a new branch in control.db, with a copy of its ancestor's PostgreSQL roles, and then creates it in storage.
-// For a restore, `replaced` is the timeline that the new one will replace. The caller must hold the cluster lock.
-Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
-                  const clients::BranchPoint& point, std::optional<TimelineId> replaced = std::nullopt);
 Status list_timelines(const std::string& tenant_id, bool as_json);
 Status rebuild_timeline(const std::string& branch_name, const std::string& tenant_id);
 
@@ -178,6 +175,8 @@ Status migrate_tenant_command(const std::string& tenant_id, uint64_t to);
 
 Status start_safekeeper(uint64_t id);
 Status stop_safekeeper(uint64_t id, node::StopMode mode);
+Status add_safekeeper_command(const control::SafekeeperAddOptions& options);
+Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options);
 Status list_safekeepers(bool as_json);
 struct SafekeeperOptions {
   uint64_t id = 1;

@@ -16,11 +16,12 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "cli/commands/changes.h"
+#include "control/core/operations/effects.h"
 
 namespace helium::cli {
 namespace {
 
-namespace fs = std::filesystem;
 using nlohmann::json;
 
 Status print_restart_note_if_running(const state::Cluster& cluster, const control::Endpoint& endpoint) {
@@ -98,20 +99,46 @@ json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint
   return timeline ? json(to_string(timeline->last_record_lsn)) : json();
 }
 
+Status check_endpoint_name_unused(const state::Cluster& cluster, const std::string& name) {
+  if (const auto found = control::find_endpoint(cluster, name); !found && found.error().code == ErrorCode::kNotFound)
+    return {};
+  return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", name),
+              fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
+                          "remove it with 'helium endpoint stop {0} --destroy'.",
+                          name));
+}
+
+void plan_endpoint_step(control::Operation& operation, const char* action, const control::Endpoint& endpoint,
+                        control::Step step) {
+  operation.action = action;
+  operation.holds = {operation.endpoint_id = endpoint.id()};
+  operation.shares = {operation.branch_id = endpoint.branch_id};
+  operation.steps = {std::move(step)};
+}
+
+Status destroy_stopped_endpoint(state::Cluster& cluster, const control::Endpoint& endpoint) {
+  const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
+    plan_endpoint_step(operation, "suspend_compute", endpoint,
+                       {.kind = control::StepKind::kRemoveEndpoint, .endpoint = endpoint.name});
+    return {};
+  };
+  const bool has_tenant = cluster.config.find_tenant(endpoint.tenant) != nullptr;
+  if (has_tenant) {
+    const Result<control::RanIn> ran_in = change_tenant(cluster, endpoint.tenant, plan);
+    if (ran_in == control::RanIn::kControlDaemon) print_line("endpoint {} destroyed", endpoint.name);
+    if (ran_in || ran_in.error().code != ErrorCode::kNoSpace) return ran_in ? Status() : fail(ran_in.error());
+  }
+  // An operation can be stored neither without a tenant nor on a full disk, where this command is a way to free space.
+  return control::remove_endpoints(cluster, {endpoint});
+}
+
 }  // namespace
 
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options) {
   HELIUM_TRY(state::check_name("endpoint", options.name));
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  const fs::path dir = cluster.endpoints_dir() / options.name;
-  if (fs::exists(dir / "endpoint.json")) {
-    return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", options.name),
-                fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
-                            "remove it with 'helium endpoint stop {0} --destroy'.",
-                            options.name));
-  }
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_TRY(check_endpoint_name_unused(cluster, options.name));
+  HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
+  const state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, clients::find_branch(*tenant, options.branch_name));
   if (options.pg_version && *options.pg_version != timeline->pg_version) {
     return fail(ErrorCode::kInvalid,
@@ -146,14 +173,27 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   if (endpoint.name != endpoint.branch_name && tenant->find_branch(endpoint.name) != nullptr)
     print_progress("endpoint '{0}' is on branch '{1}', not on '{0}'. Use --branch-name to choose the branch.",
                    endpoint.name, endpoint.branch_name);
-  return control::store_endpoint(cluster, endpoint);
+  // Names are unique among all tenants, so the operation's own locks, which cover one tenant, do not protect the name.
+  HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + endpoint.name));
+  const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(check_endpoint_name_unused(cluster, endpoint.name));
+    HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(current, options.branch_name));
+    if (endpoint.mode != EndpointMode::kStatic) endpoint.set_branch(*branch);
+    HELIUM_TRY(control::check_may_start(cluster, endpoint));
+    plan_endpoint_step(operation, "create_compute", endpoint, control::put_endpoint_step(endpoint));
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
+  return {};
 }
 
 Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const control::Endpoint before, control::load_endpoint(cluster, options.name));
+  HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + options.name));
+  HELIUM_ASSIGN(control::Endpoint before, control::load_endpoint(cluster, options.name));
+  HELIUM_TRY(prepare_tenant(cluster, to_string(before.tenant)));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(before, control::load_endpoint(cluster, options.name));
   control::Endpoint endpoint = before;
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
       options.temp_limit.empty() && !options.pg_port && !options.http_port) {
@@ -190,13 +230,23 @@ Status set_endpoint(const EndpointSetOptions& options) {
   }
   if (!endpoint.settings.empty() || !options.backpressure.empty())
     HELIUM_TRY(control::check_endpoint_settings(cluster, endpoint));
-  HELIUM_TRY(control::store_endpoint(cluster, endpoint));
+  const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_ASSIGN(const control::Endpoint current, control::load_endpoint(cluster, options.name));
+    if (current.settings != before.settings || current.api_settings != before.api_settings ||
+        current.timeline != before.timeline)
+      return fail(ErrorCode::kExists, fmt::format("another operation has just changed endpoint '{}'", options.name),
+                  "Run the command again.");
+    plan_endpoint_step(operation, "apply_config", endpoint, control::put_endpoint_step(endpoint));
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, before.tenant, plan));
   return print_restart_note_if_running(cluster, before);
 }
 
 Status start_endpoint(const std::string& name, bool take_over, control::CacheStartOptions cache_options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  (void)prepare_tenant(cluster, to_string(endpoint.tenant));  // If the tenant is missing, the start says what to do.
   if (take_over && !endpoint.is_primary()) {
     return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
                 fmt::format("Create a read-write endpoint with 'helium endpoint create NAME --branch-name {}', and "
@@ -246,11 +296,14 @@ Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy)
     (void)control::save_observed_catalog(cluster, *endpoint);
   const Status stopped = control::stop_compute(cluster, name, mode);
   if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
   // When destroying the endpoint, ignore an unclean stop. An unclean stop only loses the contents of unlogged tables,
   // and destroying the endpoint removes those anyway.
-  if (destroy) return control::destroy_endpoint(cluster, name);
+  if (destroy) {
+    HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+    return destroy_stopped_endpoint(cluster, endpoint);
+  }
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
   HELIUM_TRY(control::clear_autostart(cluster, name));
   return stopped;
 }

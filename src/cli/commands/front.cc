@@ -15,6 +15,7 @@
 #include "control/core/endpoints/routes.h"
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
@@ -212,7 +213,7 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
   add("restart", "Restart the proxy without closing any client session.",
       [](state::Cluster& cluster, const node::Daemon& daemon) -> Status {
         if (!node::find_daemon(daemon)) return start_front(cluster, daemon.name);
-        HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+        HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
         return node::replace_daemon(daemon);
       });
 }
@@ -220,12 +221,15 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
 }  // namespace
 
 Status start_front(state::Cluster& cluster, std::string_view only) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_TRY(cluster.ensure_id());
-  // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss may
-  // have left stale ones.
-  HELIUM_TRY(control::publish_all_routes(cluster));
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  {
+    HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(cluster.ensure_id());
+    // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss
+    // may have left stale ones.
+    HELIUM_TRY(control::publish_all_routes(cluster));
+  }
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.
     const auto before = std::pair(cluster.config.control, cluster.config.proxy);

@@ -1,8 +1,7 @@
 // Implements `timeline delete`, `reset`, `restore`, `promote` and `archive`, and `tenant delete`, `detach` and
-// `attach`. Each command can be run again after an interruption.
+// `attach`.
 
 #include <algorithm>
-#include <set>
 
 #include "cli/commands/commands.h"
 #include "control/state/names.h"
@@ -11,9 +10,10 @@
 #include "control/core/branch_rules.h"
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/operation_store.h"
-#include "common/io/durable_file.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
+#include "cli/commands/changes.h"
+#include "control/core/admin_socket.h"
 
 namespace helium::cli {
 namespace {
@@ -22,11 +22,10 @@ namespace {
 Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& cluster, const TenantId& tenant,
                                                          const state::TimelineConfig* branch = nullptr,
                                                          bool include_static = true) {
-  std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
-  std::erase_if(endpoints, [&](const control::Endpoint& each) {
-    if (!include_static && each.mode == EndpointMode::kStatic) return true;
-    return each.tenant != tenant || (branch != nullptr && each.timeline != branch->id);
-  });
+  std::vector<control::Endpoint> endpoints =
+      control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()});
+  if (!include_static)
+    std::erase_if(endpoints, [](const control::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
   for (const control::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
     return fail(ErrorCode::kInvalid,
@@ -38,52 +37,60 @@ Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& c
   return endpoints;
 }
 
-Status check_may_remove(const state::Cluster& cluster, const state::TenantConfig& tenant,
-                        const state::TimelineConfig& branch) {
-  HELIUM_TRY(control::check_unprotected(branch));
-  return control::check_not_busy(cluster, tenant.id, &branch);
+// Returns the branch that a command is about to delete or replace, once no other operation works on it.
+Result<const state::TimelineConfig*> find_branch_to_replace(state::Cluster& cluster, const BranchSelector& selector,
+                                                            const TenantId& tenant_id) {
+  const auto find = [&]() -> Result<const state::TimelineConfig*> {
+    HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(tenant_id)));
+    return clients::find_branch(*tenant, selector.name);
+  };
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, find());
+  HELIUM_TRY(control::check_unprotected(*branch));
+  HELIUM_TRY(control::wait_until_not_busy(cluster, tenant_id, branch));
+  HELIUM_TRY(cluster.refresh());
+  return find();
 }
 
-Status check_not_moving(const state::TenantConfig& tenant) {
-  if (!tenant.moving_to) return {};
-  return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
-              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id),
-                          *tenant.moving_to));
+// Fails if the branch that the user named is no longer on the timeline that the command has checked.
+Status check_still_on(const state::TenantConfig& tenant, const std::string& name, const TimelineId& timeline) {
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(tenant, name));
+  if (branch->id == timeline) return {};
+  return fail(ErrorCode::kExists, fmt::format("another operation has just changed branch '{}'", name),
+              "Run the command again if you still want to.");
 }
 
-// Deletes `path` at the pageserver, then destroys the endpoints. The pageserver comes first because it may reject the
-// request. kNotFound from the pageserver counts as success.
-Status delete_with_endpoints(const state::Cluster& cluster, const std::string& path,
-                             const std::vector<control::Endpoint>& endpoints) {
-  const state::WaitNotice notice("the pageserver to remove layers and WAL");
-  const auto deleted = clients::call_pageserver(cluster.config, "DELETE", path, nullptr, clients::kBulkTimeout);
-  if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
-  for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(control::destroy_endpoint(cluster, endpoint.name));
-  return {};
+Status check_may_delete(const state::TenantConfig& tenant, const state::TimelineConfig& branch) {
+  const std::string& name = branch.branch_name;
+  std::vector<std::string> children;
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (each.ancestor_id == branch.id) children.push_back(each.branch_name);
+  }
+  if (!children.empty())
+    return fail(
+        ErrorCode::kInvalid,
+        fmt::format("cannot delete branch '{}', because it has child branches: {}", name, state::join_names(children)),
+        "Delete them first, or make them independent with 'helium timeline promote NAME'.");
+  const auto is_other = [&](const state::TimelineConfig& each) {
+    return each.id != branch.id && each.branch.is_listed() && !each.branch.is_closed;
+  };
+  if (std::ranges::none_of(tenant.timelines, is_other)) {
+    return fail(
+        ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the tenant's last branch", name),
+        fmt::format("Run 'helium tenant delete {}' to delete the tenant and the branch.", to_string(tenant.id)));
+  }
+  if (branch.branch.id != tenant.project.default_branch) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the default branch", name),
+              "First make another branch the default through the API.");
+}
+
+void report_destroyed(control::RanIn ran_in, const std::vector<control::Endpoint>& endpoints) {
+  if (ran_in == control::RanIn::kThisProcess) return;  // The operation has printed these lines.
+  for (const control::Endpoint& endpoint : endpoints) print_line("endpoint {} destroyed", endpoint.name);
 }
 
 Result<nlohmann::json> put_and_wait(const state::Cluster& cluster, const std::string& path) {
   const state::WaitNotice notice("the pageserver and the object store");
   return clients::call_pageserver(cluster.config, "PUT", path, nullptr, clients::kBulkTimeout);
-}
-
-// Requests that the pageserver promote the branch, which makes it independent of its ancestor. Returns the timeline ids
-// of the children that the branch has after the promotion.
-Result<std::set<std::string>> request_promotion(state::Cluster& cluster, const BranchSelector& selector) {
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
-  HELIUM_TRY(clients::wait_until_current(cluster.config, tenant->id, *branch));
-  const auto response = put_and_wait(cluster, clients::timeline_path({tenant->id, branch->id}) + "/promote");
-  if (!response)
-    return fail(clients::add_hint(response.error(), "The promotion may have started. Run the command again."));
-  return response->value("branches", std::set<std::string>());
-}
-
-// Returns the name of the branch that `branch` was created from, or its own name if it has no parent.
-std::string parent_name_of(const state::TenantConfig& tenant, const state::TimelineConfig& branch) {
-  if (!branch.parent_name.empty()) return branch.parent_name;
-  const state::TimelineConfig* ancestor = branch.ancestor_id ? tenant.find_timeline(*branch.ancestor_id) : nullptr;
-  return (ancestor != nullptr ? *ancestor : branch).branch_name;
 }
 
 std::string unused_branch_name(const state::TenantConfig& tenant, const std::string& name, std::string_view suffix) {
@@ -97,65 +104,58 @@ std::string unused_branch_name(const state::TenantConfig& tenant, const std::str
 
 Status delete_timeline_command(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, selector.tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, selector.name));
-  const TenantTimelineId id{tenant->id, branch->id};
-  HELIUM_TRY(check_may_remove(cluster, *tenant, *branch));
-  std::vector<std::string> children;
-  for (const state::TimelineConfig& each : tenant->timelines) {
-    if (each.ancestor_id == id.timeline) children.push_back(each.branch_name);
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, selector.tenant_id));
+  const state::TimelineConfig* branch = tenant->find_branch(selector.name);
+  TenantTimelineId id{tenant->id, branch != nullptr ? branch->id : TimelineId()};
+  HELIUM_TRY(prepare_tenant(cluster, selector.tenant_id));
+  // If the branch is gone now, this command was interrupted earlier, and its operation has just been finished.
+  if (!id.timeline.is_valid() || cluster.config.find_timeline(id) != nullptr) {
+    HELIUM_ASSIGN(branch, find_branch_to_replace(cluster, selector, id.tenant));
+    id.timeline = branch->id;
+    HELIUM_TRY(check_may_delete(*cluster.config.find_tenant(id.tenant), *branch));
+    HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
+    HELIUM_TRY(clients::check_pageserver(cluster.config, id.tenant));
+    const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+      HELIUM_TRY(check_still_on(current, selector.name, id.timeline));
+      HELIUM_TRY(check_may_delete(current, *current.find_timeline(id.timeline)));
+      return control::plan_immediate_deletion(current, operation, id.timeline);
+    };
+    HELIUM_ASSIGN(const control::RanIn ran_in, change_tenant(cluster, id.tenant, plan));
+    report_destroyed(ran_in, endpoints);
   }
-  if (!children.empty())
-    return fail(ErrorCode::kInvalid,
-                fmt::format("cannot delete branch '{}', because it has child branches: {}", selector.name,
-                            state::join_names(children)),
-                "Delete them first, or make them independent with 'helium timeline promote NAME'.");
-  const auto is_other = [&](const state::TimelineConfig& each) {
-    return each.id != id.timeline && each.branch.is_listed();
-  };
-  if (std::ranges::none_of(tenant->timelines, is_other)) {
-    return fail(
-        ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the tenant's last branch", selector.name),
-        fmt::format("Run 'helium tenant delete {}' to delete the tenant and the branch.", to_string(id.tenant)));
-  }
-  if (branch->branch.id == tenant->project.default_branch)
-    return fail(ErrorCode::kInvalid, fmt::format("cannot delete '{}', because it is the default branch", selector.name),
-                "First make another branch the default through the API.");
-  HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id.tenant, branch));
-  HELIUM_TRY(delete_with_endpoints(cluster, clients::timeline_path(id), endpoints));
-  if (!branch->members.empty()) cluster.config.deletions.push_back(id);
-  std::erase_if(tenant->timelines, [&](const state::TimelineConfig& each) { return each.id == id.timeline; });
-  HELIUM_TRY(cluster.store());
   print_line("Deleted branch '{}', timeline {}", selector.name, to_string(id.timeline));
   return clients::finish_deletions(cluster);
 }
 
 Status promote_timeline(const BranchSelector& selector) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Finish interrupted branch creations first, because they refer to ancestors that the promotion will change.
-  HELIUM_TRY(clients::finish_all_creations(cluster));
-  // The promotion is requested twice. The first request does the slow work without the cluster lock. The second one,
-  // under the lock, returns quickly with the current list of child branches.
-  HELIUM_TRY(request_promotion(cluster, selector));
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const std::set<std::string> child_ids, request_promotion(cluster, selector));
-  state::TenantConfig* tenant = *clients::find_tenant(cluster.config, selector.tenant_id);
-  const state::TimelineConfig* branch = tenant->find_branch(selector.name);
-  const char* outcome_text =
-      branch->ancestor_id ? "now independent, and includes the history that it inherited" : "already independent";
+  HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, selector.tenant_id));
+  const state::TenantConfig before = *cluster.config.find_tenant(tenant_id);
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(before, selector.name));
+  // An unfinished creation refers to an ancestor that the promotion may change.
+  HELIUM_TRY(control::wait_until_not_busy(cluster, tenant_id));
+  HELIUM_TRY(clients::wait_until_current(cluster.config, tenant_id, *branch));
+  // The promotion is requested twice. This request does the slow work while the project still accepts changes. The
+  // operation locks the project, and its request returns quickly with the current list of child branches.
+  HELIUM_TRY(clients::promote_at_pageserver(cluster.config, {tenant_id, branch->id}));
+  const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
+    operation.action = "detach_parent_branch";
+    operation.branch_id = branch->branch.id;
+    operation.holds = {to_string(tenant_id)};
+    operation.steps = {{control::StepKind::kPromote, branch->id}};
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
+  HELIUM_ASSIGN(const state::TenantConfig* after, clients::find_tenant(cluster.config, to_string(tenant_id)));
   std::vector<std::string> moved;
-  for (state::TimelineConfig& each : tenant->timelines) {
-    if (&each != branch && (each.ancestor_id == branch->id || !child_ids.contains(to_string(each.id)))) continue;
-    // Record the original parent before ancestor_id changes, so that `timeline reset` still resets to that parent.
-    each.parent_name = parent_name_of(*tenant, each);
-    each.ancestor_id = &each == branch ? std::nullopt : std::optional(branch->id);
-    if (each.ancestor_id) moved.push_back(each.branch_name);
+  for (const state::TimelineConfig& each : before.timelines) {
+    const state::TimelineConfig* now = after->find_timeline(each.id);
+    if (now != nullptr && now->ancestor_id == branch->id && each.ancestor_id != branch->id)
+      moved.push_back(now->branch_name);
   }
-  HELIUM_TRY(cluster.store());
-  print_line("Branch '{}' is {}", selector.name, outcome_text);
+  print_line(
+      "Branch '{}' is {}", selector.name,
+      branch->ancestor_id ? "now independent, and includes the history that it inherited" : "already independent");
   if (!moved.empty())
     print_line("These branches were created from that history, and are now its children: {}", state::join_names(moved));
   return {};
@@ -183,67 +183,61 @@ Status delete_tenant_command(const std::string& tenant_id) {
   // Reject an empty id, which would select the default tenant.
   HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, tenant_id));
-  HELIUM_TRY(control::check_not_busy(cluster, id));
-  for (const state::TimelineConfig& timeline : tenant->timelines) HELIUM_TRY(control::check_unprotected(timeline));
-  // If an earlier deletion was interrupted during the tenant's migration to another pageserver, that migration can
-  // never finish. So if the source pageserver no longer serves the tenant, record the migration as finished, which
-  // sends the deletion to the target pageserver. The target rejects it if another pageserver still owns the tenant.
-  if (tenant->moving_to && !clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
-    tenant->finish_move();
-  if (tenant->moving_to != tenant->pageserver) HELIUM_TRY(check_not_moving(*tenant));
-  HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id));
-  HELIUM_TRY(delete_with_endpoints(cluster, clients::tenant_path(id), endpoints));
-  // Also delete the tenant from other pageservers that may still have its files on disk. Errors are ignored, because a
-  // pageserver that misses this request detects the deletion at its next start.
-  for (const uint64_t other : tenant->left_at) {
-    if (clients::check_pageserver(cluster.config, other))
-      (void)clients::call_pageserver(cluster.config, other, "DELETE", clients::tenant_path(id));
+  HELIUM_TRY(clients::find_tenant(cluster.config, tenant_id));
+  // If this fails, the tenant is gone: this command was interrupted earlier, and its operation has just been finished.
+  if (prepare_tenant(cluster, tenant_id)) {
+    HELIUM_TRY(control::wait_until_not_busy(cluster, id));
+    const state::TenantConfig& tenant = *cluster.config.find_tenant(id);
+    for (const state::TimelineConfig& timeline : tenant.timelines) HELIUM_TRY(control::check_unprotected(timeline));
+    // A migration that has not changed the pageserver yet prevents the deletion, unless its source has lost the tenant.
+    const uint64_t pageserver = tenant.moving_to.value_or(tenant.pageserver);
+    if (pageserver != tenant.pageserver &&
+        clients::call_pageserver(cluster.config, "GET", clients::tenant_path(id) + "/timeline"))
+      return control::check_not_moving(tenant);
+    HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints, stopped_endpoints(cluster, id));
+    HELIUM_TRY(clients::check_pageserver(cluster.config, pageserver));
+    const auto plan = [](state::TenantConfig& current, control::Operation& operation, state::Instant) {
+      return control::plan_immediate_deletion(current, operation, TimelineId());
+    };
+    HELIUM_ASSIGN(const control::RanIn ran_in, change_tenant(cluster, id, plan));
+    report_destroyed(ran_in, endpoints);
   }
-  for (const state::TimelineConfig& timeline : tenant->timelines) {
-    if (!timeline.members.empty()) cluster.config.deletions.push_back({id, timeline.id});
-  }
-  cluster.config.remove_tenant(id);
-  HELIUM_TRY(cluster.store());
   print_line("Deleted tenant {}", to_string(id));
   return clients::finish_deletions(cluster);
 }
 
 Status set_tenant_attached(const std::string& tenant_id, bool attached) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Before detaching the tenant from its pageserver, finish any interrupted branch creations. After the detach, the
-  // pageserver would reject those creations, and the unfinished branches would be dropped.
-  if (!attached) HELIUM_TRY(clients::finish_all_creations(cluster));
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
-  HELIUM_TRY(check_not_moving(*tenant));
-  if (!attached) HELIUM_TRY(stopped_endpoints(cluster, tenant->id));
-  const state::WaitNotice notice("the pageserver and the object store");
-  const auto done = clients::call_pageserver(cluster.config, "POST",
-                                             clients::tenant_path(tenant->id) + (attached ? "/attach" : "/detach"),
-                                             nullptr, clients::kBulkTimeout);
-  if (!done && (attached || done.error().code != ErrorCode::kNotFound)) return fail(done.error());
-  print_line("tenant {} is {}", to_string(tenant->id),
+  const TenantId id = tenant->id;
+  HELIUM_TRY(control::check_not_moving(*tenant));
+  if (!attached) {
+    // After the detach, the pageserver would reject unfinished creations, and those branches would be dropped.
+    HELIUM_TRY(control::finish_interrupted_commands(cluster, id));
+    HELIUM_TRY(stopped_endpoints(cluster, id));
+  }
+  const auto plan = [&](state::TenantConfig&, control::Operation& operation, state::Instant) -> Status {
+    operation.action = attached ? "tenant_attach" : "tenant_detach";
+    // An attach locks nothing, because the project's open operations may be waiting for it.
+    if (!attached) operation.holds = {to_string(id)};
+    operation.steps = {{attached ? control::StepKind::kAttach : control::StepKind::kDetach}};
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, id, plan));
+  print_line("tenant {} is {}", to_string(id),
              attached ? "attached"
                       : "detached, and is stored only in the object store. Run 'helium tenant attach' to "
                         "attach it again");
   return {};
 }
 
-// Restores a branch by creating a new branch NAME_new_N at the requested point. One transaction in control.db then
-// renames the original to NAME_old_N and the new one to NAME, which also moves the endpoints to the new one.
 Status restore_timeline(const RestoreOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
   const std::string& name = options.branch.name;
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.branch.tenant_id));
-  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, name));
-  HELIUM_TRY(check_may_remove(cluster, *tenant, *branch));
-  const std::string parent = parent_name_of(*tenant, *branch), backup = unused_branch_name(*tenant, name, "old");
+  HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.branch.tenant_id));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, find_branch_to_replace(cluster, options.branch, tenant_id));
+  const state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
+  const std::string parent = control::parent_name_of(*tenant, *branch);
   if (options.to_parent && parent == name) {
     return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has no parent", name),
                 fmt::format("To restore an earlier state, run 'helium timeline restore {} --at TIME'.", name));
@@ -255,26 +249,37 @@ Status restore_timeline(const RestoreOptions& options) {
   }
   const std::string from_name = options.to_parent ? parent : options.from.empty() ? name : options.from;
   HELIUM_ASSIGN(const state::TimelineConfig* from, clients::find_branch(*tenant, from_name));
-  // Static endpoints, which read the branch at a fixed LSN, stay on the old timeline and may keep running.
-  HELIUM_ASSIGN(const std::vector<control::Endpoint> endpoints,
-                stopped_endpoints(cluster, tenant->id, branch, /*include_static=*/false));
-  const TimelineId old_id = branch->id, new_id = random_id<TimelineId>();
-  HELIUM_ASSIGN(const clients::BranchPoint point,
-                clients::choose_branch_point(cluster.config, tenant->id, *from, options.moment));
-  HELIUM_TRY(add_branch(cluster, {tenant->id, new_id}, unused_branch_name(*tenant, name, "new"), point, old_id));
-
-  for (state::TimelineConfig& each : tenant->timelines) {
-    if (each.ancestor_id == old_id) each.parent_name = parent_name_of(*tenant, each);
+  // While helium_control runs, a client can wake a stopped endpoint at any time, so the user cannot be asked to stop
+  // the endpoints, and the operation does it. Static endpoints stay on the old timeline and may keep running.
+  if (!control::control_daemon_responds(cluster))
+    HELIUM_TRY(stopped_endpoints(cluster, tenant_id, branch, /*include_static=*/false));
+  const TimelineId old_id = branch->id;
+  HELIUM_ASSIGN(const BranchOrigin origin,
+                choose_origin(cluster, tenant_id, *from, options.moment, random_id<TimelineId>()));
+  HELIUM_ASSIGN(const control::Catalog replaced, control::load_catalog(cluster, old_id));
+  if (!origin.catalog.roles.empty() || !replaced.roles.empty())
+    HELIUM_TRY(control::store_current_catalog(cluster, {tenant_id, old_id}));
+  const std::vector<control::Endpoint> running =
+      control::running_among(cluster, control::endpoints_on(cluster, {tenant_id, old_id}));
+  std::string backup;
+  const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
+    HELIUM_TRY(check_still_on(current, name, old_id));
+    backup = unused_branch_name(current, name, "old");
+    // plan_restore() records the default branch, which could then no longer be deleted by a command.
+    const std::string default_branch = current.project.default_branch;
+    HELIUM_TRY(control::plan_restore(current, operation, old_id, origin.spec, backup, now));
+    current.project.default_branch = default_branch;
+    current.timelines.back().parent_name = parent;
+    return control::inherit_catalog(cluster, current, current.timelines.back(), origin.catalog, old_id);
+  };
+  HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
+  const state::TimelineConfig* restored = cluster.config.find_timeline({tenant_id, origin.spec.id});
+  for (const control::Endpoint& endpoint : running) {
+    if (endpoint.mode != EndpointMode::kStatic)
+      print_progress("endpoint {} was stopped. Its next client through the proxy starts it again.", endpoint.name);
   }
-  tenant->find_timeline(old_id)->branch_name = backup;
-  state::TimelineConfig& restored = *tenant->find_timeline(new_id);
-  std::swap(restored.branch, tenant->find_timeline(old_id)->branch);
-  restored.branch.reset_at = restored.branch.updated_at = state::unix_millis();
-  restored.branch_name = name;
-  restored.parent_name = parent;
-  HELIUM_TRY(cluster.store());
   print_line("Branch '{}' now has the state of '{}' at Lsn {}. Its previous state is kept as '{}'", name, from_name,
-             to_string(restored.start_lsn), backup);
+             to_string(restored != nullptr ? restored->start_lsn : origin.spec.creation.ancestor_lsn), backup);
   return {};
 }
 

@@ -10,6 +10,7 @@
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/migration.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
@@ -61,14 +62,28 @@ Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig
   return control::migrate_tenant(cluster, tenant.id, target);
 }
 
+Status check_may_remove_pageserver(const state::ClusterConfig& config, uint64_t id) {
+  if (config.pageservers.size() == 1)
+    return fail(ErrorCode::kInvalid, "cannot remove the cluster's only pageserver",
+                "Add another one first with 'helium pageserver add'.");
+  for (const state::TenantConfig& tenant : config.tenants) {
+    if (!tenant.needs_pageserver(id)) continue;
+    return fail(ErrorCode::kInvalid, fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
+                fmt::format("Run 'helium pageserver drain {}' to move its tenants.", id));
+  }
+  return {};
+}
+
 }  // namespace
 
 Status start_pageserver(std::optional<uint64_t> id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const std::vector<node::Daemon> daemons, pageserver_daemons(cluster, id));
-  HELIUM_TRY(node::start_daemons(daemons));
+  {
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    HELIUM_TRY(cluster.load());
+    HELIUM_ASSIGN(const std::vector<node::Daemon> daemons, pageserver_daemons(cluster, id));
+    HELIUM_TRY(node::start_daemons(daemons));
+  }
   return control::clean_up_moved_tenants(cluster);
 }
 
@@ -118,40 +133,35 @@ Status list_pageservers(bool as_json) {
 
 Status add_pageserver(state::PageserverConfig requested) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  const state::PageserverConfig last = cluster.config.pageservers.back();
-  HELIUM_ASSIGN(requested.port, choose_pageserver_port(cluster, requested.port, last.port, requested.http_port));
-  HELIUM_ASSIGN(requested.http_port,
-                choose_pageserver_port(cluster, requested.http_port, last.http_port, requested.port));
-  if (requested.disk_budget.empty()) requested.disk_budget = last.disk_budget;
-  if (requested.memory_budget.empty()) requested.memory_budget = last.memory_budget;
-  if (requested.job_budget.empty()) requested.job_budget = last.job_budget;
-  HELIUM_TRY(cluster.config.add_pageserver(std::move(requested)));
-  HELIUM_TRY(state::check_ports_differ(cluster.config));
-  HELIUM_TRY(cluster.store());
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    const state::PageserverConfig last = config.pageservers.back();
+    HELIUM_ASSIGN(requested.port, choose_pageserver_port(cluster, requested.port, last.port, requested.http_port));
+    HELIUM_ASSIGN(requested.http_port,
+                  choose_pageserver_port(cluster, requested.http_port, last.http_port, requested.port));
+    if (requested.disk_budget.empty()) requested.disk_budget = last.disk_budget;
+    if (requested.memory_budget.empty()) requested.memory_budget = last.memory_budget;
+    if (requested.job_budget.empty()) requested.job_budget = last.job_budget;
+    HELIUM_TRY(config.add_pageserver(std::move(requested)));
+    return state::check_ports_differ(config);
+  }));
   return node::start_daemons({node::pageserver_daemon(cluster, cluster.config.pageservers.back())});
 }
 
 Status remove_pageserver(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, cluster.config.find_pageserver(id));
-  if (cluster.config.pageservers.size() == 1)
-    return fail(ErrorCode::kInvalid, "cannot remove the cluster's only pageserver",
-                "Add another one first with 'helium pageserver add'.");
-  for (state::TenantConfig& tenant : cluster.config.tenants) {
-    if (tenant.needs_pageserver(id)) {
-      return fail(ErrorCode::kInvalid, fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
-                  fmt::format("Run 'helium pageserver drain {}' to move its tenants.", id));
-    }
-    tenant.left_at.erase(id);
-  }
+  HELIUM_TRY(check_may_remove_pageserver(cluster.config, id));
   const node::Daemon daemon = node::pageserver_daemon(cluster, pageserver);
   HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kImmediate));
-  std::erase(cluster.config.pageservers, pageserver);
-  HELIUM_TRY(cluster.store());
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_TRY(check_may_remove_pageserver(config, id));  // It may have been given a tenant before it stopped.
+    for (state::TenantConfig& tenant : config.tenants) tenant.left_at.erase(id);
+    std::erase(config.pageservers, pageserver);
+    return {};
+  }));
   print_line("pageserver {} was removed from the cluster; its directory '{}' can be deleted", id,
              daemon.files.dir.string());
   return {};

@@ -1,4 +1,4 @@
-// Implements `safekeeper start`, `stop`, `list`, `status`, `dump` and `verify`.
+// Implements `safekeeper start`, `stop`, `add`, `replace`, `list`, `status`, `dump` and `verify`.
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -12,6 +12,7 @@
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
@@ -142,7 +143,7 @@ Status inspect_files(const char* command, const SafekeeperOptions& options) {
 Status start_safekeeper(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   {
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
     HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
     HELIUM_TRY(node::start_daemons({daemon}));
   }
@@ -153,6 +154,18 @@ Status stop_safekeeper(uint64_t id, node::StopMode mode) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
   return node::stop_daemons({daemon}, mode);
+}
+
+Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const uint64_t id, control::add_safekeeper(cluster, options));
+  print_line("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
+  return {};
+}
+
+Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  return control::replace_safekeeper(cluster, options);
 }
 
 Status list_safekeepers(bool as_json) {

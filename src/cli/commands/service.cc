@@ -10,6 +10,7 @@
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
@@ -26,7 +27,8 @@ Status restart_crashed(std::set<std::string>& suspects) {
     if (!node::has_crashed(daemon)) continue;
     suspects.insert(daemon.name);
     if (!before.contains(daemon.name)) continue;
-    HELIUM_TRY(cluster.take_lock());  // Wait for a concurrent 'helium stop' to finish.
+    // Wait for a concurrent 'helium stop' to finish.
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
     if (node::has_crashed(daemon)) keep_first_error(first_error, node::start_daemons({daemon}));
   }
   return first_error;

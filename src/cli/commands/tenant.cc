@@ -18,14 +18,14 @@
 #include "control/clients/load_status.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "cli/commands/changes.h"
 
 namespace helium::cli {
 namespace {
 
 using nlohmann::json;
 
-// Returns the control.db entry for a timeline without an ancestor that is yet to be created in storage. The caller must
-// hold the cluster lock.
+// Returns the control.db entry for a timeline without an ancestor that is yet to be created in storage.
 state::TimelineConfig new_root_timeline(const TimelineId& id, const std::string& branch_name,
                                         const state::InitdbOptions& requested) {
   state::TimelineConfig timeline;
@@ -43,10 +43,11 @@ bool matches_pending_creation(const state::TimelineConfig& timeline, const state
 }
 
 // Finds a matching tenant left by an interrupted 'tenant create', so that the repeated command can finish it.
-state::TenantConfig* find_unfinished_tenant(state::ClusterConfig& config, const TenantCreateOptions& options) {
-  for (state::TenantConfig& tenant : config.tenants) {
+const state::TenantConfig* find_unfinished_tenant(const state::Cluster& cluster, const TenantCreateOptions& options) {
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
     if (!tenant.project.name.empty()) continue;  // Skip tenants that the API created.
     if (tenant.timelines.size() != 1 || !matches_pending_creation(tenant.timelines.front(), options.cluster)) continue;
+    if (control::has_running_command(cluster, tenant.id)) continue;
     const bool tenant_id_matches = options.tenant_id.empty() || options.tenant_id == to_string(tenant.id);
     const bool timeline_id_matches =
         options.timeline_id.empty() || options.timeline_id == to_string(tenant.timelines.front().id);
@@ -56,27 +57,19 @@ state::TenantConfig* find_unfinished_tenant(state::ClusterConfig& config, const 
   return nullptr;
 }
 
-Result<state::TenantConfig*> add_tenant(state::ClusterConfig& config, const TenantCreateOptions& options) {
-  state::TenantConfig tenant;
-  tenant.id = random_id<TenantId>();
-  if (!options.tenant_id.empty()) {
-    HELIUM_ASSIGN(tenant.id, parse_tenant_id(options.tenant_id));
-  }
-  if (config.find_tenant(tenant.id) != nullptr) {
-    return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", to_string(tenant.id)),
+// Fails if the ids that the user chose for a new tenant are in use.
+Status check_ids_unused(const state::ClusterConfig& config, const TenantId& tenant, const std::string& timeline_id) {
+  if (config.find_tenant(tenant) != nullptr) {
+    return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", to_string(tenant)),
                 "Omit --tenant-id to generate a new ID.");
   }
-  HELIUM_ASSIGN(const TimelineId timeline_id, clients::choose_timeline_id(config, options.timeline_id));
-  HELIUM_ASSIGN(tenant.pageserver, options.pageserver ? *options.pageserver : clients::choose_pageserver(config));
-  HELIUM_TRY(config.find_pageserver(tenant.pageserver));
-  tenant.timelines.push_back(new_root_timeline(timeline_id, "main", options.cluster));
-  config.tenants.push_back(std::move(tenant));
-  return &config.tenants.back();
+  HELIUM_TRY(clients::choose_timeline_id(config, timeline_id));
+  return {};
 }
 
 // Checks that storage is available. Call it before anything is recorded or created.
-Status check_storage(const state::ClusterConfig& config, const TenantId& tenant) {
-  HELIUM_TRY(clients::check_pageserver(config, tenant));
+Status check_storage(const state::ClusterConfig& config, uint64_t pageserver) {
+  HELIUM_TRY(clients::check_pageserver(config, pageserver));
   return clients::check_safekeeper_majority(config);
 }
 
@@ -85,32 +78,70 @@ Status check_installed(const state::ClusterConfig& config, int pg_version) {
   return {};
 }
 
+// Returns the timeline that an operation has just created.
+Result<const state::TimelineConfig*> created_timeline(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline != nullptr && !timeline->creation) return timeline;
+  return fail(ErrorCode::kNotFound,
+              fmt::format("another command has changed timeline {} during its creation", to_string(id.timeline)),
+              "Run 'helium timeline list' to see its state.");
+}
+
+Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const TenantCreateOptions& options) {
+  HELIUM_TRY(check_installed(cluster.config, options.cluster.pg_version));
+  TenantTimelineId id;
+  HELIUM_ASSIGN(id.tenant, options.tenant_id.empty() ? random_id<TenantId>() : parse_tenant_id(options.tenant_id));
+  HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
+  HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
+  HELIUM_ASSIGN(const uint64_t pageserver,
+                options.pageserver ? *options.pageserver : clients::choose_pageserver(cluster.config));
+  HELIUM_TRY(cluster.config.find_pageserver(pageserver));
+  HELIUM_TRY(check_storage(cluster.config, pageserver));
+  std::optional<TenantId> default_before;
+  const auto plan = [&](control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
+    HELIUM_TRY(cluster.config.find_pageserver(pageserver));
+    state::TenantConfig& tenant = cluster.config.tenants.emplace_back();
+    tenant.id = id.tenant;
+    tenant.pageserver = pageserver;
+    control::plan_creation(operation,
+                           tenant.timelines.emplace_back(new_root_timeline(id.timeline, "main", options.cluster)));
+    if (options.set_default) default_before = std::exchange(cluster.config.default_tenant, id.tenant);
+    return {};
+  };
+  const Result<control::RanIn> done = control::run_command_operation(cluster, {.tenant = id.tenant}, plan);
+  if (done) return id;
+  if (default_before && !cluster.config.default_tenant) {  // The pageserver rejected the tenant.
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+      if (!config.default_tenant && config.find_tenant(*default_before)) config.default_tenant = default_before;
+      return {};
+    }));
+  }
+  return fail(done.error());
+}
+
+// Finishes the tenant that an interrupted command with the same options began to create, or else creates one.
+Result<TenantTimelineId> create_or_finish_tenant(state::Cluster& cluster, const TenantCreateOptions& options) {
+  const state::TenantConfig* unfinished = find_unfinished_tenant(cluster, options);
+  if (unfinished == nullptr) return create_new_tenant(cluster, options);
+  const TenantTimelineId id{unfinished->id, unfinished->timelines.front().id};
+  HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
+  if (options.set_default) {
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+      if (config.find_tenant(id.tenant)) config.default_tenant = id.tenant;
+      return {};
+    }));
+  }
+  return id;
+}
+
 }  // namespace
 
 Status create_tenant_command(const TenantCreateOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  state::TenantConfig* tenant = find_unfinished_tenant(cluster.config, options);
-  if (tenant == nullptr) {
-    HELIUM_TRY(check_installed(cluster.config, options.cluster.pg_version));
-    HELIUM_ASSIGN(tenant, add_tenant(cluster.config, options));
-  }
-  HELIUM_TRY(check_storage(cluster.config, tenant->id));
-  const TenantId id = tenant->id;
-  const TimelineId main = tenant->timelines.front().id;
-  const std::optional<TenantId> default_before = cluster.config.default_tenant;
-  if (options.set_default) cluster.config.default_tenant = id;
-  HELIUM_TRY(cluster.store());
-  if (Status done = clients::finish_creation(cluster, id, main); !done) {
-    const bool was_rejected = cluster.config.find_tenant(id) == nullptr;
-    if (was_rejected && options.set_default && default_before) {
-      cluster.config.default_tenant = default_before;
-      HELIUM_TRY(cluster.store());
-    }
-    return done;
-  }
-  const state::TimelineConfig* timeline = cluster.config.find_tenant(id)->find_timeline(main);
+  HELIUM_ASSIGN(const TenantTimelineId created, create_or_finish_tenant(cluster, options));
+  const auto [id, main] = created;
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, created));
   print_line("tenant {} successfully created on {}", to_string(id),
              cluster.config.pageserver_name(cluster.config.pageserver_of(id).id));
   print_line("Created an initial timeline '{}' at Lsn {} for tenant: {}", to_string(main),
@@ -163,23 +194,28 @@ Status set_default_tenant(const std::string& tenant_id) {
 
 Status create_timeline_command(const TimelineCreateOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
   TenantTimelineId id{tenant->id, TimelineId()};
   const state::TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
   if (unfinished != nullptr && matches_pending_creation(*unfinished, options.cluster)) {
-    id.timeline = unfinished->id;  // Resume the creation that an interrupted command began.
+    id.timeline = unfinished->id;
+    HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
   } else {
-    HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
+    HELIUM_TRY(prepare_tenant(cluster, to_string(id.tenant)));
+    HELIUM_TRY(clients::check_new_branch_name(*cluster.config.find_tenant(id.tenant), options.branch_name));
     HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
     HELIUM_TRY(check_installed(cluster.config, options.cluster.pg_version));
-    HELIUM_TRY(check_storage(cluster.config, tenant->id));
-    tenant->timelines.push_back(new_root_timeline(id.timeline, options.branch_name, options.cluster));
-    HELIUM_TRY(cluster.store());
+    HELIUM_TRY(check_storage(cluster.config, cluster.config.pageserver_of(id.tenant).id));
+    const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+      HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
+      HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
+      control::plan_creation(operation, current.timelines.emplace_back(
+                                            new_root_timeline(id.timeline, options.branch_name, options.cluster)));
+      return {};
+    };
+    HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
   }
-  HELIUM_TRY(clients::finish_creation(cluster, id.tenant, id.timeline));
-  const state::TimelineConfig* timeline = cluster.config.find_tenant(id.tenant)->find_timeline(id.timeline);
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
   print_line("Created timeline '{}' at Lsn {} for tenant: {}", to_string(id.timeline), to_string(timeline->start_lsn),
              to_string(id.tenant));
   return {};
@@ -189,71 +225,54 @@ namespace {
 
 // Finishes an interrupted 'timeline branch' with the same name. Returns kExists if that command chose a different
 // ancestor or LSN than is requested now.
-Status finish_interrupted_branch(state::Cluster& cluster, const TenantId& tenant_id, const TimelineId& id,
-                                 const TimelineId& ancestor_id, const Lsn& requested) {
-  HELIUM_TRY(clients::finish_creation(cluster, tenant_id, id));
-  const state::TimelineConfig* timeline = cluster.config.find_tenant(tenant_id)->find_timeline(id);
-  if (timeline->ancestor_id == ancestor_id && timeline->start_lsn == requested) return {};
+Status finish_interrupted_branch(state::Cluster& cluster, const TenantTimelineId& id, const BranchOptions& options) {
+  HELIUM_TRY(control::finish_interrupted_commands(cluster, id.tenant));
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
+  HELIUM_ASSIGN(const state::TimelineConfig* ancestor,
+                clients::find_branch(*cluster.config.find_tenant(id.tenant), options.ancestor_branch_name));
+  HELIUM_ASSIGN(const clients::BranchPoint requested,
+                clients::choose_branch_point(cluster.config, id.tenant, *ancestor, options.moment));
+  if (timeline->ancestor_id == ancestor->id && timeline->start_lsn == requested.lsn) return {};
   return fail(ErrorCode::kExists,
               fmt::format("branch '{}' already exists: an interrupted command began to create it at {}, and it is "
                           "now finished",
                           timeline->branch_name, to_string(timeline->start_lsn)),
-              fmt::format("To create a branch at {}, choose another --branch-name.", to_string(requested)));
+              fmt::format("To create a branch at {}, choose another --branch-name.", to_string(requested.lsn)));
+}
+
+Result<TimelineId> create_new_branch(state::Cluster& cluster, const BranchOptions& options) {
+  HELIUM_ASSIGN(const TenantId tenant_id, prepare_tenant(cluster, options.tenant_id));
+  const state::TenantConfig& tenant = *cluster.config.find_tenant(tenant_id);
+  HELIUM_TRY(clients::check_new_branch_name(tenant, options.branch_name));
+  HELIUM_ASSIGN(const state::TimelineConfig* ancestor, clients::find_branch(tenant, options.ancestor_branch_name));
+  HELIUM_ASSIGN(const TimelineId id, clients::choose_timeline_id(cluster.config, options.timeline_id));
+  HELIUM_ASSIGN(const BranchOrigin origin, choose_origin(cluster, tenant_id, *ancestor, options.moment, id));
+  const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
+    HELIUM_TRY(clients::check_new_branch_name(current, options.branch_name));
+    HELIUM_TRY(clients::choose_timeline_id(cluster.config, options.timeline_id));
+    HELIUM_TRY(control::plan_branch(current, operation, origin.spec));
+    current.timelines.back().branch_name = options.branch_name;
+    return control::inherit_catalog(cluster, current, current.timelines.back(), origin.catalog, std::nullopt);
+  };
+  HELIUM_TRY(change_tenant(cluster, tenant_id, plan));
+  return id;
 }
 
 }  // namespace
 
-Status add_branch(state::Cluster& cluster, const TenantTimelineId& id, const std::string& name,
-                  const clients::BranchPoint& point, std::optional<TimelineId> replaced) {
-  state::TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
-  if (tenant.project.deleted)
-    return fail(control::kNotAllowed, "the tenant is deleted", "Recover it through the API first.");
-  const state::TimelineConfig& ancestor = *tenant.find_timeline(point.ancestor_id);
-  if (replaced != ancestor.id) HELIUM_TRY(control::check_may_have_children(ancestor));
-  HELIUM_ASSIGN(control::Catalog catalog, control::load_catalog(cluster, ancestor.id));
-  // The new branch gets a copy of its ancestor's PostgreSQL roles, so bring that list up to date first. This is skipped
-  // if control.db lists no roles for the ancestor, which means that the API does not manage its roles.
-  if (!catalog.roles.empty()) {
-    HELIUM_ASSIGN(catalog, control::observe_catalog(cluster, {tenant.id, ancestor.id}));
-  }
-  state::TimelineConfig& timeline =
-      tenant.timelines.emplace_back(ancestor.new_child(id.timeline, {std::nullopt, point.lsn, point.exact}));
-  timeline.branch_name = name;
-  HELIUM_TRY(control::inherit_catalog(cluster, tenant, timeline, catalog, replaced));
-  HELIUM_TRY(cluster.store());
-  return clients::finish_creation(cluster, id.tenant, id.timeline);
-}
-
 Status branch_timeline(state::Cluster& cluster, const BranchOptions& options) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, options.tenant_id));
-  const TenantId tenant_id = tenant->id;
-  const state::TimelineConfig* unfinished = tenant->find_branch(options.branch_name);
-  if (unfinished != nullptr && !unfinished->creation) unfinished = nullptr;
-  if (unfinished == nullptr) HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
-  HELIUM_ASSIGN(const state::TimelineConfig* ancestor, clients::find_branch(*tenant, options.ancestor_branch_name));
-  const TimelineId ancestor_id = ancestor->id;
-  TimelineId id;
-  if (unfinished != nullptr) {
-    id = unfinished->id;
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  TenantTimelineId id{tenant->id, TimelineId()};
+  const state::TimelineConfig* existing = tenant->find_branch(options.branch_name);
+  if (existing != nullptr && existing->creation && !control::has_running_command(cluster, id.tenant)) {
+    id.timeline = existing->id;
+    HELIUM_TRY(finish_interrupted_branch(cluster, id, options));
   } else {
-    HELIUM_ASSIGN(id, clients::choose_timeline_id(cluster.config, options.timeline_id));
+    HELIUM_ASSIGN(id.timeline, create_new_branch(cluster, options));
   }
-  HELIUM_TRY(clients::finish_creation(cluster, tenant_id, ancestor_id));
-  tenant = cluster.config.find_tenant(tenant_id);
-  ancestor = tenant->find_timeline(ancestor_id);
-  HELIUM_ASSIGN(const clients::BranchPoint point,
-                clients::choose_branch_point(cluster.config, tenant_id, *ancestor, options.moment));
-  if (unfinished != nullptr) {
-    HELIUM_TRY(finish_interrupted_branch(cluster, tenant_id, id, ancestor_id, point.lsn));
-  } else {
-    HELIUM_TRY(add_branch(cluster, {tenant_id, id}, options.branch_name, point));
-  }
-  tenant = cluster.config.find_tenant(tenant_id);
-  print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id),
-             to_string(tenant->find_timeline(id)->start_lsn), to_string(tenant_id),
-             tenant->find_timeline(ancestor_id)->branch_name);
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, created_timeline(cluster, id));
+  print_line("Created timeline '{}' at Lsn {} for tenant: {}. Ancestor timeline: '{}'", to_string(id.timeline),
+             to_string(timeline->start_lsn), to_string(id.tenant), options.ancestor_branch_name);
   return {};
 }
 

@@ -21,6 +21,7 @@
 #include "common/io/durable_file.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
+#include "cli/commands/changes.h"
 
 namespace helium::cli {
 namespace {
@@ -58,14 +59,14 @@ Result<ImportDir> lock_import(const fs::path& path) {
 }
 
 Result<ImportDir> begin_import(state::Cluster& cluster, const ImportOptions& options) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
+  HELIUM_ASSIGN(const TenantId id, prepare_tenant(cluster, options.tenant_id));
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
   HELIUM_TRY(clients::check_new_branch_name(*tenant, options.branch_name));
   // Check that the tenant is attached.
   HELIUM_TRY(clients::call_pageserver(cluster.config, "GET", clients::tenant_path(tenant->id) + "/config"));
   const fs::path path =
       imports_at(cluster, tenant->pageserver) / (to_string(tenant->id) + "-" + to_string(random_id<TimelineId>()));
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(make_dirs(path / "pgdata"));
   return lock_import(path);
 }
@@ -142,20 +143,23 @@ Status store_import(const state::ClusterConfig& config, const TenantTimelineId& 
 // when its first endpoint starts.
 Result<state::TimelineConfig> register_import(state::Cluster& cluster, const TenantTimelineId& id,
                                               const std::string& name, const control::Catalog& catalog) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id.tenant)));
   HELIUM_ASSIGN(const json timeline_info, clients::call_pageserver(cluster.config, "GET", clients::timeline_path(id)));
   state::TimelineConfig timeline;
   timeline.id = id.timeline;
-  // Use a fallback name if the requested one was taken during the import.
-  timeline.branch_name = tenant->find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
+  timeline.branch.id = state::readable_id("br", to_string(id.timeline));
   HELIUM_ASSIGN(timeline.start_lsn, clients::lsn_field(timeline_info, "initdb_lsn"));
   timeline.pg_version = static_cast<int>(clients::number_field(timeline_info, "pg_version"));
   timeline.system_id = timeline_info.value("system_identifier", "");
-  tenant->timelines.push_back(timeline);
-  control::stage_catalog(cluster, id.tenant, tenant->timelines.back(), catalog);
-  HELIUM_TRY(cluster.store());
+  const auto plan = [&](state::TenantConfig& tenant, control::Operation& operation, state::Instant) -> Status {
+    // Use a fallback name if the requested one was taken during the import.
+    timeline.branch_name = tenant.find_branch(name) ? "imported_" + to_string(id.timeline).substr(0, 8) : name;
+    control::stage_catalog(cluster, id.tenant, tenant.timelines.emplace_back(timeline), catalog);
+    operation.action = "import_data";
+    operation.branch_id = timeline.branch.id;
+    return {};
+  };
+  HELIUM_TRY(change_tenant(cluster, id.tenant, plan));
   return timeline;
 }
 

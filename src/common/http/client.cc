@@ -11,6 +11,7 @@
 #include "common/base/cluster_identity.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/http/remote_client.h"
+#include "common/http/socket_client.h"
 
 namespace helium::http {
 namespace {
@@ -161,6 +162,16 @@ Result<Response> request_remote(const RemoteServer& server, std::string_view met
   HELIUM_TRY(stream.handshake());
   HELIUM_TRY(stream.send(text));
   return receive_response([&](MutableByteView space) { return stream.receive(space); }, kMaxRemoteBodyBytes);
+}
+
+Result<Response> request_on(const Fd& socket, std::string_view method, const std::string& path,
+                            const std::string& json_body, Timeout timeout) {
+  set_send_timeout(socket, timeout);
+  const std::string headers = format_headers(auth::ClientToken(), method, path, json_body.size());
+  if (const Status sent = send_all(socket, {as_bytes(headers), as_bytes(json_body)}); !sent)
+    return fail(ErrorCode::kUnavailable, sent.error().message);
+  return receive_response([&](MutableByteView space) { return recv_some(socket, space, timeout); },
+                          kMaxTrustedBodyBytes);
 }
 
 Result<std::string> expect_ok(Result<Response> response) {

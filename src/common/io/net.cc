@@ -1,4 +1,5 @@
 #include "common/io/net.h"
+#include "common/base/threads/blocking_check.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -115,6 +116,7 @@ Result<Fd> tcp_accept(const Fd& listener) {
 }
 
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
+  check_may_block("opened a network connection");
   HELIUM_ASSIGN(const sockaddr_in socket_address, resolve(address));
   const std::string what = fmt::format("could not connect to {}", to_string(address));
   Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));

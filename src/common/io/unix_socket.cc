@@ -1,4 +1,5 @@
 #include "common/io/unix_socket.h"
+#include "common/base/threads/blocking_check.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -35,6 +36,7 @@ Result<Fd> listen_in(const Fd& dir, std::string_view name) {
 // Connects to the socket `name` in `dir` without following a symbolic link. connect() would follow one, so the function
 // opens the name with O_NOFOLLOW and connects through that descriptor, which fails if the name is a link.
 Result<Fd> connect_in(const Fd& dir, std::string_view name) {
+  check_may_block("connected to a Unix socket");
   const Fd entry(::openat(dir.get(), std::string(name).c_str(), O_PATH | O_NOFOLLOW | O_CLOEXEC));
   if (entry) return socket_at(fmt::format("/proc/self/fd/{}", entry.get()), name, ::connect);
   if (errno == ENOENT)

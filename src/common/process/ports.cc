@@ -15,6 +15,7 @@
 
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/base/threads/blocking_check.h"
 
 namespace helium::process {
 namespace {
@@ -131,6 +132,7 @@ std::string describe(const std::optional<PortUser>& user) {
 }
 
 Status wait_for_port(const HostPort& address, std::string_view purpose, std::string_view hint) {
+  check_may_block("waited for a port");
   const auto begin = std::chrono::steady_clock::now();
   bool has_printed = false;
   while (!is_port_free(address)) {

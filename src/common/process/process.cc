@@ -27,6 +27,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
 #include "common/process/spawn.h"
+#include "common/base/threads/blocking_check.h"
 
 namespace helium::process {
 namespace {
@@ -272,8 +273,8 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
       .stderr_fd = log.get(),
       .inherited_fds = ready_write_end ? std::vector{ready_write_end.get()} : std::vector<int>(),
       // The daemon must not inherit descriptors, or a pipe of the caller's shell would never reach EOF. The descriptors
-      // close only at exec, so the child shares the parent's lock on the cluster until it has written its pid file.
-      // Even if the parent dies, the next command that takes that lock therefore finds this daemon.
+      // close only at exec, so the child shares the parent's file locks until it has written its pid file.
+      // Even if the parent dies, the next command that takes those locks therefore finds this daemon.
       .close_other_fds = true,
       .new_session = true,
       .unblock_signals = true,
@@ -370,6 +371,7 @@ bool signal_daemon(const fs::path& pid_file, int signal) {
 }
 
 bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::string& name) {
+  check_may_block("waited for a process to exit");
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + timeout;
   bool has_printed = name.empty();

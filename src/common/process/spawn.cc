@@ -15,6 +15,7 @@
 
 #include "common/base/check.h"
 #include "common/io/fd.h"
+#include "common/base/threads/blocking_check.h"
 
 namespace helium::process {
 namespace {
@@ -144,6 +145,7 @@ UserIds user_ids_with_groups(const RunAs& user) {
 }
 
 Result<pid_t> spawn(const SpawnOptions& options) {
+  check_may_block("started a child process");
   CHECK(!options.argv.empty());
   CHECK(!options.use_vfork || (!options.user && !options.before_exec));
   const std::vector<char*> argv = c_strings(options.argv);

@@ -158,14 +158,14 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   return true;
 }
 
-}  // namespace
-
-http::Response serve_api(control::Engine& engine, const http::Request& request) {
+// With `is_operator`, the request needs no key and may do everything.
+http::Response serve_api_request(control::Engine& engine, const http::Request& request, bool is_operator) {
   if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "openapi.yaml"})
     return {200, std::string(kOpenApiDescription), "application/yaml"};
   return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
-    const control::ApiKey key = authenticate_request(*cluster, request);
+    const control::ApiKey key =
+        is_operator ? control::ApiKey{.name = "operator"} : authenticate_request(*cluster, request);
     log_fields.key_id = key.id;
     if (key.has_expired(state::unix_millis()))
       reject_request(control::kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
@@ -184,6 +184,26 @@ http::Response serve_api(control::Engine& engine, const http::Request& request) 
     if (route.submit != nullptr && !run_operation(call, route, request)) return {204, ""};
     const json response = route.respond(call);
     return response.is_null() ? http::Response{204, ""} : http::Response{route.status, control::json_text(response)};
+  });
+}
+
+}  // namespace
+
+http::Response serve_api(control::Engine& engine, const http::Request& request) {
+  return serve_api_request(engine, request, /*is_operator=*/false);
+}
+
+http::Response serve_admin(control::Engine& engine, const http::Request& request) {
+  if (request.path == std::vector<std::string>{"status"}) return {200, "{}"};
+  http::Request named = request;
+  named.peer = "the command line";
+  if (request.method != "POST" || request.path.size() != 2 || request.path[0] != "operations")
+    return serve_api_request(engine, named, /*is_operator=*/true);
+  return serve_or_report_error(named.peer, [&](RequestLogFields& log_fields) -> http::Response {
+    log_fields.route = "POST operations/:operation";
+    const control::Operation stored =
+        or_throw(control::load_operation(*or_throw(engine.borrow_cluster()), request.path[1]));
+    return {200, control::encode_operation(or_throw(engine.attempt(stored)))};
   });
 }
 

@@ -48,11 +48,19 @@ control::Endpoint Call::primary_of(const state::TimelineConfig& timeline) {
 void Call::submit(const std::function<void(control::Operation&, state::Instant)>& plan) {
   if (path.contains("project")) operation.tenant = project(true).id;
   operation.action = "apply_config";
-  operation = or_throw(engine.submit(cluster, operation, [&](control::Operation& new_operation, state::Instant now) {
+  const auto checked_plan = [&](control::Operation& new_operation, state::Instant now) {
     if (check_permissions) check_permissions();
     plan(new_operation, now);
     return Status();
-  }));
+  };
+  while (true) {
+    try {
+      operation = or_throw(engine.submit(cluster, operation, checked_plan));
+      return;
+    } catch (const SlowCheckNeeded& check) {
+      check.run();
+    }
+  }
 }
 
 }  // namespace helium::api

@@ -37,6 +37,7 @@ struct Call {
   // Rejects the request if the API key lacks permission. submit() calls it again under the cluster lock, because a
   // branch may have become protected since the first check.
   std::function<void()> check_permissions{};
+  std::vector<control::Endpoint> accepted_settings{};  // The endpoints whose settings PostgreSQL has accepted.
 
   // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
   // deleted, or outside the key's project.
@@ -54,8 +55,14 @@ struct Call {
     return key.project.empty() || key.project == to_string(tenant.id);
   }
 
-  // Submits an operation. `plan` fills it in under the cluster lock.
+  // Submits an operation. `plan` fills it in under the cluster lock, and may be called more than once.
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
+};
+
+// A plan throws this if it needs a slow check. Call::submit() then releases the cluster lock, runs the check on the
+// state as the plan left it, and plans again.
+struct SlowCheckNeeded {
+  std::function<void()> run;
 };
 
 // The permission that a route requires of the API key. Every method except GET also requires a key that is not
@@ -109,8 +116,9 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
 // Returns true for the PostgreSQL settings that the API accepts and shows. They name no file, library or command, and
 // hold no secret.
 bool is_api_setting(std::string_view name);
-// Throws if PostgreSQL would reject the endpoint's settings, or if they need too much shared memory.
-void check_settings(const Call& call, control::Endpoint endpoint);
+// Throws if PostgreSQL would reject the endpoint's settings, or if they need too much shared memory. Call it within
+// submit().
+void check_settings(Call& call, control::Endpoint endpoint);
 // Applies the options that are present in `input` and `pg_settings` to `endpoint`.
 void read_endpoint_options(const Input& input, const Input& pg_settings, control::Endpoint& endpoint);
 // These functions return the name, or the default if it is absent. They throw if it is malformed or reserved.

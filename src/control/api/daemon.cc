@@ -24,6 +24,7 @@
 #include "common/http/basic_server.h"
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
+#include "control/core/admin_socket.h"
 
 namespace helium::api {
 namespace {
@@ -106,6 +107,10 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       1s,
       std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)),
       housekeep));
+  // Resume the operations of commands that died before they had handed them over. A failure is retried next time.
+  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
+    if (const auto cluster = engine.borrow_cluster()) (void)engine.resume(**cluster);
+  });
   // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
       repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
@@ -133,11 +138,10 @@ Status serve_cluster() {
     return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
   HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_wakes(cluster));
+  HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
   http::Server status(metrics.registry);
   status.set_status([] { return R"({"status":"running"})"; });
-  // Start the status server before taking the cluster lock. The command that launched this daemon holds that lock while
-  // it waits for the status port to respond.
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
     Result<state::ClusterLock> lock = cluster.take_lock();
@@ -173,6 +177,9 @@ Status serve_cluster() {
   HELIUM_ASSIGN(
       const auto wake_server,
       http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error, {}, {}, limits}));
+  HELIUM_ASSIGN(
+      const auto admin_server,
+      http::BasicServer::start(std::move(admin_listener), {handler("admin", serve_admin), make_error, {}, {}, limits}));
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 

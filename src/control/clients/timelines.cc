@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <future>
+#include <map>
 
 #include "control/state/names.h"
 #include "control/state/notice.h"
@@ -11,6 +12,7 @@
 #include "control/state/suggest.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/storage_api.h"
+#include "control/state/work_lock.h"
 
 namespace helium::clients {
 namespace {
@@ -21,6 +23,25 @@ bool has_confirmed(const state::TimelineConfig& timeline, uint64_t safekeeper_id
 
 bool is_member(const state::TimelineConfig& timeline, uint64_t safekeeper_id) {
   return std::ranges::find(timeline.members, safekeeper_id) != timeline.members.end();
+}
+
+Result<state::TimelineConfig*> find_recorded_timeline(state::ClusterConfig& config, const TenantTimelineId& id) {
+  if (state::TimelineConfig* timeline = config.find_timeline(id)) return timeline;
+  return fail(ErrorCode::kNotFound, fmt::format("timeline {} no longer exists", to_string(id.timeline)));
+}
+
+// Stores that safekeepers have created the timeline. Call it as soon as they have responded. If a confirmation were
+// lost and that safekeeper then lost its disk, it would be sent the creation again, and would vote with an empty
+// timeline.
+Status store_confirmations(state::Cluster& cluster, const TenantTimelineId& id, const std::vector<uint64_t>& members) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    state::TimelineConfig* timeline = config.find_timeline(id);
+    for (const uint64_t member : members) {
+      if (timeline != nullptr && is_member(*timeline, member) && !has_confirmed(*timeline, member))
+        timeline->confirmed_by.push_back(member);
+    }
+    return {};
+  });
 }
 
 // Resolves a tenant id, a project name or the first digits of an id, as 'helium status' shows them.
@@ -107,38 +128,46 @@ Status check_new_branch_name(const state::TenantConfig& tenant, const std::strin
   return {};
 }
 
-Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline) {
+Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TimelineConfig* stored, find_recorded_timeline(cluster.config, id));
+  state::TimelineConfig timeline = *stored;
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
     // different list under the same membership generation number.
-    timeline.members = cluster.config.active_safekeepers();
-    HELIUM_TRY(cluster.store());
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+      HELIUM_ASSIGN(state::TimelineConfig * current, find_recorded_timeline(config, id));
+      if (current->members.empty()) current->members = config.active_safekeepers();
+      timeline = *current;
+      return {};
+    }));
   }
   const state::WaitNotice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
   const state::ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> pending;
-  for (const uint64_t id : timeline.members) {
-    if (!has_confirmed(timeline, id)) pending[id] = std::async(create_on_safekeeper, addresses, id, tenant, timeline);
+  for (const uint64_t member : timeline.members) {
+    if (!has_confirmed(timeline, member))
+      pending[member] = std::async(create_on_safekeeper, addresses, member, id.tenant, timeline);
   }
   Error first_error;
   while (!pending.empty()) {
-    const size_t known = timeline.confirmed_by.size();
+    std::vector<uint64_t> confirmed;
     std::erase_if(pending, [&](auto& each) {
       if (each.second.wait_for(std::chrono::milliseconds(20)) == std::future_status::timeout) return false;
       if (const Status created = each.second.get())
-        timeline.confirmed_by.push_back(each.first);
+        confirmed.push_back(each.first);
       else if (first_error.message.empty())
         first_error = created.error();
       return true;
     });
-    // Save each confirmation at once. If one were lost and that safekeeper then lost its disk, it would be sent the
-    // creation again, and would vote with an empty timeline.
-    if (timeline.confirmed_by.size() > known) HELIUM_TRY(cluster.store());
+    if (!confirmed.empty()) HELIUM_TRY(store_confirmations(cluster, id, confirmed));
   }
-  if (timeline.has_wal()) return {};
+  HELIUM_ASSIGN(stored, find_recorded_timeline(cluster.config, id));
+  if (stored->has_wal()) return {};
   return fail(ErrorCode::kUnavailable,
-              fmt::format("only {} of {} safekeepers have created timeline {}: {}", timeline.confirmed_by.size(),
-                          timeline.members.size(), to_string(timeline.id), first_error.message),
+              fmt::format("only {} of {} safekeepers have created timeline {}: {}", stored->confirmed_by.size(),
+                          stored->members.size(), to_string(id.timeline), first_error.message),
               first_error.hint.empty() ? "Start the others with 'helium start'." : first_error.hint);
 }
 
@@ -159,8 +188,6 @@ bool is_definite_rejection(const Error& error) {
   return error.code != ErrorCode::kTimeout && error.code != ErrorCode::kUnavailable && error.code != ErrorCode::kClosed;
 }
 
-}  // namespace
-
 Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& config, const state::TenantConfig& tenant,
                                                 const state::TimelineConfig& timeline) {
   const TenantTimelineId id{tenant.id, timeline.id};
@@ -176,42 +203,58 @@ Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& conf
   return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
 }
 
-Status finish_creation(state::Cluster& cluster, const TenantId& tenant_id, const TimelineId& timeline_id) {
-  state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id);
-  state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(timeline_id);
-  if (timeline == nullptr || !timeline->creation) return {};
-  if (timeline->ancestor_id) HELIUM_TRY(finish_creation(cluster, tenant_id, *timeline->ancestor_id));
-  const Result<PageserverTimeline> created = create_at_pageserver(cluster.config, *tenant, *timeline);
-  if (!created) {
-    if (is_definite_rejection(created.error())) {
-      std::erase_if(tenant->timelines, [&](const state::TimelineConfig& each) { return each.id == timeline_id; });
-      if (tenant->timelines.empty()) cluster.config.remove_tenant(tenant_id);
-      HELIUM_TRY(cluster.store());
-      return fail(created.error());
-    }
-    Error error = created.error();
-    if (!error.hint.empty()) error.hint += ' ';
-    error.hint += fmt::format("Branch '{}' stays unfinished. Run 'helium start' to finish it.", timeline->branch_name);
-    return fail(std::move(error));
-  }
-  timeline->start_lsn = created->start_lsn;
-  if (!timeline->ancestor_id) {
-    timeline->system_id = created->system_id;
-    HELIUM_TRY(create_at_safekeepers(cluster, tenant_id, *timeline));
-  }
-  timeline->creation.reset();
-  return cluster.store();
+// Creates the timeline on a member that has not confirmed it.
+Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& id, uint64_t member) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
+  HELIUM_TRY(cluster.refresh());
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline == nullptr || !is_member(*timeline, member) || has_confirmed(*timeline, member)) return {};
+  HELIUM_TRY(create_on_safekeeper(cluster.config, member, id.tenant, *timeline));
+  return store_confirmations(cluster, id, {member});
+}
+
+}  // namespace
+
+Result<std::set<std::string>> promote_at_pageserver(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  const state::WaitNotice notice("the pageserver and the object store");
+  const auto response = call_pageserver(config, "PUT", timeline_path(id) + "/promote", nullptr, kBulkTimeout);
+  if (!response) return fail(add_hint(response.error(), "The promotion may have started. Run the command again."));
+  return response->value("branches", std::set<std::string>());
+}
+
+Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id) {
+  HELIUM_ASSIGN(const state::WorkLock lock,
+                state::lock_timeline_list(cluster, id.tenant, state::WorkLock::Mode::kShared));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TimelineConfig* timeline, find_recorded_timeline(cluster.config, id));
+  if (!timeline->creation) return timeline->start_lsn;
+  HELIUM_ASSIGN(const PageserverTimeline created,
+                create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
+  if (timeline->ancestor_id) return created.start_lsn;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::TimelineConfig * root, find_recorded_timeline(config, id));
+    root->start_lsn = created.start_lsn;
+    root->system_id = created.system_id;
+    if (root->members.empty()) root->members = config.active_safekeepers();
+    return {};
+  }));
+  HELIUM_TRY(create_at_safekeepers(cluster, id));
+  return created.start_lsn;
 }
 
 Status finish_deletions(state::Cluster& cluster) {
-  state::ClusterConfig& config = cluster.config;
-  if (config.deletions.empty()) return {};
+  HELIUM_TRY(cluster.refresh());
+  const state::ClusterConfig& config = cluster.config;
+  std::vector<TenantTimelineId> deletions = config.deletions;
+  if (deletions.empty()) return {};
+  // Wait for requests that still create one of these timelines on a safekeeper. No further one can begin.
+  for (const TenantTimelineId& id : deletions) HELIUM_TRY(state::lock_timeline(cluster, id.timeline));
   bool all_notified = true;
   for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
     const auto delete_succeeded = [&](const TenantTimelineId& id) {
       return delete_on_safekeeper(config, safekeeper.id, id).has_value();
     };
-    if (safekeeper.role == state::SafekeeperRole::kRetired || std::ranges::all_of(config.deletions, delete_succeeded))
+    if (safekeeper.role == state::SafekeeperRole::kRetired || std::ranges::all_of(deletions, delete_succeeded))
       continue;
     print_progress("safekeeper {} does not respond, so it keeps the WAL of deleted branches until it is started",
                    safekeeper.id);
@@ -220,58 +263,31 @@ Status finish_deletions(state::Cluster& cluster) {
   if (!all_notified) return {};
   // Repeat the deletion on the pageserver, which also removes the WAL that safekeepers have uploaded to the object
   // store since the first deletion.
-  std::erase_if(config.deletions, [&](const TenantTimelineId& id) {
+  std::erase_if(deletions, [&](const TenantTimelineId& id) {
     const auto deleted =
         call_pageserver(config, "DELETE", config.find_tenant(id.tenant) ? timeline_path(id) : tenant_path(id.tenant));
-    return deleted || is_definite_rejection(deleted.error());
+    return !deleted && !is_definite_rejection(deleted.error());
   });
-  return cluster.store();
-}
-
-Status finish_all_creations(state::Cluster& cluster) {
-  const auto is_unfinished = [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); };
-  const auto any = [&] {
-    return std::ranges::any_of(cluster.config.tenants, [&](const state::TenantConfig& tenant) {
-      return std::ranges::any_of(tenant.timelines, is_unfinished);
-    });
-  };
-  if (!any()) return {};
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  std::vector<TenantTimelineId> unfinished;
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      if (is_unfinished(timeline)) unfinished.push_back({tenant.id, timeline.id});
-    }
-  }
-  Status first;
-  for (const TenantTimelineId& id : unfinished) {
-    print_line("Finishing the creation of timeline {} of tenant {}, which was interrupted ...", to_string(id.timeline),
-               to_string(id.tenant));
-    keep_first_error(first, finish_creation(cluster, id.tenant, id.timeline));
-  }
-  return first;
+  return cluster.update([&](state::ClusterConfig& current) -> Status {
+    for (const TenantTimelineId& id : deletions) std::erase(current.deletions, id);
+    return {};
+  });
 }
 
 Status create_missed_timelines(state::Cluster& cluster, uint64_t safekeeper_id) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
   Status first = finish_deletions(cluster);
-  for (state::TenantConfig& tenant : cluster.config.tenants) {
-    for (state::TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.creation || !is_member(timeline, safekeeper_id) || has_confirmed(timeline, safekeeper_id)) continue;
-      const Status created = create_on_safekeeper(cluster.config, safekeeper_id, tenant.id, timeline);
-      if (created) {
-        // Save the confirmation immediately. If it were lost and the safekeeper then lost its disk, the safekeeper
-        // would get an empty timeline again, and vote as if it had never acknowledged anything.
-        timeline.confirmed_by.push_back(safekeeper_id);
-        HELIUM_TRY(cluster.store());
-        continue;
-      }
-      keep_first_error(first, created);
-      // Any error other than a rejection suggests that the safekeeper is unreachable, so skip the remaining timelines.
-      if (!is_definite_rejection(created.error())) return first;
+  std::vector<TenantTimelineId> missed;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      if (!timeline.creation && is_member(timeline, safekeeper_id) && !has_confirmed(timeline, safekeeper_id))
+        missed.push_back({tenant.id, timeline.id});
     }
+  }
+  for (const TenantTimelineId& id : missed) {
+    const Status created = create_missed_timeline(cluster, id, safekeeper_id);
+    keep_first_error(first, created);
+    // Any error other than a rejection suggests that the safekeeper is unreachable, so skip the remaining timelines.
+    if (!created && !is_definite_rejection(created.error())) break;
   }
   return first;
 }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <string>
+#include <set>
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
@@ -30,26 +31,24 @@ Status check_new_branch_name(const state::TenantConfig& tenant, const std::strin
 // Returns the addresses of the safekeepers that have the timeline's WAL.
 std::vector<HostPort> wal_addresses(const state::ClusterConfig& config, const state::TimelineConfig& timeline);
 
+// Makes a timeline independent of its ancestor. Returns the ids of the children that it has afterwards. It is safe to
+// repeat, and then returns quickly.
+Result<std::set<std::string>> promote_at_pageserver(const state::ClusterConfig& config, const TenantTimelineId& id);
+
+// The caller of the following functions must not hold the cluster lock. They reload the cluster, which invalidates
+// references into its configuration.
+
 // Creates a timeline on each member that has not confirmed it yet, and records the confirmations. A member that has
 // confirmed never gets the request again. The first call makes the cluster's active safekeepers the members. Returns
 // kUnavailable if no majority has confirmed.
-// The caller must hold the cluster lock, and `timeline` must be part of the cluster's configuration, which this
-// function saves.
-Status create_at_safekeepers(state::Cluster& cluster, const TenantId& tenant, state::TimelineConfig& timeline);
+Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id);
 
-// Creates a timeline on the storage daemons, or resumes an interrupted creation. The timeline must already be in the
-// configuration with its `creation` field set. Does nothing for a finished timeline.
-// If the pageserver rejects the timeline, it is removed from the configuration. After any other error it stays, and the
-// next command that needs it retries. The caller must hold the cluster lock. The function saves the configuration.
-Status finish_creation(state::Cluster& cluster, const TenantId& tenant, const TimelineId& timeline);
-// Performs the pageserver step of finish_creation(). It does not change the configuration and needs no lock.
-Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& config, const state::TenantConfig& tenant,
-                                                const state::TimelineConfig& timeline);
-// Finishes all interrupted creations and prints its progress. Takes the cluster lock.
-Status finish_all_creations(state::Cluster& cluster);
+// Creates a timeline whose `creation` field is set at the pageserver, and a root timeline at the safekeepers too.
+// Returns its start LSN. It is safe to repeat, and leaves it to the caller to clear `creation`.
+Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id);
 
 // Deletes the timelines listed in ClusterConfig::deletions on all safekeepers. They stay in that list while a
-// safekeeper does not respond. The caller must hold the cluster lock.
+// safekeeper does not respond.
 Status finish_deletions(state::Cluster& cluster);
 
 // Sends a safekeeper that has just started the timeline creations and deletions that it missed. Continues after a

@@ -84,13 +84,20 @@ Status check_may_start(const state::TenantConfig& tenant, const state::TimelineC
     return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
                          "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};
-  return fail(kObjectLocked, fmt::format("branch '{}' is being restored", timeline.branch_name),
-              "Try again when the restore has finished.");
+  return fail(kObjectLocked, fmt::format("branch '{}' is being restored or deleted", timeline.branch_name),
+              "Try again when that has finished.");
 }
 
 Status check_unprotected(const state::TimelineConfig& timeline) {
   if (!timeline.branch.is_protected) return {};
   return refuse_branch(timeline, "is protected", "Set its 'protected' field to false through the API first.");
+}
+
+Status check_not_moving(const state::TenantConfig& tenant) {
+  if (!tenant.moving_to) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("tenant {} is moving to another pageserver", to_string(tenant.id)),
+              fmt::format("Finish the migration with 'helium tenant migrate {} --to {}'.", to_string(tenant.id),
+                          *tenant.moving_to));
 }
 
 Status check_may_have_children(const state::TimelineConfig& timeline) {
@@ -141,6 +148,12 @@ void mark_deleted(state::TenantConfig& tenant, state::TimelineConfig& timeline, 
   if (timeline.branch.is_listed()) timeline.branch.label = timeline.branch_name;
   timeline.branch.deleted = now;
   set_branch_name(tenant, timeline, timeline.branch.id);
+}
+
+void plan_creation(Operation& operation, state::TimelineConfig& timeline) {
+  if (timeline.branch.id.empty()) timeline.branch.id = state::readable_id("br", to_string(timeline.id));
+  lock_branch(operation, timeline.ancestor_id ? "create_branch" : "create_timeline", timeline);
+  operation.steps.push_back({StepKind::kCreateTimeline, timeline.id});
 }
 
 Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot) {
@@ -222,6 +235,33 @@ Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation) 
   tenant.project.deleted = {};
   lock_project(operation, "apply_config");
   return {};
+}
+
+Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation, const TimelineId& only) {
+  for (state::TimelineConfig& timeline : tenant.timelines) {
+    if (only.is_valid() && timeline.id != only) continue;
+    HELIUM_TRY(check_unprotected(timeline));
+    timeline.branch.is_closed = true;
+    if (only.is_valid()) lock_branch(operation, "delete_timeline", timeline);
+  }
+  if (!only.is_valid()) lock_project(operation, "tenant_detach");
+  operation.steps = {{StepKind::kStopEndpoints, only}, {StepKind::kPurge, only}};
+  return {};
+}
+
+std::string parent_name_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  if (!timeline.parent_name.empty()) return timeline.parent_name;
+  const state::TimelineConfig* ancestor = timeline.ancestor_id ? tenant.find_timeline(*timeline.ancestor_id) : nullptr;
+  return (ancestor != nullptr ? *ancestor : timeline).branch_name;
+}
+
+void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, const std::set<std::string>& children) {
+  for (state::TimelineConfig& each : tenant.timelines) {
+    if (each.id != promoted && (each.ancestor_id == promoted || !children.contains(to_string(each.id)))) continue;
+    // Record the original parent before ancestor_id changes, so that `timeline reset` still resets to that parent.
+    each.parent_name = parent_name_of(tenant, each);
+    each.ancestor_id = each.id == promoted ? std::nullopt : std::optional(promoted);
+  }
 }
 
 std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms) {

@@ -17,9 +17,11 @@ const state::TimelineConfig& default_branch(const state::TenantConfig& tenant);
 // none.
 const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline);
 
-// Fails if no endpoint may start on the timeline, because it is deleted, a snapshot, or being restored.
+// Fails if no endpoint may start on the timeline, because it is deleted, a snapshot, or being restored or deleted.
 Status check_may_start(const state::TenantConfig& tenant, const state::TimelineConfig& timeline);
 Status check_unprotected(const state::TimelineConfig& timeline);
+// Fails if the tenant is being moved to another pageserver.
+Status check_not_moving(const state::TenantConfig& tenant);
 // Fails if the branch is deleted or has an expiry time.
 Status check_may_have_children(const state::TimelineConfig& timeline);
 
@@ -36,6 +38,8 @@ struct BranchSpec {
   TimelineId id, ancestor;
   state::PendingCreation creation;
 };
+// Plans the creation of a timeline whose record, with its `creation` field, is already in the tenant.
+void plan_creation(Operation& operation, state::TimelineConfig& timeline);
 // Plans the creation of a branch or snapshot. The new timeline is appended to the tenant, with its branch id as its
 // name.
 Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot = false);
@@ -52,6 +56,15 @@ Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::T
 Status plan_recovery(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline);
 Status plan_project_deletion(state::TenantConfig& tenant, Operation& operation, state::Instant now);
 Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation);
+// Plans a deletion without a recovery period, of a timeline or, if `only` is unset, of the whole project. The names
+// stay in use until the data is deleted. If the pageserver rejects the deletion, everything stays. The operation must
+// be a command's.
+Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation, const TimelineId& only);
+
+// Returns the name of the branch that `timeline` was created from, or its own name if it has no parent.
+std::string parent_name_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline);
+// Records that the pageserver has promoted a timeline, whose children now have the ids `children`.
+void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, const std::set<std::string>& children);
 
 // An expiry or purge that has become due.
 struct ExpiryTask {

@@ -48,7 +48,7 @@ void log_job_failure(const Status& status) {
 Status finish_purges(state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   if (clients::reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
-  return cluster.update([&](state::ClusterConfig&) { return clients::finish_deletions(cluster); });
+  return clients::finish_deletions(cluster);
 }
 
 // Saves the catalogs, so that a crash loses at most a minute of role changes made in SQL.

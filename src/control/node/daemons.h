@@ -53,7 +53,7 @@ bool has_crashed(const Daemon& daemon);
 // with `is_optional` is stored there and does not fail the call.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error = nullptr);
 
-// Starts a new process that takes over the ports of the running daemon. The caller must hold the cluster lock.
+// Starts a new process that takes over the ports of the running daemon. The caller must hold lock_daemons().
 Status replace_daemon(Daemon daemon);
 
 // Stops the daemons that are running. kFast sends SIGTERM and never escalates to SIGKILL. If a daemon takes too long,

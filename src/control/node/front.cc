@@ -53,7 +53,8 @@ std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
 Status move_taken_front_ports(state::Cluster& cluster) {
   state::ClusterConfig& config = cluster.config;
   for (const Daemon& daemon : front_daemons(cluster)) {
-    state::FrontPorts& front = daemon.name == "control" ? config.control.listen : config.proxy.listen;
+    state::FrontPorts& stored = daemon.name == "control" ? config.control.listen : config.proxy.listen;
+    state::FrontPorts front = stored;
     const auto is_taken = [&](uint16_t port) {
       return state::port_owner(config, port) || !process::is_port_free({config.host, port});
     };
@@ -65,7 +66,10 @@ Status move_taken_front_ports(state::Cluster& cluster) {
     }
     if (front.port == before) continue;
     print_line("the ports of {} are taken; using port {} instead of {}", daemon.name, front.port, before);
-    HELIUM_TRY(cluster.store());
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
+      stored = front;
+      return {};
+    }));
   }
   return {};
 }

@@ -18,13 +18,16 @@
 #include "common/process/process.h"
 #include "control/state/state_store.h"
 #include "common/io/fd.h"
+#include "common/base/threads/blocking_check.h"
 
 namespace helium::state {
 
 // Holds the cluster lock. Other processes poll the file lock, and other threads of this process block on the mutex.
+// All projects share this lock, so its holder only reads and writes local state. Slow work needs a WorkLock instead.
 struct ClusterLock {
   std::unique_lock<std::timed_mutex> thread_lock;
   Fd file;
+  NoBlockingScope no_blocking = {};
 };
 
 class Cluster {

@@ -5,6 +5,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/base/output.h"
+#include "common/base/threads/blocking_check.h"
 
 namespace helium::state {
 namespace {
@@ -14,6 +15,7 @@ thread_local bool has_notice = false;
 }  // namespace
 
 WaitNotice::WaitNotice(std::string what) {
+  check_may_block("began slow work");
   if (output_to_log || has_notice) return;
   Result<std::thread> started = start_thread([this, what = std::move(what)] {
     MutexLock lock(mutex_);

@@ -25,6 +25,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[3]
 # Tests restart an endpoint to make it read from storage, so all starts are cold. Tests of warm starts use the fixture
 # `warm`.
 os.environ.setdefault("HELIUM_COLD", "1")
+# Every program aborts if it waits for the network, a child process or another lock while it holds the cluster lock.
+os.environ["HELIUM_CHECK_BLOCKING"] = "1"
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
 USER = "cloud_admin"

@@ -145,6 +145,7 @@ void restore_branch(Call& call) {
   if (&from == &call.branch() && !lsn && !time)
     lsn.reject("or source_timestamp is required to restore a branch from its own history");
   const BranchSource source = choose_source(call, from, lsn, time);
+  or_throw(control::store_current_catalog(call.cluster, {call.project().id, call.branch().id}));
   // Wait longer than usual for the restore to finish before responding. Otherwise a client that does not poll the
   // operation could go on to write to the timeline that is being replaced.
   call.timeout = std::chrono::seconds(8);

@@ -6,6 +6,7 @@
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/http/client.h"
+#include "control/state/work_lock.h"
 
 namespace helium::api {
 namespace {
@@ -16,6 +17,21 @@ control::Endpoint lock_endpoint(Call& call, control::Operation& operation, const
   operation.holds = {operation.endpoint_id = endpoint.id()};
   operation.shares = {operation.branch_id = endpoint.branch_id};
   return endpoint;
+}
+
+// Starts PostgreSQL with the endpoint's settings as a trial, and throws if it rejects them.
+void try_settings(Call& call, control::Endpoint endpoint) {
+  // Each trial allocates PostgreSQL's shared memory, so a project runs only one at a time.
+  const state::WorkLock lock =
+      or_throw(state::WorkLock::acquire(call.cluster, "the settings of tenant " + to_string(endpoint.tenant)));
+  std::tie(endpoint.pg_port, endpoint.http_port) = or_throw(control::choose_endpoint_ports(call.cluster));
+  const Status checked = control::make_public(control::check_endpoint_settings(call.cluster, endpoint));
+  // make_public() leaves the error as kInvalid if PostgreSQL's message contains a path, which API callers must not see.
+  // Give them a generic message that at least names pg_settings as the cause.
+  if (!checked && checked.error().code == ErrorCode::kInvalid)
+    throw Error{control::kInvalidRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
+  or_throw(checked);
+  call.accepted_settings.push_back(std::move(endpoint));
 }
 
 void read_endpoint_fields(Call& call, const Input& input, control::Endpoint& endpoint) {
@@ -112,7 +128,7 @@ bool is_api_setting(std::string_view name) {
           std::ranges::count(kExactNames, name) > 0);
 }
 
-void check_settings(const Call& call, control::Endpoint endpoint) {
+void check_settings(Call& call, control::Endpoint endpoint) {
   // Reject settings that need too much shared memory first, because check_endpoint_settings() runs PostgreSQL, which
   // would allocate it. The limit is a quarter of the machine's memory, or what the endpoint's current settings need if
   // that is more.
@@ -125,13 +141,11 @@ void check_settings(const Call& call, control::Endpoint endpoint) {
                    "pg_settings need more shared memory than one endpoint may have on this server",
                    "Lower shared_buffers, max_connections or max_locks_per_transaction.");
   }
-  std::tie(endpoint.pg_port, endpoint.http_port) = or_throw(control::choose_endpoint_ports(call.cluster));
-  const Status checked = control::make_public(control::check_endpoint_settings(call.cluster, endpoint));
-  // make_public() leaves the error as kInvalid if PostgreSQL's message contains a path, which API callers must not see.
-  // Give them a generic message that at least names pg_settings as the cause.
-  if (!checked && checked.error().code == ErrorCode::kInvalid)
-    throw Error{control::kInvalidRequest, "PostgreSQL does not accept these pg_settings", checked.error().full_text()};
-  or_throw(checked);
+  const auto has_same_settings = [&](const control::Endpoint& each) {
+    return each.settings == endpoint.settings && each.mode == endpoint.mode && each.pg_version == endpoint.pg_version;
+  };
+  if (std::ranges::none_of(call.accepted_settings, has_same_settings))
+    throw SlowCheckNeeded{[&call, endpoint] { try_settings(call, endpoint); }};
 }
 
 void read_endpoint_options(const Input& input, const Input& pg_settings, control::Endpoint& endpoint) {

@@ -43,7 +43,7 @@ void read_project_settings(const Input& input, json& settings) {
   }
 }
 
-void change_project(const Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input) {
+void change_project(Call& call, state::TenantConfig& tenant, control::Operation& operation, const Input& input) {
   state::Project& project = tenant.project;
   if (input["name"]) or_throw(control::make_public(state::check_label("project", project.name = input["name"].text())));
   json stored = stored_settings(project);

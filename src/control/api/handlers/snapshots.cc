@@ -69,11 +69,18 @@ std::string backup_branch_name(const state::TimelineConfig& target, state::Insta
   return target.branch_name + "_old_" + rfc3339(now.at);
 }
 
+// Stores the passwords that the branch has now, if it exists, so that a restore can keep them.
+void store_current_passwords(Call& call, std::string branch_id) {
+  if (const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), branch_id))
+    or_throw(control::store_current_catalog(call.cluster, {call.project().id, timeline->id}));
+}
+
 void restore_snapshot(Call& call) {
   const state::TimelineConfig& snapshot = find_snapshot(call, call.path["snapshot"]);
   const std::string target_id = call.body["target_branch_id"].text(snapshot.branch.source_branch_id);
   const Input none(nullptr, ""), name = call.body["name"] ? call.body["name"] : call.query["name"];
   const BranchSource source = choose_source(call, snapshot, none, none);
+  store_current_passwords(call, target_id);
   call.submit([&](control::Operation& operation, state::Instant now) {
     if (call.body["finalize_restore"].flag()) {
       const state::TimelineConfig target = call.branch(target_id);
@@ -99,6 +106,8 @@ void restore_snapshot(Call& call) {
 }
 
 void finalize_restore(Call& call) {
+  store_current_passwords(call, call.branch().branch.id);
+  store_current_passwords(call, call.branch().branch.source_branch_id);
   call.submit([&](control::Operation& operation, state::Instant now) {
     state::TimelineConfig& restored = call.branch();
     if (restored.branch.source_branch_id.empty())
@@ -110,7 +119,8 @@ void finalize_restore(Call& call) {
     or_throw(control::make_public(
         control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now)))));
     restored.branch.expires_at = 0;
-    const control::Catalog catalog = or_throw(control::observe_catalog(call.cluster, {call.project().id, restored.id}));
+    const control::Catalog catalog =
+        or_throw(control::last_known_catalog(call.cluster, {call.project().id, restored.id}));
     or_throw(control::inherit_catalog(call.cluster, call.project(), restored, catalog, target.id));
   });
 }

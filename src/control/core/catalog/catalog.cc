@@ -143,11 +143,11 @@ Status replace_protected_password(const state::Cluster& cluster, const state::Te
   return {};
 }
 
-// Returns the current catalog of the timeline that a restore replaces. Also stages it for the next store(), because the
-// timeline loses its endpoint and cannot be queried again.
+// Returns the last known catalog of the timeline that a restore replaces. Also stages it for the next store(), because
+// the timeline loses its endpoint and cannot be queried again.
 Result<Catalog> observe_replaced(state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, id.timeline));
-  HELIUM_ASSIGN(Catalog observed, observe_catalog(cluster, id));
+  HELIUM_ASSIGN(Catalog observed, last_known_catalog(cluster, id));
   state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline != nullptr && !stored.roles.empty() && observed != stored)
     stage_catalog(cluster, id.tenant, *timeline, observed);
@@ -212,12 +212,23 @@ Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimel
   return merge_saved_catalog(cluster, *primary, known);
 }
 
+Result<Catalog> last_known_catalog(const state::Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
+  const std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  const Endpoint* primary = primary_among(endpoints, id.timeline);
+  return primary == nullptr || has_pending_changes(known) ? known : merge_saved_catalog(cluster, *primary, known);
+}
+
+Status store_current_catalog(state::Cluster& cluster, TenantTimelineId id) {
+  HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, id.timeline));
+  HELIUM_ASSIGN(const Catalog observed, observe_catalog(cluster, id));
+  return store_catalog(cluster, {.tenant = id.tenant, .timeline = id.timeline}, known, observed, /*is_change=*/false);
+}
+
 Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint) {
   if (!endpoint.is_primary()) return {};
   HELIUM_ASSIGN(const Catalog known, load_catalog(cluster, endpoint.timeline));
-  if (known.roles.empty()) return {};
-  HELIUM_ASSIGN(const Catalog observed, observe_catalog(cluster, {endpoint.tenant, endpoint.timeline}));
-  return store_catalog(cluster, endpoint, known, observed, /*is_change=*/false);
+  return known.roles.empty() ? Status() : store_current_catalog(cluster, {endpoint.tenant, endpoint.timeline});
 }
 
 bool has_unseen_verifier(const Catalog& catalog) {

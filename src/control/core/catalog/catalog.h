@@ -62,6 +62,10 @@ Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& ti
 // Returns the stored catalog, updated from the timeline's primary if it is running, or else from the copy that the
 // primary saved when it suspended. Does not wake the endpoint, store anything, or take the cluster lock.
 Result<Catalog> observe_catalog(const state::Cluster& cluster, const TenantTimelineId& id);
+// Like observe_catalog(), but does not query a running primary, so it may be called under the cluster lock.
+Result<Catalog> last_known_catalog(const state::Cluster& cluster, const TenantTimelineId& id);
+// Stores what observe_catalog() returns. Takes the cluster lock, and may reload the cluster.
+Status store_current_catalog(state::Cluster& cluster, TenantTimelineId id);
 // Stores what observe_catalog() returns for the timeline of a primary, so that a later restore knows of passwords that
 // SQL has changed. Does nothing for other endpoints, or if the API knows of no role there. Takes the cluster's lock.
 Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint);
@@ -83,7 +87,7 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 // Derives the catalog of `child` from its ancestor's `catalog`, and adds it to the next commit. The child gets the
 // ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
 // valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
-// keeps_password() allows it.
+// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt);
 

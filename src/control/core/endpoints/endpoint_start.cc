@@ -1,6 +1,7 @@
 #include "control/core/endpoints/endpoint_start.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "control/state/branch_records.h"
 #include "common/base/output.h"
@@ -22,21 +23,21 @@ constexpr Timeout kEndpointFastStopTimeout = std::chrono::seconds(60);
 constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(10);
 constexpr Timeout kFencedExitTimeout = std::chrono::seconds(10);
 
-// Ensures that the endpoint's timeline exists at the pageserver and, unless the endpoint is static, at the safekeepers.
-// The caller must hold the cluster lock.
+// Ensures that the endpoint's timeline exists at the safekeepers, unless the endpoint is static.
 Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
   if (endpoint.is_primary()) HELIUM_TRY(clients::check_safekeeper_majority(cluster.config));
-  HELIUM_TRY(clients::finish_creation(cluster, endpoint.tenant, endpoint.timeline));
-  state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
-  state::TimelineConfig* timeline = tenant == nullptr ? nullptr : tenant->find_timeline(endpoint.timeline);
+  const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr) {
     return fail(ErrorCode::kNotFound,
                 fmt::format("endpoint '{}' belongs to timeline {}, which does not exist in this cluster", endpoint.name,
                             to_string(endpoint.timeline)),
                 fmt::format("Run 'helium endpoint stop {} --destroy', then create the endpoint again.", endpoint.name));
   }
-  return endpoint.mode == EndpointMode::kStatic ? Status()
-                                                : clients::create_at_safekeepers(cluster, tenant->id, *timeline);
+  if (timeline->creation)
+    return fail(kObjectLocked, fmt::format("branch '{}' is still being created", endpoint.branch_name),
+                "Try again when its creation has finished.");
+  return endpoint.mode == EndpointMode::kStatic ? Status() : clients::create_at_safekeepers(cluster, id);
 }
 
 // Refuses to start an endpoint on state that was restored from an older copy (docs/concepts/restored-state.md).
@@ -152,12 +153,13 @@ void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<Ru
 
 // Sets the autostart flag after a takeover, unless the endpoint was stopped in the meantime. Reloads the registration,
 // which may have changed too.
-Status set_autostart_if_running(state::Cluster& cluster, const std::string& name, const ClusterIdentity& storage) {
+Status set_autostart_if_running(state::Cluster& cluster, const Endpoint& started, const ClusterIdentity& storage) {
+  HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, started.timeline));
+  if (!find_compute(cluster, started)) return {};
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  Result<Endpoint> endpoint = load_endpoint(cluster, name);
-  if (!endpoint || !find_compute(cluster, *endpoint)) return {};
-  return set_autostart(cluster, *endpoint, storage);
+  Result<Endpoint> endpoint = load_endpoint(cluster, started.name);
+  return endpoint ? set_autostart(cluster, *endpoint, storage) : Status();
 }
 
 std::vector<std::string> agent_flags(CacheStartOptions cache_options) {
@@ -180,9 +182,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
     std::vector<pid_t> primary_agents;
     ClusterIdentity storage;
     {
-      HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-      HELIUM_TRY(cluster.load());
-      HELIUM_ASSIGN(endpoint, load_endpoint(cluster, name));
+      HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
+      endpoint = lock.endpoint;
       HELIUM_TRY(check_may_start(cluster, endpoint));
       if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
         print_line("endpoint {} is already running, pid: {}", name, *pid);
@@ -206,11 +207,9 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
                      to_string(endpoint.timeline));
         HELIUM_TRY(prepare_timeline(cluster, endpoint));
         HELIUM_TRY(check_state_is_current(cluster, endpoint));
-        HELIUM_TRY(acquire_ports(cluster, endpoint));
-        free_space_for_launch(cluster, endpoint);
         takes_over |= !primaries.empty();
         // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
-        HELIUM_TRY(takes_over ? store_endpoint(cluster, endpoint, storage) : set_autostart(cluster, endpoint, storage));
+        HELIUM_TRY(register_launch(cluster, endpoint, storage, /*sets_autostart=*/!takes_over));
         attempted = endpoint;
         HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
         const bool has_running_primary = std::ranges::any_of(
@@ -227,7 +226,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
     if (ready) kill_replaced_primaries(cluster, primaries, primary_agents);
     if (ready || has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, primaries);
     if (ready) {
-      if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, name, storage));
+      if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, storage));
       if (endpoint.is_primary() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
       print_line("Starting postgres at '{}'", connection_string(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
@@ -259,6 +258,41 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
 bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint) {
   const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   return timeline != nullptr && timeline->awaits_catalog && endpoint.mode != EndpointMode::kStatic;
+}
+
+Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kShared));
+  HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
+  while (true) {  // Repeat if a restore has moved the endpoint to another timeline.
+    const TimelineId locked = endpoint.timeline;
+    HELIUM_ASSIGN(state::WorkLock timeline, state::lock_timeline(cluster, locked));
+    HELIUM_TRY(cluster.refresh());
+    HELIUM_ASSIGN(endpoint, load_endpoint(cluster, name));
+    if (endpoint.timeline == locked) return LaunchLock{std::move(launches), std::move(timeline), std::move(endpoint)};
+  }
+}
+
+Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
+                       bool sets_autostart) {
+  Endpoint with_free_ports = endpoint;
+  HELIUM_TRY(acquire_ports(cluster, with_free_ports));
+  free_space_for_launch(cluster, endpoint);
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  HELIUM_ASSIGN(Endpoint current, load_endpoint(cluster, endpoint.name));
+  HELIUM_TRY(check_may_start(cluster, current));
+  if (current.timeline != endpoint.timeline)
+    return fail(kObjectLocked, fmt::format("branch '{}' was restored during the start", current.branch_name),
+                "Try again.");
+  if (with_free_ports != endpoint) {
+    current.pg_port = with_free_ports.pg_port;
+    current.http_port = with_free_ports.http_port;
+    if (!check_ports_unused(cluster, current)) {  // Another endpoint has just been given the same ports.
+      HELIUM_ASSIGN(std::tie(current.pg_port, current.http_port), choose_endpoint_ports(cluster));
+    }
+  }
+  endpoint = std::move(current);
+  return sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage);
 }
 
 Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
@@ -294,8 +328,9 @@ Status stop_compute(const state::Cluster& cluster, const std::string& name, node
 }
 
 void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint) {
-  const Result<state::ClusterLock> lock = cluster.take_lock();
-  if (!lock || !cluster.load() || find_compute(cluster, endpoint)) return;
+  const Result<state::WorkLock> launches = state::lock_launches(cluster, state::WorkLock::Mode::kShared);
+  const Result<state::WorkLock> timeline = state::lock_timeline(cluster, endpoint.timeline);
+  if (!launches || !timeline || !cluster.load() || find_compute(cluster, endpoint)) return;
   const Result<ClusterIdentity> storage = clients::check_pageserver(cluster.config, endpoint.tenant);
   if (!storage) return;
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
@@ -309,7 +344,7 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
       if (!stop_compute(cluster, other.name, node::StopMode::kImmediate)) continue;
     }
     // Rewrite the previous primary's endpoint.json, because safekeepers may have been replaced since its last start.
-    const Status stored = store_endpoint(cluster, other, *storage);
+    const Status stored = register_launch(cluster, other, *storage, /*sets_autostart=*/false);
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
     print_line("{}", launched ? fmt::format("Endpoint '{}' was restarted", other.name) : launched.error().full_text());
   }

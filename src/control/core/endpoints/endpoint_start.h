@@ -4,6 +4,7 @@
 
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/error_codes.h"
+#include "control/state/work_lock.h"
 
 namespace helium::control {
 
@@ -22,6 +23,21 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint);
 // applied in PostgreSQL yet. Always false for a static endpoint.
 bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint);
 
+// The locks under which a compute is launched, and the endpoint as it was loaded under them. A launch checks under
+// these locks that the endpoint may start. So whoever has stored that it may not, and then takes the timeline's lock,
+// finds every compute that will ever run.
+struct LaunchLock {
+  state::WorkLock launches, timeline;
+  Endpoint endpoint;
+};
+// Takes the locks, and reloads the cluster. The caller must not hold the cluster lock.
+Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& name);
+// Chooses the endpoint's ports and stores its registration with the current addresses of storage. Fails if the endpoint
+// may no longer start. With `sets_autostart`, the endpoint becomes the one that 'helium start' starts on its branch.
+// The caller must hold a LaunchLock. Reloads the cluster and `endpoint`.
+Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
+                       bool sets_autostart);
+
 // Starts the endpoint unless it is running, and waits until it accepts connections. `if_in_use` selects what happens
 // if another endpoint serves the branch. Returns kHistoryConflict if the cluster's state was restored from an older
 // copy.
@@ -33,7 +49,8 @@ Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& 
 // Call this after `endpoint` failed to start. Restarts the branch's previous primary if that attempt ended it or made a
 // safekeeper reject its WAL. Does nothing if storage is stopped or another endpoint now serves the branch.
 void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint);
-// Removes the directory of a stopped endpoint and prints a message. The caller must hold the cluster lock.
+// Removes the directory of a stopped endpoint and prints a message. The caller must hold the lock of the endpoint's
+// timeline and the cluster lock.
 Status destroy_endpoint(const state::Cluster& cluster, const std::string& name);
 // Stops the endpoint's agent, if it is running, and waits for it to exit. Returns kUncleanStop if a fast stop lost the
 // unlogged tables. The endpoint is stopped in that case too.

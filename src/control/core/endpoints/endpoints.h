@@ -128,7 +128,7 @@ Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint&
 // Returns the JSON response of the agent's /v1/status.
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends a running agent the address of its tenant's pageserver, and that of the migration target if there is one. The
-// caller must hold the cluster lock.
+// caller must hold the tenant's lock_placement().
 Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint);
 // Sends the endpoint's suspend timeout to its agent, if one is running.
 Status send_suspend_timeout(const state::Cluster& cluster, const Endpoint& endpoint);

@@ -63,11 +63,10 @@ bool kill_hung_agent(const Endpoint& endpoint, const process::DaemonFiles& files
 
 Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
                           const HeartbeatWatch::Heartbeat& heartbeat) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(Endpoint endpoint, load_endpoint(cluster, name));
+  HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
+  Endpoint endpoint = lock.endpoint;
   const process::DaemonFiles files = cluster.endpoint_files(name);
-  // The agent may have recovered or exited while this thread waited for the cluster lock.
+  // The agent may have recovered or exited while this thread waited for the locks.
   if (read_heartbeat(files) != heartbeat) return {};
   const bool was_stopping = has_pending_stop(heartbeat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", heartbeat.pid}});
@@ -75,11 +74,9 @@ Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
   if (was_stopping || !endpoint.autostart || !check_may_start(cluster, endpoint)) return {};
   // A new agent would win an election, and so take the branch back from an endpoint that has replaced this one.
   if (std::ranges::any_of(conflicting_primaries(cluster, endpoint), &RunningPrimary::is_serving)) return {};
-  HELIUM_TRY(acquire_ports(cluster, endpoint));
-  free_space_for_launch(cluster, endpoint);
   const ClusterIdentity storage =
       clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
-  HELIUM_TRY(store_endpoint(cluster, endpoint, storage));
+  HELIUM_TRY(register_launch(cluster, endpoint, storage, /*sets_autostart=*/false));
   HELIUM_ASSIGN(const LaunchedCompute launched, launch_compute(cluster, endpoint, false));
   log::info("started a new agent in place of the hung one", {{"endpoint", name}, {"pid", launched.pid}});
   return {};

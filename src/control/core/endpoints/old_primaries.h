@@ -9,10 +9,10 @@
 namespace helium::control {
 
 // Creates the lock file of the endpoint's timeline and adds it to the agent's arguments. Does nothing for a read-only
-// endpoint. Call under the cluster's lock.
+// endpoint. Call it under the timeline's WorkLock.
 void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);
 
-// Removes the lock file if `destroyed` was the last endpoint of its timeline. Call under the cluster's lock.
+// Removes the lock file if `destroyed` was the last endpoint of its timeline. Call it under the timeline's WorkLock.
 void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& destroyed);
 
 // Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped.

@@ -83,6 +83,8 @@ Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoi
     if (!endpoint.is_point_in_time) continue;
     const NamedLock named_lock("keep " + endpoint.name, Timeout(0));
     if (!named_lock || find_compute(cluster, endpoint)) continue;
+    const Result<state::WorkLock> timeline_lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
+    if (!timeline_lock || find_compute(cluster, endpoint)) continue;
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));

@@ -2,6 +2,7 @@
 
 #include <csignal>
 #include <thread>
+#include <set>
 
 #include "common/base/failpoint.h"
 #include "control/core/catalog/catalog.h"
@@ -15,6 +16,8 @@
 #include "control/core/usage.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::control {
 namespace {
@@ -27,23 +30,14 @@ void maybe_crash(std::string_view when, StepKind kind) {
   failpoint.hit(fmt::format("{} {}", when, step_name(kind)));
 }
 
-// Creates the timeline if it is unfinished. The slow request to the pageserver runs without the cluster lock.
-Result<Lsn> ensure_timeline(state::Cluster& cluster, const TenantTimelineId& id) {
-  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (timeline == nullptr || !timeline->creation) return Lsn();
-  HELIUM_ASSIGN(const clients::PageserverTimeline created,
-                clients::create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
-  if (!timeline->ancestor_id)
-    HELIUM_TRY(cluster.update(
-        [&](state::ClusterConfig&) { return clients::finish_creation(cluster, id.tenant, id.timeline); }));
-  return created.start_lsn;
-}
-
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
 // compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
 // branch.
 Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
-  const bool can_commit = endpoints.empty() || clients::check_safekeeper_majority(cluster.config);
+  // Wait for launches that began before the endpoints were closed or disabled.
+  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(state::lock_timeline(cluster, endpoint.timeline));
+  const bool can_commit =
+      running_among(cluster, endpoints).empty() || clients::check_safekeeper_majority(cluster.config);
   if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
   Status stopped = stop_computes(cluster, endpoints, node::StopMode::kImmediate, kSuspendTimeout / 3);
   for (const Endpoint& endpoint : endpoints) {
@@ -53,17 +47,21 @@ Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endp
   return stopped;
 }
 
-// Stops and destroys endpoints. The caller must already have made it impossible to start them.
-Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
-  for (const Endpoint& endpoint : endpoints) (void)save_observed_catalog(cluster, endpoint);
-  HELIUM_TRY(force_stop_computes(cluster, endpoints));
-  for (const Endpoint& endpoint : endpoints) {
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
-    if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
-      HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+// Registers an endpoint as a command has described it. Unlike the API, a command can set every field, also the ports.
+Status put_endpoint_of_command(state::Cluster& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load());
+  const Result<Endpoint> existing = find_endpoint(cluster, requested.name);
+  if (existing && existing->branch_id != requested.branch_id)
+    return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
+  requested.autostart = existing && existing->autostart;
+  // Another endpoint may have been given the same ports since the command chose them.
+  if (!requested.has_fixed_ports && !check_ports_unused(cluster, requested)) {
+    HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
   }
-  return {};
+  HELIUM_TRY(check_ports_unused(cluster, requested));
+  return store_endpoint(cluster, requested);
 }
 
 Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
@@ -99,9 +97,12 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   if (find_compute(cluster, endpoint))
     (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   HELIUM_TRY(force_stop_computes(cluster, {endpoint}));
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  if (!find_compute(cluster, endpoint)) HELIUM_TRY(clear_autostart(cluster, endpoint.name));
+  HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
+  if (!find_compute(cluster, endpoint)) {
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(clear_autostart(cluster, endpoint.name));
+  }
   return check_stopped_cleanly(cluster, running);
 }
 
@@ -161,7 +162,66 @@ Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, cons
   return make_public(std::move(changed));
 }
 
-Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, const Step& step) {
+// Deletes a whole tenant at its pageserver, and at the pageservers that may still have its files.
+Status delete_tenant_data(const state::Cluster& cluster, const TenantId& id, Timeout timeout) {
+  state::ClusterConfig config = cluster.config;
+  state::TenantConfig* tenant = config.find_tenant(id);
+  const std::string path = clients::tenant_path(id);
+  // If an earlier deletion was interrupted during the tenant's migration to another pageserver, that migration can
+  // never finish. So if the source pageserver no longer serves the tenant, treat the migration as finished, which
+  // sends the deletion to the target pageserver. The target rejects it if another pageserver still owns the tenant.
+  if (tenant != nullptr && tenant->moving_to && !clients::call_pageserver(config, "GET", path + "/timeline"))
+    tenant->finish_move();
+  const auto deleted = clients::call_pageserver(config, "DELETE", path, nullptr, timeout);
+  if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
+  if (tenant == nullptr) return {};
+  // Errors are ignored, because a pageserver that misses this request detects the deletion at its next start.
+  for (const uint64_t other : tenant->left_at) {
+    if (clients::check_pageserver(config, other)) (void)clients::call_pageserver(config, other, "DELETE", path);
+  }
+  return {};
+}
+
+// Deletes the data of a timeline or a tenant, and then the endpoints that it still has.
+Status purge(state::Cluster& cluster, const TenantTimelineId& id, Timeout timeout) {
+  {
+    HELIUM_ASSIGN(const state::WorkLock lock,
+                  state::lock_timeline_list(cluster, id.tenant, state::WorkLock::Mode::kShared));
+    HELIUM_TRY(cluster.refresh());
+    if (!id.timeline.is_valid()) {
+      HELIUM_TRY(delete_tenant_data(cluster, id.tenant, timeout));
+    } else {
+      const auto deleted =
+          clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id), nullptr, timeout);
+      if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
+    }
+  }
+  Status removed = remove_endpoints(cluster, endpoints_on(cluster, id));
+  // The data is gone, so the step must be retried whatever the error is.
+  if (!removed && !is_retryable(removed.error())) removed.error().code = ErrorCode::kUnavailable;
+  return removed;
+}
+
+Status set_attached(state::Cluster& cluster, const TenantId& id, bool attached) {
+  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  HELIUM_TRY(check_not_moving(*tenant));
+  const auto done =
+      clients::call_pageserver(cluster.config, "POST", clients::tenant_path(id) + (attached ? "/attach" : "/detach"),
+                               nullptr, clients::kBulkTimeout);
+  return done || (!attached && done.error().code == ErrorCode::kNotFound) ? Status() : fail(done.error());
+}
+
+Status promote(state::Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const std::set<std::string> children, clients::promote_at_pageserver(cluster.config, id));
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    if (state::TenantConfig* tenant = config.find_tenant(id.tenant)) record_promotion(*tenant, id.timeline, children);
+    return {};
+  });
+}
+
+Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, const Step& step, bool is_command) {
   switch (step.kind) {
     case StepKind::kClose:
     case StepKind::kSwap: return {};
@@ -172,17 +232,16 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       return force_stop_computes(cluster, endpoints);
     }
     case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));
-    case StepKind::kPurge: {
-      const auto deleted = clients::call_pageserver(
-          cluster.config, "DELETE",
-          id.timeline.is_valid() ? clients::timeline_path(id) : clients::tenant_path(id.tenant));
-      return deleted || deleted.error().code == ErrorCode::kNotFound ? Status() : fail(deleted.error());
-    }
+    case StepKind::kPurge: return purge(cluster, id, is_command ? clients::kBulkTimeout : clients::kCreateTimeout);
+    case StepKind::kAttach:
+    case StepKind::kDetach: return set_attached(cluster, id.tenant, step.kind == StepKind::kAttach);
+    case StepKind::kPromote: return promote(cluster, id);
     case StepKind::kConfigure:
       HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::tenant_path(id.tenant) + "/config",
                                           nlohmann::json::parse(step.input, nullptr, false)));
       return {};
-    case StepKind::kPutEndpoint: return put_endpoint(cluster, step.input);
+    case StepKind::kPutEndpoint:
+      return is_command ? put_endpoint_of_command(cluster, step.input) : put_endpoint(cluster, step.input);
     default: return perform_at_endpoint(cluster, id.tenant, step);
   }
 }
@@ -199,11 +258,25 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   maybe_crash("before", step.kind);
   Result<Lsn> outcome;
   if (step.kind == StepKind::kCreateTimeline)
-    outcome = ensure_timeline(cluster, id);
-  else
-    HELIUM_TRY(diagnose_outage(cluster.config, id.tenant, perform_plain_step(cluster, id, step)));
-  maybe_crash("after", step.kind);
-  return diagnose_outage(cluster.config, id.tenant, std::move(outcome));
+    outcome = clients::create_in_storage(cluster, id);
+  else if (Status done = perform_plain_step(cluster, id, step, operation.is_command); !done)
+    outcome = fail(std::move(done).error());
+  if (outcome) maybe_crash("after", step.kind);
+  return operation.is_command ? outcome : diagnose_outage(cluster.config, id.tenant, std::move(outcome));
+}
+
+Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  for (const Endpoint& endpoint : endpoints) (void)save_observed_catalog(cluster, endpoint);
+  HELIUM_TRY(force_stop_computes(cluster, endpoints));
+  for (const Endpoint& endpoint : endpoints) {
+    HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
+    HELIUM_TRY(force_stop_computes(cluster, {endpoint}));  // A client may have woken it again.
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load());
+    if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
+      HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+  }
+  return {};
 }
 
 Step put_endpoint_step(const Endpoint& endpoint) {

@@ -10,6 +10,9 @@ namespace helium::control {
 // Performs the operation's next step. Pass the result to apply_step_outcome().
 Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
 
+// Stops and destroys endpoints, also if clients keep waking them.
+Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints);
+
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);
 // Saves the endpoint.json contents of a timeline's endpoints, or of the whole project's if `id` has no timeline, with

@@ -1,5 +1,7 @@
 #include "control/core/operations/engine.h"
 
+#include <thread>
+
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "control/core/documents.h"
@@ -7,12 +9,22 @@
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/quotas.h"
+#include "control/state/work_lock.h"
 
 namespace helium::control {
 namespace {
 
 constexpr const char* kClockKind = "clock";
 constexpr size_t kIdleClustersMax = 32;
+constexpr Timeout kAttemptPollInterval{20};
+
+// Ends an operation whose record was removed together with its tenant. Only the tenant's deletion has then succeeded.
+void conclude_without_tenant(Operation& operation) {
+  operation.has_failed = operation.steps.back().kind != StepKind::kPurge;
+  operation.next_step = operation.steps.size();
+  operation.error =
+      operation.has_failed ? Error{ErrorCode::kNotFound, "the operation's project no longer exists"} : Error();
+}
 
 // Returns the name of the share of worker threads in which the operation runs.
 std::string worker_share(const Operation& operation) {
@@ -73,34 +85,75 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     // anyway.
     if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
     publish_operation(cluster, operation);
-    schedule(operation);
+    if (mode_ == Mode::kBackground) schedule(operation);
   }));
   return operation;
 }
 
 Result<Operation> Engine::await(const state::Cluster& cluster, const Operation& operation, Timeout timeout) {
   if (!operation.is_open()) return operation;
+  if (mode_ == Mode::kCallingThread) {
+    const auto deadline = std::chrono::steady_clock::now() + timeout;
+    for (Operation current = operation;; std::this_thread::sleep_for(retry_backoff(current))) {
+      HELIUM_ASSIGN(current, attempt_on_calling_thread(current));
+      if (!current.is_open() || std::chrono::steady_clock::now() >= deadline) return current;
+    }
+  }
   std::shared_future<Operation> future;
   if (const MutexLock lock(mutex_); jobs_.contains(operation.id)) future = jobs_[operation.id].future;
   if (future.valid() && future.wait_for(timeout) == std::future_status::ready) return future.get();
   return load_operation(cluster, operation.id);
 }
 
+Result<Operation> Engine::attempt(const Operation& operation) {
+  if (!operation.is_open()) return operation;
+  if (mode_ == Mode::kCallingThread) return attempt_on_calling_thread(operation);
+  MutexLock lock(mutex_);
+  const bool is_new = !jobs_.contains(operation.id);
+  const std::shared_future<Operation> future = jobs_[operation.id].future;
+  const uint64_t failed_before = jobs_[operation.id].failed_attempts;
+  lock.unlock();
+  if (is_new) start_job(operation);
+  while (future.wait_for(kAttemptPollInterval) == std::future_status::timeout) {
+    const MutexLock poll_lock(mutex_);
+    const auto job = jobs_.find(operation.id);
+    if (job == jobs_.end() || job->second.failed_attempts == failed_before) continue;
+    Operation unfinished = operation;
+    unfinished.error = job->second.last_error;
+    return unfinished;
+  }
+  return future.get();
+}
+
+Result<Operation> Engine::attempt_on_calling_thread(Operation operation) {
+  while (true) {
+    const Result<bool> has_run = run_steps(operation);
+    if (!has_run) operation.error = has_run.error();
+    if (has_run.value_or(true)) return operation;
+    std::this_thread::sleep_for(kAttemptPollInterval);
+  }
+}
+
 Status Engine::resume(const state::Cluster& cluster) {
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
     for (const Operation& operation : open) {
-      log::info("resuming an unfinished operation",
-                {{"operation", operation.id}, {"step", step_name(operation.steps.at(operation.next_step).kind)}});
-      schedule(operation);
+      if (state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))) continue;
+      if (schedule(operation))
+        log::info("resuming an unfinished operation",
+                  {{"operation", operation.id}, {"step", step_name(operation.steps.at(operation.next_step).kind)}});
     }
   }
   return {};
 }
 
-void Engine::schedule(const Operation& operation) {
-  const MutexLock lock(mutex_);
-  jobs_[operation.id];
+bool Engine::schedule(const Operation& operation) {
+  if (const MutexLock lock(mutex_); !jobs_.try_emplace(operation.id).second) return false;
+  start_job(operation);
+  return true;
+}
+
+void Engine::start_job(const Operation& operation) {
   workers_.submit(worker_share(operation), [this, operation] { run(operation); });
 }
 
@@ -114,17 +167,17 @@ void Engine::retry_due() {
 }
 
 // Performs the next step and commits its outcome. `operation` is updated only if the commit succeeds.
-Status Engine::run_step(Operation& operation) {
-  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+Status Engine::run_step(state::Cluster& cluster, Operation& operation) {
+  HELIUM_TRY(cluster.refresh());
   const size_t step = operation.next_step;
-  StepResult result{operation, perform_step(*cluster, operation)};
+  StepResult result{operation, perform_step(cluster, operation)};
   MutexLock lock(mutex_);
   unstored_.push_back(&result);
   commit_ended_.wait(lock, [&]() REQUIRES(mutex_) { return result.stored || !is_storing_; });
   const bool is_leader = !result.stored;
   is_storing_ |= is_leader;
   lock.unlock();
-  if (is_leader) store_step_results(*cluster);
+  if (is_leader) store_step_results(cluster);
   HELIUM_TRY(*result.stored);
   operation = std::move(result.operation);
   if (!result.outcome && result.outcome.error().code == kUncleanStop && operation.next_step > step) {
@@ -172,15 +225,38 @@ void Engine::store_step_results(state::Cluster& cluster) {
   commit_ended_.notify_all();
 }
 
-void Engine::run(Operation operation) {
+Result<bool> Engine::run_steps(Operation& operation) {
+  if (!operation.is_open()) return true;
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+  const Result<state::WorkLock> lock =
+      state::WorkLock::acquire(*cluster, execution_lock_name(operation.id), Timeout(0));
+  if (!lock) return lock.error().code == ErrorCode::kTimeout ? Result<bool>(false) : fail(lock.error());
+  // Another process may have run steps since this one read the operation.
+  if (Result<Operation> stored = load_operation(*cluster, operation.id)) {
+    operation = std::move(*stored);
+  } else if (stored.error().code == ErrorCode::kNotFound) {
+    conclude_without_tenant(operation);
+  } else {
+    return fail(stored.error());
+  }
   while (operation.is_open()) {
-    const std::string previous_error = operation.error.full_text();
-    const Status step_status = run_step(operation);
-    if (step_status || !operation.is_open()) continue;
-    operation.error = step_status.error();
-    if (previous_error != operation.error.full_text())
-      log::warn("operation will be retried", {{"operation", operation.id}, {"error", step_status.error()}});
+    if (const Status status = run_step(*cluster, operation); !status && operation.is_open())
+      return fail(status.error());
+  }
+  return true;
+}
+
+void Engine::run(Operation operation) {
+  const std::string previous_error = operation.error.full_text();
+  const Result<bool> has_run = run_steps(operation);
+  if (operation.is_open()) {
+    if (!has_run) operation.error = has_run.error();
+    if (!has_run && previous_error != operation.error.full_text())
+      log::warn("operation will be retried", {{"operation", operation.id}, {"error", operation.error}});
     const MutexLock lock(mutex_);
+    Job& job = jobs_[operation.id];
+    job.failed_attempts += !has_run;
+    job.last_error = operation.error;
     retry_queue_.emplace(std::chrono::steady_clock::now() + retry_backoff(operation), operation);
     return;
   }
@@ -195,6 +271,7 @@ void Engine::run(Operation operation) {
 }
 
 void Engine::start_in_background(const std::string& endpoint) {
+  if (mode_ != Mode::kBackground) return;
   if (background_starts_++ >= std::thread::hardware_concurrency()) return void(--background_starts_);
   workers_.submit(endpoint, [this, endpoint] {
     const auto cluster = borrow_cluster();

@@ -1,7 +1,8 @@
-// Engine accepts operations and executes their steps. Each cluster has one, in helium_control. Thread safe.
+// Engine accepts operations and executes their steps. helium_control has one, and so has each command that makes a
+// change. Thread safe.
 //
-// It holds no state that must be saved. The process may exit at any moment, and the next one resumes the open
-// operations.
+// It holds no state that must be saved. The process may exit at any moment, and another one resumes the open
+// operations. Steps run only under the operation's WorkLock, so never in two processes at once.
 #pragma once
 
 #include <atomic>
@@ -18,8 +19,18 @@ namespace helium::control {
 Result<state::Instant> read_clocks(const state::Cluster& cluster);
 Status advance_running_time(const state::Cluster& cluster, Timeout elapsed);
 
+// The names of an operation's WorkLocks. The first is held while its steps run. A command holds the second while it
+// waits for the operation, so that no other process resumes the operation unless the command asks for that.
+inline std::string execution_lock_name(const std::string& operation_id) { return "operation " + operation_id; }
+inline std::string submitter_lock_name(const std::string& operation_id) { return "the command of " + operation_id; }
+
 class Engine {
  public:
+  // With kBackground, operations run on the engine's threads. With kCallingThread, they run only within await() and
+  // attempt(), which suits a process that exits afterwards.
+  enum class Mode { kBackground, kCallingThread };
+  explicit Engine(Mode mode = Mode::kBackground) : mode_(mode) {}
+
   // Returns an up-to-date Cluster for the calling thread's exclusive use. Cluster objects are reused from a pool, so
   // bringing one up to date reads only what has changed in control.db since its last use.
   Result<std::shared_ptr<state::Cluster>> borrow_cluster();
@@ -32,7 +43,10 @@ class Engine {
   // Waits until the operation ends or the timeout passes, and returns its state at that time.
   Result<Operation> await(const state::Cluster& cluster, const Operation& operation, Timeout timeout);
 
-  // Resumes the operations that earlier processes left open. Call it once, before any submit().
+  // Runs the operation until it ends or an attempt fails, and returns its state. If it is still open, `error` says why.
+  Result<Operation> attempt(const Operation& operation);
+
+  // Resumes the open operations that no process is responsible for. Only for kBackground.
   Status resume(const state::Cluster& cluster);
   // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
   // operation.
@@ -50,8 +64,15 @@ class Engine {
   struct Job {
     std::promise<Operation> promise;
     std::shared_future<Operation> future = promise.get_future().share();
+    uint64_t failed_attempts = 0;
+    Error last_error;
   };
-  void schedule(const Operation& operation);
+  // Runs steps until the operation ends or one fails, and updates `operation`. Returns false without running any if
+  // another process is running the operation.
+  Result<bool> run_steps(Operation& operation);
+  Result<Operation> attempt_on_calling_thread(Operation operation);
+  bool schedule(const Operation& operation);  // Returns false if the operation already has a job.
+  void start_job(const Operation& operation);
   void run(Operation operation);
   // The outcome of a step whose side effect has run. Outcomes are committed to control.db in batches, so the step's
   // thread waits until either it or another thread has committed this one.
@@ -60,9 +81,10 @@ class Engine {
     Result<Lsn> outcome;
     std::optional<Status> stored = {};  // The result of the commit. Set while holding Engine::mutex_.
   };
-  Status run_step(Operation& operation);
+  Status run_step(state::Cluster& cluster, Operation& operation);
   void store_step_results(state::Cluster& cluster);
 
+  const Mode mode_;
   Mutex mutex_;
   CondVar commit_ended_;
   std::vector<StepResult*> unstored_ GUARDED_BY(mutex_);

@@ -1,6 +1,7 @@
 #include "control/core/operations/migration.h"
 
 #include <map>
+#include <optional>
 
 #include "control/state/notice.h"
 #include "common/base/output.h"
@@ -8,6 +9,8 @@
 #include "control/clients/branch_point.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
+#include "control/core/operations/operation_store.h"
 
 namespace helium::control {
 namespace {
@@ -65,10 +68,21 @@ Status check_may_leave(const state::ClusterConfig& config, const state::TenantCo
 
 Status notify_computes(const state::Cluster& cluster, const TenantId& tenant) {
   Status first_error;
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
-    if (endpoint.tenant == tenant) keep_first_error(first_error, send_pageserver_addresses(cluster, endpoint));
+  for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
+    // Wait for a launch that has registered the previous addresses, so that its agent exists and is notified.
+    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline);
+    keep_first_error(first_error, lock ? send_pageserver_addresses(cluster, endpoint) : fail(lock.error()));
   }
   return first_error;
+}
+
+Status update_tenant(state::Cluster& cluster, const TenantId& id,
+                     const std::function<void(state::TenantConfig&)>& change) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(config, to_string(id)));
+    change(*tenant);
+    return {};
+  });
 }
 
 bool is_being_created(const state::TenantConfig& tenant) {
@@ -80,12 +94,20 @@ bool is_being_created(const state::TenantConfig& tenant) {
 // migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
 // stop the attach, and the computes are directed to the target right away instead of after it has caught up.
 Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_TRY(cluster.config.find_pageserver(target));
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
-  tenant->begin_move(target);
-  HELIUM_TRY(cluster.store());
+  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
+  // Let creations and deletions at the source finish first. If the source is down, they cannot, and are retried later.
+  std::optional<state::WorkLock> timeline_list;
+  if (source_serves) {
+    HELIUM_ASSIGN(state::WorkLock lock, state::lock_timeline_list(cluster, id, state::WorkLock::Mode::kExclusive));
+    timeline_list.emplace(std::move(lock));
+  }
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_TRY(config.find_pageserver(target));
+    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
+    moved->begin_move(target);
+    return {};
+  }));
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
   if (tenant->pageserver != target) {
     if (Status notified = notify_computes(cluster, id); !notified && source_serves) return notified;
   }
@@ -96,8 +118,7 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
     if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_being_created(*tenant)))
       return fail(attached.error());
   }
-  tenant->finish_move();
-  HELIUM_TRY(cluster.store());
+  HELIUM_TRY(update_tenant(cluster, id, &state::TenantConfig::finish_move));
   return source_serves ? Status() : notify_computes(cluster, id);
 }
 
@@ -132,23 +153,40 @@ Status catch_up_with_sources(const state::ClusterConfig& config, const state::Te
   return {};
 }
 
+// Reloads the tenant, and returns it without the timelines that an operation is deleting from the pageserver.
+Result<state::TenantConfig> load_without_deleted_timelines(state::Cluster& cluster, const TenantId& id) {
+  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, id));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* stored, clients::find_tenant(cluster.config, to_string(id)));
+  state::TenantConfig tenant = *stored;
+  for (const Operation& operation : open) {
+    const Step& step = operation.steps.at(operation.next_step);
+    if (step.kind == StepKind::kPurge)
+      std::erase_if(tenant.timelines, [&](const state::TimelineConfig& each) { return each.id == step.timeline; });
+  }
+  return tenant;
+}
+
 // Calls catch_up_with_sources(), and retries after a failure if branches were deleted in the meantime.
 Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) {
   while (true) {
-    const state::TenantConfig before = *cluster.config.find_tenant(id);
+    HELIUM_ASSIGN(const state::TenantConfig before, load_without_deleted_timelines(cluster, id));
     Status status = catch_up_with_sources(cluster.config, before);
     if (status) return status;
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
-    HELIUM_ASSIGN(const state::TenantConfig* current, clients::find_tenant(cluster.config, to_string(id)));
+    HELIUM_ASSIGN(const state::TenantConfig current, load_without_deleted_timelines(cluster, id));
     const auto still_exists = [&](const state::TimelineConfig& timeline) {
-      return current->find_timeline(timeline.id) != nullptr;
+      return current.find_timeline(timeline.id) != nullptr;
     };
     if (std::ranges::all_of(before.timelines, still_exists)) return status;
   }
 }
 
-Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint64_t pageserver) {
+Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t pageserver) {
+  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
+  HELIUM_TRY(cluster.refresh());
+  const state::TenantConfig* found = cluster.config.find_tenant(id);
+  if (found == nullptr || found->moving_to || !found->left_at.contains(pageserver)) return {};
+  const state::TenantConfig& tenant = *found;
   const auto drop = [&] {
     return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
   };
@@ -170,23 +208,19 @@ Status drop_tenant_at(state::Cluster& cluster, state::TenantConfig& tenant, uint
                    dropped.error().full_text());
     return {};
   }
-  tenant.left_at.erase(pageserver);
-  return cluster.store();
+  return update_tenant(cluster, id, [&](state::TenantConfig& moved) { moved.left_at.erase(pageserver); });
 }
 
-// Makes the computes use only the target, and removes the tenant from the earlier pageservers (steps 5 and 6 in
-// migration.h).
+// Makes the computes use only the target (step 5 in migration.h).
 Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
+  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
   if (tenant->pageserver != target || tenant->moving_to.value_or(target) != target)
     return fail(ErrorCode::kExists,
                 fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
   HELIUM_TRY(notify_computes(cluster, id));
-  tenant->moving_to.reset();
-  HELIUM_TRY(cluster.store());
-  return clean_up_moved_tenants(cluster);
+  return update_tenant(cluster, id, [](state::TenantConfig& moved) { moved.moving_to.reset(); });
 }
 
 }  // namespace
@@ -201,6 +235,7 @@ Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target) {
   Status status = attach_at_target(cluster, id, target, source_serves);
   if (status) status = catch_up_remaining_branches(cluster, id);
   if (status) status = switch_to_target(cluster, id, target);
+  if (status) status = clean_up_moved_tenants(cluster);
   if (status) print_line("tenant {} is on pageserver {}", to_string(id), target);
   const state::TenantConfig* after = cluster.config.find_tenant(id);
   if (status || after == nullptr || after->moving_to != target) return status;
@@ -225,11 +260,15 @@ Status finish_migrations(state::Cluster& cluster) {
 }
 
 Status clean_up_moved_tenants(state::Cluster& cluster) {
-  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
-    for (state::TenantConfig& tenant : cluster.config.tenants) {
-      if (tenant.moving_to || !tenant.left_at.contains(pageserver.id)) continue;
-      if (!clients::check_pageserver(cluster.config, pageserver.id)) break;
-      HELIUM_TRY(drop_tenant_at(cluster, tenant, pageserver.id));
+  std::map<uint64_t, std::vector<TenantId>> tenants_by_pageserver;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (tenant.moving_to) continue;
+    for (const uint64_t pageserver : tenant.left_at) tenants_by_pageserver[pageserver].push_back(tenant.id);
+  }
+  for (const auto& [pageserver, tenants] : tenants_by_pageserver) {
+    for (const TenantId& tenant : tenants) {
+      if (!clients::check_pageserver(cluster.config, pageserver)) break;
+      HELIUM_TRY(drop_tenant_at(cluster, tenant, pageserver));
     }
   }
   return {};

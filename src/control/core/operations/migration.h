@@ -7,8 +7,8 @@
 //   5  Computes are notified to use only B, and `moving_to` is cleared.
 //   6  A drops the tenant and is removed from `left_at`.
 //
-// Every step is safe to repeat, and a migration to another target replaces an unfinished one. The functions take the
-// cluster lock, but not during steps 1 and 4, which may be slow. They block and print their progress.
+// Every step is safe to repeat, and a migration to another target replaces an unfinished one. The functions hold the
+// tenant's lock_placement(), except during steps 1 and 4, which may be slow. They block and print their progress.
 
 #pragma once
 
@@ -22,7 +22,7 @@ Status migrate_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target)
 Status finish_migrations(state::Cluster& cluster);
 
 // Removes moved tenants from the pageservers that they have left (step 6), as far as those respond. If one refuses,
-// prints the error and retries on the next call. The caller must hold the cluster lock.
+// prints the error and retries on the next call.
 Status clean_up_moved_tenants(state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -18,6 +18,10 @@ constexpr int kStepFailuresMax = 20;
 // a retry limit, because the API caller would not expect them to take effect hours later. Steps that change a branch
 // have no limit, because the change must not stay half done.
 bool is_permanent_failure(const Operation& operation, StepKind kind, const Error& error) {
+  // These steps are a single request to the pageserver, which the operator can repeat.
+  if (kind == StepKind::kAttach || kind == StepKind::kDetach || kind == StepKind::kPromote) return true;
+  // A command deletes a branch without marking it as deleted first, so the branch stays if the pageserver refuses.
+  if (kind == StepKind::kPurge && operation.is_command) return !is_retryable(error);
   if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
     return !is_retryable(error) || operation.failures >= kStepFailuresMax;
   return (kind == StepKind::kCreateTimeline || kind == StepKind::kPutEndpoint || kind == StepKind::kConfigure) &&
@@ -35,12 +39,14 @@ void abandon_creation(state::TenantConfig& tenant, state::TimelineConfig& timeli
   tenant.project.is_purging = true;
 }
 
+// Child branches stay on the old timeline. The API then shows the backup branch as their parent. With
+// `keeps_parents`, the restored branch remains their parent, to which `helium timeline reset` resets them.
 void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
-                   state::TimelineConfig& new_timeline, state::Instant now) {
-  // Child branches stay with the old timeline, so their parent_name follows the name that this timeline gets in the
-  // swap.
+                   state::TimelineConfig& new_timeline, bool keeps_parents, state::Instant now) {
   for (state::TimelineConfig& each : tenant.timelines) {
-    if (each.parent_name == old_timeline.branch_name) each.parent_name = new_timeline.branch_name;
+    if (keeps_parents && each.ancestor_id == old_timeline.id && each.parent_name.empty())
+      each.parent_name = old_timeline.branch_name;
+    if (!keeps_parents && each.parent_name == old_timeline.branch_name) each.parent_name = new_timeline.branch_name;
   }
   std::swap(old_timeline.branch, new_timeline.branch);
   std::swap(old_timeline.branch_name, new_timeline.branch_name);
@@ -58,12 +64,24 @@ void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, co
   if (!only.is_valid()) config.remove_tenant(tenant.id);
 }
 
+// Undoes the plan of a command whose step was rejected. This cannot be left to a later purge, because helium_control
+// may not be running.
+void undo_rejected_command(state::ClusterConfig& config, state::TenantConfig& tenant, const Step& step) {
+  if (step.kind == StepKind::kCreateTimeline)
+    remove_purged(config, tenant, tenant.timelines.size() > 1 ? step.timeline : TimelineId());
+  if (step.kind != StepKind::kPurge) return;
+  for (state::TimelineConfig& each : tenant.timelines) {
+    if (!step.timeline.is_valid() || each.id == step.timeline) each.branch.is_closed = false;
+  }
+}
+
 }  // namespace
 
 std::string_view step_name(StepKind kind) {
-  constexpr std::string_view kNames[] = {
-      "create_timeline", "close",        "stop_endpoints", "swap",    "remove_endpoints", "purge",
-      "configure",       "put_endpoint", "start",          "suspend", "remove_endpoint",  "change_catalog"};
+  constexpr std::string_view kNames[] = {"create_timeline",  "close",           "stop_endpoints", "swap",
+                                         "remove_endpoints", "purge",           "configure",      "attach",
+                                         "detach",           "promote",         "put_endpoint",   "start",
+                                         "suspend",          "remove_endpoint", "change_catalog"};
   return kNames[static_cast<size_t>(kind)];
 }
 
@@ -97,24 +115,28 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) ||
       (step.other.is_valid() && !tenant->find_timeline(step.other))) {
-    // The step's tenant or timeline no longer exists. For example, 'helium start' removes a timeline whose creation
-    // storage rejected.
+    // The step's tenant or timeline no longer exists. For example, a command of an earlier release has removed
+    // it.
     operation.has_failed = true;
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }
   const bool creates = step.kind == StepKind::kCreateTimeline;
-  // A failed creation step counts as successful if a CLI command has finished the creation in the meantime.
+  // A failed creation step counts as successful if a command of an earlier release has finished the creation.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;
     operation.has_failed = is_permanent_failure(operation, step.kind, outcome.error());
-    if (operation.has_failed && creates) abandon_creation(*tenant, *timeline, now);
+    if (operation.has_failed && operation.is_command)
+      undo_rejected_command(config, *tenant, step);
+    else if (operation.has_failed && creates)
+      abandon_creation(*tenant, *timeline, now);
     return;
   }
   ++operation.next_step;
   if (creates && std::exchange(timeline->creation, std::nullopt)) timeline->start_lsn = *outcome;
   if (step.kind == StepKind::kClose) timeline->branch.is_closed = true;
-  if (step.kind == StepKind::kSwap) swap_branches(*tenant, *timeline, *tenant->find_timeline(step.other), now);
+  if (step.kind == StepKind::kSwap)
+    swap_branches(*tenant, *timeline, *tenant->find_timeline(step.other), operation.is_command, now);
   if (step.kind == StepKind::kPurge) remove_purged(config, *tenant, step.timeline);
 }
 

@@ -19,6 +19,9 @@ enum class StepKind {
   kRemoveEndpoints,  // Removes the endpoints of the timeline, or of the project if `timeline` is unset.
   kPurge,            // Deletes the data of the timeline, or of the project if `timeline` is unset.
   kConfigure,        // Sends `input` to the pageserver as the tenant's configuration.
+  kAttach,           // Loads the tenant from the object store at its pageserver.
+  kDetach,           // Uploads the tenant, and removes it from its pageserver.
+  kPromote,          // Makes the timeline independent of its ancestor, and records which timelines became its children.
   kPutEndpoint,      // Creates or updates an endpoint. `input` is the endpoint's encoded configuration.
   kStart,
   kSuspend,
@@ -51,6 +54,9 @@ struct Operation {
   bool has_failed = false;  // True after a permanent failure.
   Error error;              // The most recent error.
   state::UnixMillis created_at = 0, updated_at = 0;
+  // True if a `helium` command submitted the operation. Its errors are then written for the operator, and the next
+  // command resumes it if helium_control is not running.
+  bool is_command = false;
 
   bool is_open() const { return !has_failed && next_step < steps.size(); }
 };

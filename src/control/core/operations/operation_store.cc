@@ -40,6 +40,7 @@ std::string encode_operation(const Operation& operation) {
   if (!operation.is_open()) out["ended_at"] = operation.updated_at;
   if (!operation.error.detail.empty()) out["error.detail"] = operation.error.detail;
   if (!operation.error.hint.empty()) out["error.hint"] = operation.error.hint;
+  if (operation.is_command) out["is_command"] = true;
   return json_text(out);
 }
 
@@ -52,6 +53,7 @@ Result<Operation> decode_operation(std::string_view text) {
   };
   read_optional("error.detail", stored.error.detail);
   read_optional("error.hint", stored.error.hint);
+  stored.is_command = fields.contains("is_command");
   return Operation(std::move(stored));
 }
 
@@ -76,7 +78,10 @@ Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, co
   HELIUM_ASSIGN(const std::vector<state::Document> markers, cluster.state().list(kOpenKind, to_string(tenant)));
   std::vector<Operation> open;
   for (const state::Document& marker : markers) {
-    HELIUM_ASSIGN(open.emplace_back(), load_operation(cluster, marker.id));
+    // Without the cluster lock, the operation may have ended, or been removed with its tenant, since it was listed.
+    Result<Operation> operation = load_operation(cluster, marker.id);
+    if (!operation && operation.error().code != ErrorCode::kNotFound) return fail(operation.error());
+    if (operation && operation->is_open()) open.push_back(std::move(*operation));
   }
   return open;
 }

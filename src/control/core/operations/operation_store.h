@@ -21,7 +21,6 @@ Result<Operation> load_operation(const state::Cluster& cluster, const std::strin
 Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, const TenantId& tenant);
 
 // Returns kObjectLocked if an open operation locks the branch or, if `timeline` is null, anything in the tenant.
-// CLI commands call it under the cluster lock before they make a change.
 Status check_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                       const state::TimelineConfig* timeline = nullptr);
 

@@ -19,6 +19,13 @@ TEST(OperationStore, TheDetailAndTheHintOfAnErrorAreStored) {
   EXPECT_EQ(error.hint, "Hint.");
 }
 
+TEST(OperationStore, TheOperationOfACommandStaysOne) {
+  for (const bool is_command : {false, true}) {
+    const Operation operation{.id = "1", .tenant = random_id<TenantId>(), .is_command = is_command};
+    EXPECT_EQ(decode_operation(encode_operation(operation)).value().is_command, is_command);
+  }
+}
+
 TEST(OperationStore, AnOperationOfAnEarlierReleaseKeepsItsPublicError) {
   const Result<Operation> operation = decode_operation(R"({"id": "1", "action": "start_compute",
       "tenant_id": "0123456789abcdef0123456789abcdef", "branch_id": "", "endpoint_id": "", "request_digest": "",

@@ -1,18 +1,18 @@
-#include "cli/safekeeper_change.h"
+#include "control/core/safekeeper_change.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
-#include "cli/commands/commands.h"
 #include "control/node/daemons.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
 #include "common/io/durable_file.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/timelines.h"
+#include "control/state/work_lock.h"
 
-namespace helium::cli {
+namespace helium::control {
 namespace {
 
 using walclient::MembershipChange;
@@ -51,12 +51,13 @@ Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig&
 }
 
 Status ensure_safekeeper_running(const state::Cluster& cluster, uint64_t id) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_ASSIGN(node::Daemon daemon, node::safekeeper_daemon(cluster, id));
   if (node::find_daemon(daemon)) return {};
   return node::start_daemons({std::move(daemon)});
 }
 
-// Validates both safekeeper ids and starts the new safekeeper, creating it first if it does not exist.
+// Validates both safekeeper ids, and adds the new safekeeper if it does not exist.
 Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
@@ -95,7 +96,7 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
     HELIUM_TRY(add_spare_safekeeper(cluster, cluster.config, options.new_id, {}));
     HELIUM_TRY(cluster.store());
   }
-  return ensure_safekeeper_running(cluster, options.new_id);
+  return {};
 }
 
 // Records the timeline's new membership in the cluster's state, so that computes can find the members.
@@ -232,24 +233,22 @@ Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
 
 }  // namespace
 
-Status add_safekeeper(const SafekeeperAddOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  uint64_t id = 0;
-  for (const state::SafekeeperConfig& each : cluster.config.safekeepers) id = std::max(id, each.id);
-  ++id;
-  HELIUM_TRY(add_spare_safekeeper(cluster, cluster.config, id, options));
-  HELIUM_TRY(cluster.store());
+Result<uint64_t> add_safekeeper(state::Cluster& cluster, const SafekeeperAddOptions& options) {
+  uint64_t id = 1;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) {
+    for (const state::SafekeeperConfig& each : config.safekeepers) id = std::max(id, each.id + 1);
+    return add_spare_safekeeper(cluster, config, id, options);
+  }));
   HELIUM_TRY(ensure_safekeeper_running(cluster, id));
-  print_line("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
-  return {};
+  return id;
 }
 
-Status replace_safekeeper(const SafekeeperReplaceOptions& options) {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+Status replace_safekeeper(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
   HELIUM_TRY(prepare_replacement(cluster, options));
-  if (!options.abort) finish_interrupted_creations(cluster, options.old_id);
+  if (!options.abort) {
+    HELIUM_TRY(ensure_safekeeper_running(cluster, options.new_id));
+    finish_interrupted_creations(cluster, options.old_id);
+  }
   state::ClusterConfig before;
   if (!options.abort) HELIUM_TRY(switch_roles(cluster, options, before));
   const ReplacementOutcome outcome = replace_on_all_timelines(cluster, options);
@@ -265,4 +264,4 @@ Status replace_safekeeper(const SafekeeperReplaceOptions& options) {
   return retire_safekeeper(cluster, options.old_id);
 }
 
-}  // namespace helium::cli
+}  // namespace helium::control

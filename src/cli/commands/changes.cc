@@ -1,0 +1,45 @@
+#include "cli/commands/changes.h"
+
+#include "common/base/output.h"
+#include "control/clients/timelines.h"
+
+namespace helium::cli {
+
+Result<TenantId> prepare_tenant(state::Cluster& cluster, const std::string& text) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, text));
+  const TenantId id = tenant->id;
+  if (const Status finished = control::finish_interrupted_commands(cluster, id); !finished)
+    print_progress("warning: {}", finished.error().full_text());
+  HELIUM_TRY(clients::find_tenant(cluster.config, to_string(id)));  // One of those operations may have deleted it.
+  return id;
+}
+
+Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan) {
+  return control::run_command_operation(
+      cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
+        HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
+        return plan(*tenant, operation, now);
+      });
+}
+
+Result<BranchOrigin> choose_origin(const state::Cluster& cluster, const TenantId& tenant,
+                                   const state::TimelineConfig& ancestor, const clients::PointInTime& moment,
+                                   const TimelineId& new_id) {
+  if (cluster.config.find_tenant(tenant)->project.deleted)
+    return fail(control::kNotAllowed, "the tenant is deleted", "Recover it through the API first.");
+  if (ancestor.branch.deleted) HELIUM_TRY(control::check_may_have_children(ancestor));
+  if (ancestor.creation)
+    return fail(control::kObjectLocked, fmt::format("branch '{}' is still being created", ancestor.branch_name),
+                "Try again when its creation has finished.");
+  // Load the roles before choosing the branch point, so that every change that they record lies before that point. If
+  // control.db lists no roles for the ancestor, the API does not manage them, and PostgreSQL need not be asked.
+  HELIUM_ASSIGN(control::Catalog catalog, control::load_catalog(cluster, ancestor.id));
+  if (!catalog.roles.empty()) {
+    HELIUM_ASSIGN(catalog, control::observe_catalog(cluster, {tenant, ancestor.id}));
+  }
+  HELIUM_ASSIGN(const clients::BranchPoint point,
+                clients::choose_branch_point(cluster.config, tenant, ancestor, moment));
+  return BranchOrigin{{new_id, point.ancestor_id, {std::nullopt, point.lsn, point.exact}}, std::move(catalog)};
+}
+
+}  // namespace helium::cli

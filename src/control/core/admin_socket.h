@@ -1,0 +1,21 @@
+// The Unix socket run/admin.sock, on which helium_control serves the `helium` command (docs/protocols/admin.md).
+//
+// Requests carry no key. Only the cluster's owner can reach the socket, and that user can read all keys anyway.
+#pragma once
+
+#include "common/http/message.h"
+#include "control/state/cluster.h"
+
+namespace helium::control {
+
+// Creates the socket, replacing that of an earlier process.
+Result<Fd> listen_for_commands(const state::Cluster& cluster);
+
+// Returns true if helium_control responds on the socket. A daemon that hangs makes this call wait for a few seconds.
+bool control_daemon_responds(const state::Cluster& cluster);
+// Sends a request, and waits as long as the daemon needs. Returns kUnavailable if the request was not sent, and
+// kTimeout if the daemon exited or hung before it responded, in which case it may have executed the request.
+Result<http::Response> call_control_daemon(const state::Cluster& cluster, std::string_view method,
+                                           const std::string& target, const std::string& body = "");
+
+}  // namespace helium::control

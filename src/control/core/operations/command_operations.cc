@@ -1,0 +1,169 @@
+#include "control/core/operations/command_operations.h"
+
+#include <algorithm>
+#include <thread>
+
+#include "common/base/output.h"
+#include "control/clients/pageserver_call.h"
+#include "control/core/admin_socket.h"
+#include "control/core/branch_rules.h"
+#include "control/state/notice.h"
+#include "control/state/work_lock.h"
+#include "control/clients/timelines.h"
+
+namespace helium::control {
+namespace {
+
+constexpr Timeout kConflictTimeout = std::chrono::seconds(30), kConflictPollInterval{20};
+
+// Returns what a command waits for while the operation runs, for a WaitNotice.
+std::string describe_wait(const state::ClusterConfig& config, const Operation& operation) {
+  const auto has_step = [&](StepKind kind) { return std::ranges::count(operation.steps, kind, &Step::kind) > 0; };
+  if (has_step(StepKind::kPurge)) return "the pageserver to remove layers and WAL";
+  if (has_step(StepKind::kPutEndpoint) || has_step(StepKind::kRemoveEndpoint)) return "the endpoint to be changed";
+  if (!has_step(StepKind::kCreateTimeline)) return "the pageserver and the object store";
+  const state::TimelineConfig* timeline = config.find_timeline({operation.tenant, operation.steps.front().timeline});
+  if (timeline == nullptr || timeline->ancestor_id) return "the pageserver to create the branch";
+  return fmt::format("the pageserver to run initdb of PostgreSQL {}", timeline->pg_version);
+}
+
+Result<Operation> attempt_in_daemon(const state::Cluster& cluster, const Operation& operation) {
+  if (!control_daemon_responds(cluster)) return fail(ErrorCode::kUnavailable, "helium_control does not respond");
+  HELIUM_ASSIGN(const http::Response response, call_control_daemon(cluster, "POST", "/operations/" + operation.id));
+  return decode_operation(response.body);
+}
+
+// Runs a stored operation to its end. The caller must hold its submitter lock.
+Result<RanIn> run_stored_operation(state::Cluster& cluster, Engine& engine, const Operation& operation) {
+  if (!operation.is_open()) return RanIn::kThisProcess;
+  const state::WaitNotice notice(describe_wait(cluster.config, operation));
+  Result<Operation> result = attempt_in_daemon(cluster, operation);
+  const RanIn ran_in = result ? RanIn::kControlDaemon : RanIn::kThisProcess;
+  // If the daemon has died, this continues at the step that it had reached.
+  if (!result) result = engine.attempt(operation);
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_TRY(result);
+  if (result->has_failed) return fail(result->error);
+  if (!result->is_open()) return ran_in;
+  return fail(clients::add_hint(result->error, "The change stays unfinished. Run 'helium start' to finish it."));
+}
+
+bool is_worked_on(const state::Cluster& cluster, const Operation& operation) {
+  return state::WorkLock::is_held(cluster, submitter_lock_name(operation.id)) ||
+         state::WorkLock::is_held(cluster, execution_lock_name(operation.id));
+}
+
+// Repeats `attempt` while it fails with kObjectLocked and another process is working on an operation of the tenant.
+Status retry_while_busy(const state::Cluster& cluster, const TenantId& tenant, const std::function<Status()>& attempt) {
+  const auto deadline = std::chrono::steady_clock::now() + kConflictTimeout;
+  std::optional<state::WaitNotice> notice;
+  // Try again once after nobody was seen working, because the conflicting operation may just have ended.
+  for (bool was_busy = true;; std::this_thread::sleep_for(kConflictPollInterval)) {
+    Status status = attempt();
+    if (status || status.error().code != kObjectLocked) return status;
+    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
+    const bool is_busy = std::ranges::any_of(open, [&](const Operation& each) { return is_worked_on(cluster, each); });
+    if ((!std::exchange(was_busy, is_busy) && !is_busy) || std::chrono::steady_clock::now() >= deadline) {
+      status.error().hint = "Try again when it has finished. If helium_control is not running, run 'helium start'.";
+      return status;
+    }
+    if (!notice) notice.emplace("another operation of the project");
+  }
+}
+
+void print_resumed(const Operation& operation) {
+  const Step& step = operation.steps.at(operation.next_step);
+  if (step.kind == StepKind::kCreateTimeline)
+    print_line("Finishing the creation of timeline {} of tenant {}, which was interrupted ...",
+               to_string(step.timeline), to_string(operation.tenant));
+  else
+    print_line("Finishing operation {} ({}) of tenant {}, which was interrupted ...", operation.id, operation.action,
+               to_string(operation.tenant));
+}
+
+Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
+  Status first_error;
+  for (auto operation = open.rbegin(); operation != open.rend(); ++operation) {
+    if (!operation->is_command) continue;
+    const Result<state::WorkLock> lock =
+        state::WorkLock::acquire(cluster, submitter_lock_name(operation->id), Timeout(0));
+    const Result<Operation> current = load_operation(cluster, operation->id);
+    if (!lock || !current || !current->is_open()) continue;  // Its command is still running, or has just finished.
+    print_resumed(*current);
+    Engine engine(Engine::Mode::kCallingThread);
+    if (const Result<RanIn> done = run_stored_operation(cluster, engine, *current); !done)
+      keep_first_error(first_error, fail(done.error()));
+  }
+  return first_error;
+}
+
+// Finishes the creations that commands of earlier releases have left. Those commands stored no operation.
+Status finish_creations_without_operation(state::Cluster& cluster, const TenantId& tenant_id) {
+  std::vector<TimelineId> unfinished;
+  if (const state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id)) {
+    for (const state::TimelineConfig& timeline : tenant->timelines) {
+      if (timeline.creation && check_not_busy(cluster, tenant_id, &timeline)) unfinished.push_back(timeline.id);
+    }
+  }
+  Status first_error;
+  for (const TimelineId& id : unfinished) {
+    const auto plan = [&](Operation& operation, state::Instant) -> Status {
+      state::TimelineConfig* timeline = cluster.config.find_timeline({tenant_id, id});
+      if (timeline == nullptr || !timeline->creation) return {};
+      plan_creation(operation, *timeline);
+      print_resumed(operation);
+      return {};
+    };
+    if (const Result<RanIn> done = run_command_operation(cluster, {.tenant = tenant_id}, plan); !done)
+      keep_first_error(first_error, fail(done.error()));
+  }
+  return first_error;
+}
+
+}  // namespace
+
+Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan) {
+  operation.id = uuid_from_seed(hex(random_id_bytes()));
+  operation.is_command = true;
+  if (operation.action.empty()) operation.action = "apply_config";
+  HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, submitter_lock_name(operation.id)));
+  Engine engine(Engine::Mode::kCallingThread);
+  const TenantId tenant = operation.tenant;
+  const Status submitted = retry_while_busy(cluster, tenant, [&]() -> Status {
+    HELIUM_ASSIGN(operation, engine.submit(cluster, operation, plan));
+    return {};
+  });
+  if (submitted) return run_stored_operation(cluster, engine, operation);
+  (void)cluster.load();  // Discard the changes of the plan.
+  return fail(submitted.error());
+}
+
+Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant,
+                           const state::TimelineConfig* timeline) {
+  return retry_while_busy(cluster, tenant, [&] { return check_not_busy(cluster, tenant, timeline); });
+}
+
+bool has_running_command(const state::Cluster& cluster, const TenantId& tenant) {
+  return std::ranges::any_of(
+      open_operations(cluster, tenant).value_or(std::vector<Operation>()),
+      [&](const Operation& each) { return state::WorkLock::is_held(cluster, submitter_lock_name(each.id)); });
+}
+
+Status finish_interrupted_commands(state::Cluster& cluster, std::optional<TenantId> only) {
+  std::vector<TenantId> tenants;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (!only || tenant.id == only) tenants.push_back(tenant.id);
+  }
+  const size_t known_deletions = cluster.config.deletions.size();
+  Status first_error;
+  for (const TenantId& tenant : tenants) {
+    keep_first_error(first_error, resume_command_operations(cluster, tenant));
+    keep_first_error(first_error, finish_creations_without_operation(cluster, tenant));
+  }
+  if (cluster.config.deletions.size() > known_deletions)
+    keep_first_error(first_error, clients::finish_deletions(cluster));
+  return first_error;
+}
+
+}  // namespace helium::control

@@ -1,0 +1,31 @@
+// Submits the operations of `helium` commands, and waits for them (docs/decisions/0028-commands-submit-operations.md).
+//
+// A command plans and stores its operation with Engine::submit(), as an API request does. helium_control then runs the
+// steps if it responds. Otherwise the command runs them itself. The functions block and reload the cluster. The caller
+// must not hold the cluster lock.
+#pragma once
+
+#include "control/core/operations/engine.h"
+
+namespace helium::control {
+
+// Who ran the steps. In helium_control, the lines that they print go to its log instead of the command's output.
+enum class RanIn { kThisProcess, kControlDaemon };
+
+// Submits the operation and waits until it has ended. If another process is working on a conflicting operation, waits
+// for that one first, so `plan` may be called several times. If a step fails with a temporary error, returns that error
+// and leaves the operation open, to be resumed later.
+Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan);
+
+// Like check_not_busy(), but first waits while another process is working on the tenant's operations.
+Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant,
+                           const state::TimelineConfig* timeline = nullptr);
+
+// Returns true if a command that is still running waits for an operation of the tenant.
+bool has_running_command(const state::Cluster& cluster, const TenantId& tenant);
+
+// Finishes the operations that interrupted commands have left open in the tenant, or in all tenants if it is unset.
+// Prints which ones it finishes. Continues after an error, and returns the first one.
+Status finish_interrupted_commands(state::Cluster& cluster, std::optional<TenantId> only = std::nullopt);
+
+}  // namespace helium::control
