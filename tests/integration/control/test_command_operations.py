@@ -1,0 +1,121 @@
+"""Commands submit the API's operations. helium_control runs them if it is running, and otherwise the command does."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import json
+import os
+import signal
+import subprocess
+import threading
+
+import psycopg
+import pytest
+
+from harness.cluster import pid_alive, wait_until
+
+
+@pytest.fixture
+def dev(api, main):
+    """A branch with a running endpoint that has set t.x to 2."""
+    branch = main.child()
+    branch.sql("UPDATE t SET x = 2")
+    yield branch
+    api.cluster.start()
+
+
+def reset_command(branch):
+    return ["timeline", "reset", branch.id, "--tenant-id", branch.project_id]
+
+
+def daemon_logged(cluster, message, operation_id):
+    return any(message in line and operation_id in line for line in (cluster.repo / "control.log").read_text().splitlines())
+
+
+def states(cluster):
+    return {each["branch_name"]: each["state"] for each in json.loads(cluster.helium("timeline", "list", "--json"))}
+
+
+def test_a_restore_works_while_an_application_keeps_reconnecting(api, dev):
+    stop, connected = threading.Event(), threading.Event()
+
+    def reconnect():
+        while not stop.wait(0.01):
+            with contextlib.suppress(psycopg.OperationalError), dev.connect() as session:
+                while not stop.wait(0.01):
+                    session.execute("SELECT 1")
+                    connected.set()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        application = pool.submit(reconnect)
+        try:
+            assert connected.wait(60)
+            assert "now has the state of 'main'" in api.cluster.helium(*reset_command(dev))
+            assert dev.sql("TABLE t") == 1
+        finally:
+            stop.set()
+        application.result()
+    operation = api("GET", f"{dev.project}/operations?limit=1")["operations"][0]
+    assert (operation["branch_id"], operation["status"]) == (dev.id, "finished")
+    assert daemon_logged(api.cluster, "operation finished", operation["id"])
+
+
+def test_the_daemon_finishes_the_operation_of_a_killed_command(api, dev):
+    # The command's second step is the end of the commit that stores the operation, if the branch's roles are stored.
+    api("GET", f"{dev.path}/roles")
+    assert api.cluster.run(*reset_command(dev), check=False, env={"HELIUM_CLI_DIES_AT_STEP": "2"}).returncode == -signal.SIGKILL
+    wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation", 0.2)
+    assert dev.sql("TABLE t") == 1
+
+
+def test_the_command_continues_where_the_daemon_died(api, dev):
+    cluster, before = api.cluster, dev.timelines()
+    cluster.kill("control")
+    cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": "after swap"})
+    pid = cluster.pid("control")
+    cluster.helium(*reset_command(dev))
+    wait_until(lambda: not pid_alive(pid))
+    cluster.helium("control", "start")
+    assert dev.sql("TABLE t") == 1 and len(dev.timelines() - before) == 1
+
+
+def test_the_daemon_leaves_an_operation_to_the_command_that_runs_it(api, main):
+    cluster = api.cluster
+    cluster.kill("control")
+    # The command stops after it has stored the operation, because its request to the pageserver gets no response.
+    os.kill(cluster.pid("pageserver"), signal.SIGSTOP)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(os.kill, cluster.pid("pageserver"), signal.SIGCONT)
+        command = cleanup.enter_context(subprocess.Popen([cluster.bin / "helium", "tenant", "attach", main.project_id],
+                                                         env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)},
+                                                         stderr=subprocess.PIPE, text=True))
+        cleanup.callback(command.kill)
+        assert "Waiting for" in command.stderr.readline()
+        cluster.helium("control", "start")
+        # The daemon serves the API only after it has resumed the operations that it found at its start.
+        operation = api("GET", f"{main.project}/operations?limit=1")["operations"][0]
+        assert operation["action"] == "tenant_attach" and not daemon_logged(cluster, "resuming", operation["id"])
+    api.finish({"operations": [operation]})
+    assert daemon_logged(cluster, "resuming", operation["id"])
+
+
+def test_the_next_command_finishes_a_killed_restore_or_deletion(cluster, size):
+    """Whenever the command is killed, the change has either not begun, or is complete after the next command."""
+    def finish_after_kill(step, *arguments):
+        result = cluster.run(*arguments, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+        assert result.returncode in (0, -signal.SIGKILL), result
+        cluster.branch(f"next-{arguments[1]}-{step}")
+        assert set(states(cluster).values()) == {"active"}
+        at_pageserver = cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline")
+        assert len(at_pageserver) == len(states(cluster))
+        return result.returncode == 0
+
+    for step in itertools.count(1, size(3, 1)):
+        name = f"b{step}"
+        cluster.branch(name)
+        was_reset = finish_after_kill(step, "timeline", "reset", name)
+        assert (f"{name}_old_1" in states(cluster)) == (step > 1)
+        was_deleted = finish_after_kill(step, "timeline", "delete", name)
+        assert (name in states(cluster)) == (step == 1)
+        if was_reset and was_deleted:
+            break
+    assert step > 10
