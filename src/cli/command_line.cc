@@ -4,6 +4,7 @@
 #include "cli/colour.h"
 #include "control/state/suggest.h"
 #include "control/core/endpoints/routes.h"
+#include "cli/upgrade.h"
 
 namespace helium::cli {
 namespace {
@@ -98,6 +99,7 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 
 int run(int argc, char** argv) {
   state::Cluster::on_change = control::publish_changes;
+  state::Cluster::on_upgrade = upgrade_and_restart_control;
   CommandLine line;
   line.app.set_help_flag("-h,--help", "Print this help and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");

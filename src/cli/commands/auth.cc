@@ -57,7 +57,6 @@ Status enable_auth(bool pgpass) {
       return fail(ErrorCode::kExists, "the cluster was started while authentication was being enabled",
                   "Run the command again.");
     HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-      HELIUM_TRY(control::reclaim_registrations(cluster));
       config.auth = true;
       config.pgpass = pgpass;
       return state::create_keys(cluster);

@@ -20,6 +20,7 @@
 #include "common/object_store/open_store.h"
 #include "control/state/work_lock.h"
 #include "control/core/operations/command_operations.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::cli {
 namespace {
@@ -190,6 +191,7 @@ Status start_cluster(bool with_endpoints) {
       HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
       HELIUM_TRY(cluster.load());
       HELIUM_TRY(cluster.ensure_id());
+      HELIUM_TRY(control::sync_derived_files(cluster));
     }
     HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));

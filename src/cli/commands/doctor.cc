@@ -26,6 +26,7 @@
 #include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::cli {
 namespace {
@@ -256,6 +257,8 @@ Status run_doctor() {
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
   if (is_loaded) {
+    // An older copy of control.db does not know all endpoints that exist.
+    findings.check(control::import_endpoint_directories(cluster));
     diagnose_auth(cluster, findings);
     for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
     diagnose_storage(cluster, findings);

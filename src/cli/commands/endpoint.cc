@@ -99,8 +99,14 @@ json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint
   return timeline ? json(to_string(timeline->last_record_lsn)) : json();
 }
 
-Status check_endpoint_name_unused(const state::Cluster& cluster, const std::string& name) {
-  if (const auto found = control::find_endpoint(cluster, name); !found && found.error().code == ErrorCode::kNotFound)
+// After its directory was deleted, an endpoint that a command created can be created again on the same branch.
+// `branch_id` is empty if the branch is not known yet.
+Status check_endpoint_name_unused(const state::Cluster& cluster, const std::string& name,
+                                  const std::string& branch_id = "") {
+  const Result<control::Endpoint> found = control::find_endpoint(cluster, name);
+  if (!found && found.error().code == ErrorCode::kNotFound) return {};
+  if (found && found->api_settings.created_at == 0 && (branch_id.empty() || branch_id == found->branch_id) &&
+      !std::filesystem::exists(cluster.endpoint_files(name).dir))
     return {};
   return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", name),
               fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
@@ -161,7 +167,9 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
     endpoint.pg_port = *options.pg_port;
     endpoint.http_port = *options.http_port;
   } else {
-    HELIUM_ASSIGN(const auto ports, control::choose_endpoint_ports(cluster));
+    const Result<control::Endpoint> existing = control::find_endpoint(cluster, options.name);
+    HELIUM_ASSIGN(const auto ports, existing ? std::pair(existing->pg_port, existing->http_port)
+                                             : control::choose_endpoint_ports(cluster));
     endpoint.pg_port = options.pg_port.value_or(ports.first);
     endpoint.http_port = options.http_port.value_or(ports.second);
   }
@@ -176,7 +184,7 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   // Names are unique among all tenants, so the operation's own locks, which cover one tenant, do not protect the name.
   HELIUM_ASSIGN(const state::WorkLock name_lock, state::WorkLock::acquire(cluster, "endpoint " + endpoint.name));
   const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant) -> Status {
-    HELIUM_TRY(check_endpoint_name_unused(cluster, endpoint.name));
+    HELIUM_TRY(check_endpoint_name_unused(cluster, endpoint.name, endpoint.branch_id));
     HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(current, options.branch_name));
     if (endpoint.mode != EndpointMode::kStatic) endpoint.set_branch(*branch);
     HELIUM_TRY(control::check_may_start(cluster, endpoint));

@@ -16,6 +16,7 @@
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
+#include "control/state/state_files.h"
 
 namespace helium::cli {
 namespace {
@@ -167,17 +168,13 @@ void add_branch_command(CommandLine& line) {
 
 Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  if (cluster.has_legacy_format())
-    return fail(ErrorCode::kInvalid, "this cluster has an earlier format, which stores all of its state in config.json",
-                "Copy config.json instead.");
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
     return fail(ErrorCode::kExists, fmt::format("file '{}' already exists", file.string()),
                 "Choose another file name.");
   HELIUM_ASSIGN(const Bytes image, cluster.state().image());
   if (const Status written = write_durable(std::filesystem::absolute(file), image); !written)
     return fail(written.error().code, written.error().message, "Choose a file in a directory that you can write to.");
-  print_line("Copied the state to '{}'. Store it together with config.json and keys/ from '{}'.", file.string(),
-             cluster.display_path());
+  print_line("Copied the state to '{}'. It contains the cluster's keys, so keep it secret.", file.string());
   return {};
 }
 
@@ -226,6 +223,7 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(cluster.ensure_id());
+    HELIUM_TRY(state::sync_state_files(cluster));
     // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss
     // may have left stale ones.
     HELIUM_TRY(control::publish_all_routes(cluster));
@@ -239,7 +237,8 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     std::erase_if(daemons, [&](const node::Daemon& each) { return !only.empty() && each.name != only; });
     started = node::start_daemons(daemons);
   } while (!started);
-  return started;
+  // The proxy may have created its CA.
+  return started ? state::sync_state_files(cluster) : started;
 }
 
 void add_front_options(CLI::App* init, state::ClusterConfig& config) {

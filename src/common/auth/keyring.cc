@@ -74,7 +74,8 @@ Result<Keyring> Keyring::open(const fs::path& dir) {
 }
 
 Status Keyring::store() const {
-  HELIUM_TRY(write_durable(dir_ / "keyring", as_bytes(encode_keyring(state_))));
+  const std::string text = encode_keyring(state_);
+  HELIUM_TRY(write_keyring ? write_keyring(text) : write_durable(dir_ / "keyring", as_bytes(text)));
   after_write();
   return restrict_permissions(dir_ / "keyring", 0600);
 }

@@ -55,6 +55,8 @@ class Keyring {
   Status begin_rotation();
   Status end_rotation();
 
+  // If set, it is called with the content of the keyring file, and must write that file durably.
+  std::function<Status(const std::string&)> write_keyring;
   std::function<void()> after_write = [] {
   };  // A hook for tests, called after writing the keyring or a credentials file.
 

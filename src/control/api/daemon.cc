@@ -25,6 +25,8 @@
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
 #include "control/core/admin_socket.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/endpoints/running_endpoints.h"
 
 namespace helium::api {
 namespace {
@@ -76,18 +78,13 @@ class ControlMetrics {
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
 
-// Upgrades state that an earlier release wrote. Moves tenants out of config.json, and adds the branch id to endpoints
-// that identify their branch only by name, because the API can rename branches.
-Status upgrade_state(state::Cluster& cluster) {
-  const auto lacks_branch_id = [&](const control::Endpoint& endpoint) {
-    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
-    const auto stored = control::decode_endpoint(control::read_registration(cluster, file).value_or(""));
-    return stored && stored->branch_id.empty() && !endpoint.branch_id.empty();
-  };
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (lacks_branch_id(endpoint)) HELIUM_TRY(control::store_endpoint(cluster, endpoint));
-  }
-  return cluster.has_legacy_format() ? cluster.store() : Status();
+// Copies the ALTER SYSTEM settings of the endpoints that run, or have just stopped, to control.db. A failure is retried
+// at the next call, or at the endpoint's next start.
+void import_changed_settings(const state::Cluster& cluster, control::RunningEndpoints& running) {
+  std::vector<control::Endpoint> stopped;
+  for (const control::Endpoint& each : running.list(cluster, &stopped))
+    (void)control::import_system_settings(cluster, each);
+  for (const control::Endpoint& each : stopped) (void)control::import_system_settings(cluster, each);
 }
 
 // Starts a task that calls `work` with `state` at once, and then at intervals.
@@ -124,6 +121,10 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), [&engine](HealthMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
   }));
+  tasks.push_back(
+      repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
+        if (const auto cluster = engine.borrow_cluster()) import_changed_settings(**cluster, running);
+      }));
   return tasks;
 }
 
@@ -149,7 +150,7 @@ Status serve_cluster() {
       lock = cluster.take_lock();
     if (!lock) return fail(lock.error());
     HELIUM_TRY(cluster.load());
-    HELIUM_TRY(upgrade_state(cluster));
+    HELIUM_TRY(control::sync_derived_files(cluster));
     HELIUM_TRY(control::publish_all_routes(cluster));
   }
   control::Engine engine;
@@ -197,6 +198,7 @@ Status serve_cluster() {
 Error run_daemon() {
   output_to_log = true;
   state::Cluster::on_change = control::publish_changes;
+  state::Cluster::on_upgrade = control::upgrade_cluster;
   return serve_cluster().error();
 }
 

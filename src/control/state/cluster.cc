@@ -5,6 +5,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <thread>
@@ -12,6 +13,7 @@
 #include "control/state/branch_records.h"
 #include "common/base/failpoint.h"
 #include "control/state/keys.h"
+#include "control/state/state_files.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 
@@ -22,14 +24,18 @@ namespace fs = std::filesystem;
 
 constexpr auto kLockTimeout = std::chrono::seconds(30);
 
-void assign_ids_and_times(ClusterConfig& config) {
+void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope = std::nullopt) {
   const UnixMillis now = unix_millis();
-  for (TenantConfig& tenant : config.tenants) {
+  const auto assign = [&](TenantConfig& tenant) {
     if (tenant.project.created_at == 0) tenant.project.created_at = tenant.project.updated_at = now;
     for (TimelineConfig& timeline : tenant.timelines) {
       if (timeline.branch.id.empty()) timeline.branch.id = readable_id("br", to_string(timeline.id));
       if (timeline.branch.created_at == 0) timeline.branch.created_at = timeline.branch.updated_at = now;
     }
+  };
+  if (!scope) return void(std::ranges::for_each(config.tenants, assign));
+  for (const TenantId& id : *scope) {
+    if (TenantConfig* tenant = config.find_tenant(id)) assign(*tenant);
   }
 }
 
@@ -98,53 +104,96 @@ Result<ClusterLock> Cluster::take_lock() const {
   return ClusterLock{std::move(thread_lock), std::move(lock)};
 }
 
+bool Cluster::exists() const {
+  if (std::error_code ignored; fs::exists(config_file(), ignored)) return true;
+  if (std::error_code ignored; !fs::exists(dir_ / "control.db", ignored)) return false;
+  // An interrupted init leaves a control.db without the configuration.
+  StateStore store;
+  if (!store.open(dir_ / "control.db", false)) return true;  // Loading the cluster reports the error.
+  const Result<Document> found = store.find(kFileKind, kConfigFile);
+  return found || found.error().code != ErrorCode::kNotFound;
+}
+
 Status Cluster::update(const std::function<Status(ClusterConfig&)>& change,
                        const std::function<void(const Status&)>& after_store) {
-  const bool was_unmodified = is_unmodified_;
+  return update_within(std::nullopt, change, after_store);
+}
+
+Status Cluster::update(const TenantId& tenant, const std::function<Status(ClusterConfig&)>& change,
+                       const std::function<void(const Status&)>& after_store) {
+  return update_within(std::set{tenant}, change, after_store);
+}
+
+Status Cluster::update_within(TenantScope writable, const std::function<Status(ClusterConfig&)>& change,
+                              const std::function<void(const Status&)>& after_store) {
+  const TenantScope modified = is_unmodified_ ? writable_ : std::nullopt;
   HELIUM_ASSIGN(const ClusterLock lock, take_lock());
-  HELIUM_TRY(read(was_unmodified));
+  HELIUM_TRY(read(modified, std::move(writable)));
   HELIUM_TRY(change(config));
   const Status stored = store();
   if (after_store) after_store(stored);
-  is_unmodified_ = stored.has_value();
+  if (stored) writable_.emplace();
+  is_store_limited_ = false;
   return stored;
 }
 
-Status Cluster::load() { return read(false); }
+Status Cluster::load() { return read(std::nullopt, std::nullopt); }
 
-Status Cluster::refresh() {
-  HELIUM_TRY(read(is_unmodified_));
-  is_unmodified_ = true;
-  return {};
+Status Cluster::load(const TenantId& tenant) { return read(TenantScope(writable_), std::set{tenant}); }
+
+void Cluster::will_change(const TenantId& tenant) {
+  if (writable_) writable_->insert(tenant);
 }
 
-Status Cluster::read(bool was_unmodified) {
-  // is_as_stored is true if the tenants in `config` equal what was last read from or written to control.db, so that
-  // only changes need to be loaded. That is not the case with an old-format config.json, whose tenants are in `config`
-  // but not yet in control.db.
-  const bool is_as_stored = was_unmodified && !has_legacy_format();
-  is_unmodified_ = false;
-  HELIUM_ASSIGN(const std::string text, read_text_file(config_file()));
-  if (text != file_text_ || text.empty()) {
+Status Cluster::refresh() { return read(is_unmodified_ ? writable_ : std::nullopt, std::set<TenantId>()); }
+
+Status Cluster::read_config_file(bool is_first_read) {
+  const auto decode = [&](const std::string& text) -> Status {
+    if (text == file_text_ && !text.empty()) return {};
     Result<ClusterConfig> decoded = decode_config(text);
     if (!decoded) return fail(std::move(decoded).error().context(fmt::format("read '{}/config.json'", display_path_)));
     file_config_ = std::move(*decoded);
     file_text_ = text;
+    return {};
+  };
+  if (is_first_read || needs_upgrade_) {
+    // In the earliest formats, config.json holds the tenants and there is no control.db.
+    const Result<std::string> text = read_text_file(config_file());
+    if (text) HELIUM_TRY(decode(*text));
+    HELIUM_TRY(open_state(text && has_legacy_format()));
+    const Result<Document> stored = state_->find(kFileKind, kConfigFile);
+    if (!stored && stored.error().code != ErrorCode::kNotFound) return fail(stored.error());
+    needs_upgrade_ = !stored || (text && has_legacy_format());
+    if (needs_upgrade_) return text ? Status() : fail(text.error());
   }
-  HELIUM_TRY(open_state(has_legacy_format()));
+  HELIUM_TRY(open_state(false));
+  // Only a first read writes a missing file. A daemon would otherwise keep its directory from being removed.
+  HELIUM_ASSIGN(const std::string text,
+                StateFiles(dir_, *state_).load(kConfigFile, is_first_read ? IfMissing::kWrite : IfMissing::kSkip));
+  return decode(text);
+}
+
+Status Cluster::read(const TenantScope& modified, TenantScope writable) {
+  // With an old-format config.json, `config` has tenants that are not in control.db yet.
+  const bool had_legacy_format = has_legacy_format();
+  const bool is_first_read = state_ == nullptr;
+  writable_.reset();
+  is_store_limited_ = false;
+  HELIUM_TRY(read_config_file(is_first_read));
   staged_.clear();
   // Reuse the vector, so that reloading rarely allocates.
   std::vector<TenantConfig> tenants_buffer = std::move(config.tenants);
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
-  HELIUM_TRY(state_->load(config, is_as_stored));
+  HELIUM_TRY(state_->load(config, had_legacy_format ? std::nullopt : modified));
   if (has_legacy_format()) import_tenants(file_config_, config);
-  for (const TenantConfig& tenant : config.tenants) {
-    for (const uint64_t id : {tenant.pageserver, tenant.moving_to.value_or(tenant.pageserver)})
-      HELIUM_TRY(config.find_pageserver(id));
-  }
+  for (const uint64_t id : state_->used_pageservers()) HELIUM_TRY(config.find_pageserver(id));
   set_own_cluster(identity());  // From now on, this process includes the cluster's identity in its requests to daemons.
   authenticate_as_control(*this);
+  if (is_first_read && needs_upgrade_ && on_upgrade != nullptr) HELIUM_TRY(on_upgrade(*this));
+  writable_ = has_legacy_format() ? std::nullopt : std::move(writable);
+  is_store_limited_ = writable_ && !writable_->empty();
+  is_unmodified_ = true;
   return {};
 }
 
@@ -163,11 +212,11 @@ Status Cluster::open_state(bool may_create) {
   return {};
 }
 
-// Writes control.db before config.json. This order ensures that a crash between the two writes neither leaves a tenant
-// that refers to a removed pageserver, nor loses a tenant that is being moved out of an old-format config.json.
+// Commits the tenants and the configuration together, and then writes config.json.
 Status Cluster::store() {
   hit_cli_failpoint();
-  if (!state_) {  // This is a new cluster, possibly with leftovers of an interrupted init.
+  const bool is_new = !state_;
+  if (is_new) {  // There may be leftovers of an interrupted init.
     ClusterConfig left;
     HELIUM_TRY(open_state(true));
     HELIUM_TRY(state_->load(left));
@@ -175,15 +224,25 @@ Status Cluster::store() {
       return fail(ErrorCode::kExists, "control.db has tenants, but config.json is missing",
                   fmt::format("Restore '{}/config.json' from a backup.", display_path_));
   }
-  assign_ids_and_times(config);
-  HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {})));
-  update_branch_records(*this, changes);
-  if (on_change != nullptr) on_change(*this, changes);
-  if (const std::string text = encode_config(config); text != file_text_) {
-    HELIUM_TRY(write_durable(config_file(), as_bytes(text)));
+  // A promise to modify only some tenants ends when the lock is taken again.
+  const TenantScope scope = is_store_limited_ && is_unmodified_ ? writable_ : std::nullopt;
+  assign_ids_and_times(config, scope);
+  const auto commit = [&](std::optional<Document> config_document) -> Status {
+    if (config_document) staged_.push_back(std::move(*config_document));
+    HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {}), scope));
+    update_branch_records(*this, changes);
+    if (on_change != nullptr) on_change(*this, changes);
+    return {};
+  };
+  if (const std::string text = encode_config(config); text != file_text_ || needs_upgrade_) {
+    HELIUM_TRY(StateFiles(dir_, *state_).store(kConfigFile, text, commit));
     HELIUM_ASSIGN(file_config_, decode_config(text));
     file_text_ = text;
+    needs_upgrade_ = false;
+  } else {
+    HELIUM_TRY(commit(std::nullopt));
   }
+  if (is_new) HELIUM_TRY(sync_state_files(*this));
   hit_cli_failpoint();
   return {};
 }

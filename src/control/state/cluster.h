@@ -39,12 +39,17 @@ class Cluster {
 
   const std::filesystem::path& dir() const { return dir_; }
   const std::string& display_path() const { return display_path_; }
-  bool exists() const { return std::filesystem::exists(config_file()); }
+  // True if the directory has config.json, or a control.db from which it can be written.
+  bool exists() const;
 
   // Takes the cluster lock, reloads the state, applies `change`, and stores the result durably. If `change` returns an
   // error, nothing is stored. Otherwise `after_store` is called with the result of storing, while the lock is still
   // held.
   Status update(const std::function<Status(ClusterConfig&)>& change,
+                const std::function<void(const Status&)>& after_store = {});
+  // Like update(), but `change` may modify no tenant other than `tenant` and those passed to will_change(). The cost
+  // then does not depend on the other tenants.
+  Status update(const TenantId& tenant, const std::function<Status(ClusterConfig&)>& change,
                 const std::function<void(const Status&)>& after_store = {});
   // Takes the cluster lock until the result is destroyed. Returns kTimeout if another command holds it for too long.
   Result<ClusterLock> take_lock() const;
@@ -53,14 +58,25 @@ class Cluster {
   Status store();
   // Rereads config.json and control.db into `config`, discarding changes that were not stored.
   Status load();
+  // Like load(), but the caller promises to modify no other tenant until it loads again. Loading and storing then cost
+  // nothing for the other tenants. Call it directly after take_lock().
+  Status load(const TenantId& tenant);
+  // Extends the promise of load(tenant) or update(tenant) to one more tenant.
+  void will_change(const TenantId& tenant);
   // Like load(), but for callers that do not hold the cluster lock. It copies only what other writers have changed, so
   // its cost does not grow with the number of branches. This is correct because callers modify the tenants in `config`
   // only while they hold the cluster lock.
   Status refresh();
   // True if config.json still holds the tenants. The next store() moves them to control.db.
   bool has_legacy_format() const { return file_text_.contains("\"tenants\":"); }
+  // True if an earlier release wrote the cluster, and control.db does not hold all of its state yet. The next store()
+  // completes the upgrade, so on_upgrade must have imported everything else before.
+  bool needs_upgrade() const { return needs_upgrade_; }
+  // Called by the first load of a cluster that needs an upgrade, without the cluster lock. Set it in main().
+  static inline Status (*on_upgrade)(Cluster&) = nullptr;
   // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
+  bool has_state() const { return state_ != nullptr; }
   // Queues a document, which the next store() writes in the same commit as the other changes.
   void stage(Document document) { staged_.push_back(std::move(document)); }
   // Called after each commit to control.db by this process. Set it at the start of main().
@@ -92,7 +108,10 @@ class Cluster {
 
   std::filesystem::path config_file() const { return dir_ / "config.json"; }
   Status open_state(bool may_create);
-  Status read(bool was_unmodified);
+  Status read_config_file(bool is_first_read);
+  Status read(const TenantScope& modified, TenantScope writable);
+  Status update_within(TenantScope writable, const std::function<Status(ClusterConfig&)>& change,
+                       const std::function<void(const Status&)>& after_store);
 
   std::filesystem::path dir_;
   std::string display_path_;
@@ -100,7 +119,11 @@ class Cluster {
   ClusterConfig file_config_;
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
-  mutable bool is_unmodified_ = false;  // True if the tenants in `config` equal those that state_ last read or wrote.
+  bool needs_upgrade_ = false;
+  TenantScope writable_;           // The tenants in `config` that the caller may have modified since the last read.
+  bool is_store_limited_ = false;  // True if store() needs to compare only the tenants in writable_.
+  // False if the lock was taken since the last read. The caller may then have modified tenants outside writable_.
+  mutable bool is_unmodified_ = false;
 };
 
 // Returns the path of a program in the same directory as this executable. The kNotFound error explains how to build it.

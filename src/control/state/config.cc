@@ -3,6 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
+#include <atomic>
 #include <map>
 #include <nlohmann/json.hpp>
 
@@ -177,6 +179,20 @@ ClusterConfig decode_or_throw(const json& in) {
   return config;
 }
 
+// Returns the element with this id, or null. A hash table that all lists share remembers where each id was last found.
+// An entry is verified before it is used, so the lists remain plain values that callers can change freely.
+template <typename T, typename IdType>
+const T* find_by_id(const std::vector<T>& list, const IdType& id) {
+  static std::array<std::atomic<uint32_t>, 1 << 16> positions;
+  std::atomic<uint32_t>& position = positions[std::hash<IdType>()(id) % positions.size()];
+  if (const size_t at = position.load(std::memory_order_relaxed); at < list.size() && list[at].id == id)
+    return &list[at];
+  const auto found = std::ranges::find(list, id, &T::id);
+  if (found == list.end()) return nullptr;
+  position.store(static_cast<uint32_t>(found - list.begin()), std::memory_order_relaxed);
+  return &*found;
+}
+
 }  // namespace
 
 void ClusterConfig::remove_tenant(TenantId id) {
@@ -200,10 +216,7 @@ const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) co
   return found == timelines.end() ? nullptr : &*found;
 }
 
-const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const {
-  const auto found = std::ranges::find(timelines, id, &TimelineConfig::id);
-  return found == timelines.end() ? nullptr : &*found;
-}
+const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const { return find_by_id(timelines, id); }
 
 TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) {
   return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
@@ -270,10 +283,7 @@ std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
   return ids;
 }
 
-const TenantConfig* ClusterConfig::find_tenant(const TenantId& id) const {
-  const auto found = std::ranges::find(tenants, id, &TenantConfig::id);
-  return found == tenants.end() ? nullptr : &*found;
-}
+const TenantConfig* ClusterConfig::find_tenant(const TenantId& id) const { return find_by_id(tenants, id); }
 
 TenantConfig* ClusterConfig::find_tenant(const TenantId& id) {
   return const_cast<TenantConfig*>(std::as_const(*this).find_tenant(id));

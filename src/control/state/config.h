@@ -1,5 +1,5 @@
-// The stored state of one cluster, as plain values. Addresses are in .helium/config.json, and tenants and branches are
-// in control.db.
+// The stored state of one cluster, as plain values. All of it is in control.db. The addresses and settings are also
+// written to .helium/config.json, where they can be edited.
 //
 // A daemon listens on `host` and its ports, and `helium` connects to it there. Other daemons may need a different
 // address because of address translation, a container's published ports, or a proxy. In that case the daemon also has
@@ -119,6 +119,7 @@ struct TenantConfig {
   // from, and the targets of abandoned migrations.
   std::set<uint64_t> left_at;
   Project project{};
+  uint64_t assignment = 0;  // The number of the latest order to attach the tenant. A pageserver refuses lower ones.
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.

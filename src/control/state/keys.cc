@@ -6,6 +6,7 @@
 #include "common/auth/random.h"
 #include "common/base/output.h"
 #include "control/state/pgpass.h"
+#include "control/state/state_files.h"
 
 namespace helium::state {
 namespace {
@@ -33,6 +34,7 @@ Status create_keys(const Cluster& cluster) {
     return fail(ErrorCode::kInvalid, "HELIUM_ADMIN_PASSWORD must contain only printable ASCII characters",
                 "Change it, or unset it to get a random password.");
   HELIUM_TRY(auth::Keyring::create(keys_dir(cluster), password));
+  if (cluster.has_state()) HELIUM_TRY(load_file(cluster, kKeyringFile));  // Stores the new keyring in control.db.
   print_progress(
       "Authentication is on. Run 'helium auth password' to see the password of cloud_admin{}.",
       cluster.config.pgpass
@@ -44,10 +46,21 @@ Status create_keys(const Cluster& cluster) {
 Result<auth::Keyring> open_keys(const Cluster& cluster) {
   if (!cluster.config.auth)
     return fail(ErrorCode::kInvalid, "authentication is off", "Turn it on with 'helium auth enable'.");
+  // An error here is reported below, because the file is then missing or damaged.
+  if (cluster.has_state()) (void)load_file(cluster, kKeyringFile);
   Result<auth::Keyring> keys = auth::Keyring::open(keys_dir(cluster));
+  // The keyring may outlive `cluster`, so it opens control.db itself.
+  if (keys && cluster.has_state()) {
+    keys->write_keyring = [dir = cluster.dir()](const std::string& text) -> Status {
+      StateStore store;
+      HELIUM_TRY(store.open(dir / "control.db", false));
+      return StateFiles(dir, store).store(kKeyringFile, text);
+    };
+  }
   if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
   return fail(ErrorCode::kCorrupt, keys.error().message,
-              "Restore the cluster's keys from a backup, or create new ones with 'helium auth enable'.");
+              "Remove keys/keyring, so that it is written again from control.db, or create new keys with 'helium auth "
+              "enable'.");
 }
 
 void authenticate_as_control(const Cluster& cluster) {

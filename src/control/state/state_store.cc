@@ -7,256 +7,188 @@
 namespace helium::state {
 namespace {
 
-constexpr int64_t kStateFormatVersion = 1;
+constexpr const char* kClusterKind = "cluster";
+const std::vector<std::string> kCachedKinds{kClusterKind, kTenantKind, kTimelineKind};
 
-// The SQL for the tenants or timelines table. Each row has the revision that wrote it, its tenant, and the columns of
-// T. Rows keep their insertion order.
-template <typename T>
-struct Table {
-  explicit Table(const char* name) {
-    std::string columns, placeholders;
-    T any;
-    visit_columns(any, [&](const char* column, auto&) {
-      columns += fmt::format(", {}", column);
-      placeholders += ", ?";
-    });
-    create = fmt::format("CREATE TABLE {} (number INTEGER PRIMARY KEY, revision, tenant{}, UNIQUE (tenant, id))", name,
-                         columns);
-    index = fmt::format("CREATE INDEX {0}_by_revision ON {0} (revision)", name);
-    // The unary '+' keeps SQLite from scanning the whole table in the order of `number`, so it uses the index on
-    // `revision`.
-    select = fmt::format("SELECT tenant{} FROM {} WHERE revision > ? ORDER BY +number", columns, name);
-    replace =
-        fmt::format("REPLACE INTO {0} VALUES ((SELECT number FROM {0} WHERE tenant = ?2 AND id = ?3), ?1, ?2, ?3{1})",
-                    name, placeholders.substr(3));
-    remove = fmt::format("DELETE FROM {} WHERE tenant = ? AND id = ?", name);
-  }
-  std::string create, index, select, replace, remove;
-};
-const Table<TenantConfig> kTenants("tenants");
-const Table<TimelineConfig> kTimelines("timelines");
-
-template <typename T>
-std::vector<SqlValue> row_of(int64_t revision, const TenantId& tenant, const T& object) {
-  ColumnWriter writer{{revision, to_string(tenant)}};
-  visit_columns(const_cast<T&>(object), writer);
-  return std::move(writer.values);
+bool is_cached(const Document& document) {
+  return document.kind.empty() || std::ranges::count(kCachedKinds, document.kind) > 0;
 }
 
-// Calls action(before, after) for each element of either list, with null for a missing side. New elements come last.
-template <typename T, typename Act>
-Status for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
-  size_t next = 0;
-  for (const T& old : before)
-    HELIUM_TRY(action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr));
-  while (next < after.size()) HELIUM_TRY(action(nullptr, &after[next++]));
+// Applies one cached document, or its removal, to `config`. With `is_new`, `config` is known not to have it yet.
+Status apply_document(const Document& document, ClusterConfig& config, bool is_new = false) {
+  if (document.kind == kClusterKind) {
+    HELIUM_ASSIGN(ClusterConfig decoded, decode_columns<ClusterConfig>(document.body));
+    config.default_tenant = decoded.default_tenant;
+    config.deletions = std::move(decoded.deletions);
+    return {};
+  }
+  const Result<TenantId> id = parse_tenant_id(document.owner);
+  TenantConfig* tenant = id && !(is_new && document.kind == kTenantKind) ? config.find_tenant(*id) : nullptr;
+  if (document.body.empty()) {
+    if (tenant == nullptr) return {};
+    if (document.kind == kTimelineKind) {
+      const auto timeline = parse_timeline_id(document.id.substr(document.id.find('/') + 1));
+      std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return timeline == each.id; });
+    } else {
+      config.tenants.erase(config.tenants.begin() + (tenant - config.tenants.data()));
+    }
+  } else if (document.kind == kTenantKind) {
+    HELIUM_ASSIGN(TenantConfig decoded, decode_columns<TenantConfig>(document.body));
+    if (tenant != nullptr) decoded.timelines = std::move(tenant->timelines);
+    (tenant != nullptr ? *tenant : config.tenants.emplace_back()) = std::move(decoded);
+  } else {
+    if (tenant == nullptr)
+      return fail(ErrorCode::kCorrupt, fmt::format("control.db has timeline {} without its tenant", document.id));
+    HELIUM_ASSIGN(TimelineConfig decoded, decode_columns<TimelineConfig>(document.body));
+    TimelineConfig* old = is_new ? nullptr : tenant->find_timeline(decoded.id);
+    (old != nullptr ? *old : tenant->timelines.emplace_back()) = std::move(decoded);
+  }
   return {};
 }
 
-// Copies `tenants`, `default_tenant` and `deletions` from `from` to `to`. If `differences` is set, it must list all
-// differences between the two configurations, so that copying only the listed timelines is usually enough. Typically
-// just one of thousands of timelines is new or changed.
-void copy_state(const ClusterConfig& from, ClusterConfig& to, const std::optional<StateChanges>& differences) {
-  to.default_tenant = from.default_tenant;
-  to.deletions = from.deletions;
-  const auto is_removal = [](const StateChanges::Timeline& each) { return !each.after; };
-  if (!differences || !differences->tenants.empty() || std::ranges::any_of(differences->timelines, is_removal)) {
-    to.tenants = from.tenants;
-    return;
+// Calls action(before, after) for each element of either list, with null for a missing side. New elements come last. An
+// element that has moved in the list counts as removed and then as new.
+template <typename T, typename Act>
+void for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
+  size_t next = 0;
+  for (const T& old : before) action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr);
+  while (next < after.size()) action(nullptr, &after[next++]);
+}
+
+// Appends the writes that turn `old_tenant` into `new_tenant`. One of the two may be null.
+void diff_tenant(const ClusterConfig& config, const TenantConfig* old_tenant, const TenantConfig* new_tenant,
+                 std::vector<Document>& writes, StateChanges& changes) {
+  if (old_tenant && new_tenant && *old_tenant == *new_tenant) return;
+  const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
+  const std::string owner = to_string(id), body = new_tenant ? encode_columns(*new_tenant) : "";
+  const bool is_removed = config.find_tenant(id) == nullptr;
+  if (!old_tenant || body != encode_columns(*old_tenant)) {
+    changes.tenants.push_back(id);
+    writes.push_back(is_removed ? Document::remove_all_of(owner) : Document{kTenantKind, owner, owner, body});
   }
-  for (const auto& [tenant, before, after] : differences->timelines) {
-    if (before)
-      *to.find_timeline({tenant, after->id}) = *after;
-    else
-      to.find_tenant(tenant)->timelines.push_back(*after);
+  const std::vector<TimelineConfig> none;
+  for_each_pair(old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
+                [&](const TimelineConfig* before, const TimelineConfig* after) {
+                  if (before && after && *before == *after) return;
+                  changes.timelines.push_back({id, before ? std::optional(*before) : std::nullopt,
+                                               after ? std::optional(*after) : std::nullopt});
+                  if (is_removed) return;
+                  const std::string timeline = to_string((after ? after : before)->id);
+                  if (!after && !config.find_timeline({id, before->id}))
+                    writes.insert(writes.end(), {{kCatalogKind, timeline}, {kRemovedEndpointsKind, timeline}});
+                  writes.push_back({kTimelineKind, owner + "/" + timeline, owner, after ? encode_columns(*after) : ""});
+                });
+}
+
+// Undoes the caller's changes to the tenants in `modified`. Returns false if one of them was added or removed.
+bool reset_tenants(const ClusterConfig& stored, const std::set<TenantId>& modified, ClusterConfig& config) {
+  if (stored.tenants.size() != config.tenants.size()) return false;
+  for (const TenantId& id : modified) {
+    const TenantConfig* original = stored.find_tenant(id);
+    TenantConfig* copy = config.find_tenant(id);
+    if ((original == nullptr) != (copy == nullptr)) return false;
+    if (copy != nullptr && *copy != *original) *copy = *original;
   }
+  return true;
 }
 
 }  // namespace
 
-Status StateStore::open(const std::filesystem::path& file, bool may_create) {
-  if (std::error_code ignored; !may_create && !std::filesystem::exists(file, ignored))
-    return fail(ErrorCode::kCorrupt, "control.db, which stores the tenants and branches, is missing",
-                fmt::format("Restore '{}' from a backup.", file.string()));
-  HELIUM_TRY(db_.open(file, may_create));
-  return db_.transaction(may_create, [&]() -> Status {
-    int64_t version = 0;
-    HELIUM_TRY(db_.run("PRAGMA user_version", {}, [&](SqlRow row) { version = row.number(); }));
-    if (version > kStateFormatVersion)
-      return fail(ErrorCode::kTooNew,
-                  fmt::format("control.db has format version {}, which is too new for this program", version),
-                  fmt::format("Update helium to read '{}'.", file.string()));
-    return version == 0 && may_create ? create_tables() : Status();
-  });
-}
-
-Status StateStore::create_tables() {
-  for (
-      const std::string& sql : std::initializer_list<std::string>{
-          kTenants.create, kTenants.index, kTimelines.create, kTimelines.index,
-          "CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions)",
-          "INSERT INTO cluster VALUES (0, 0, '', '')",
-          "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))",
-          "CREATE INDEX documents_by_owner ON documents (owner, kind)",
-          fmt::format("PRAGMA user_version = {}", kStateFormatVersion)})
-    HELIUM_TRY(db_.run(sql));
-  return {};
-}
-
-Status StateStore::load(ClusterConfig& config, bool is_unmodified) {
-  std::optional<StateChanges> changes;
-  HELIUM_TRY(db_.transaction(false, [&] { return read_changes(changes); }));
-  if (!is_unmodified) changes.reset();
-  copy_state(stored_, config, changes);
-  return {};
-}
-
-Status StateStore::read_changes(std::optional<StateChanges>& changes) {
-  std::string bad_column;
-  int64_t newest = 0, known = std::exchange(revision_, 0);
-  HELIUM_TRY(db_.run("SELECT * FROM cluster", {}, [&](SqlRow row) {
-    newest = row.number();
-    // The second column is the last revision that removed a tenant or timeline. If it is newer than the cached state,
-    // reread all rows, because a query for changed rows cannot find a removed one.
-    if (row.number() > known) known = 0;
-    ColumnReader column(row, bad_column);
-    column("default_tenant", stored_.default_tenant);
-    column("deletions", stored_.deletions);
-  }));
-  TenantId id;
-  const auto read_tenant = [&](SqlRow row) {
-    ColumnReader column(row, bad_column);
-    column("tenant", id);
-    TenantConfig* tenant = stored_.find_tenant(id);
-    visit_columns(tenant != nullptr ? *tenant : stored_.tenants.emplace_back(), column);
-    if (changes) changes->tenants.push_back(id);
-  };
-  const auto read_timeline = [&](SqlRow row) {
-    ColumnReader column(row, bad_column);
-    column("tenant", id);
-    TenantConfig* tenant = stored_.find_tenant(id);
-    TimelineConfig read;
-    visit_columns(read, column);
-    if (tenant == nullptr) return void(bad_column = "tenant");
-    TimelineConfig* old = changes ? tenant->find_timeline(read.id) : nullptr;
-    if (changes) changes->timelines.push_back({id, old ? std::optional(*old) : std::nullopt, read});
-    (old ? *old : tenant->timelines.emplace_back()) = std::move(read);
-  };
-  if (known == 0)
-    stored_.tenants.clear();
-  else
-    changes.emplace();
-  if (known != newest) {
-    HELIUM_TRY(db_.run(kTenants.select, {known}, read_tenant));
-    HELIUM_TRY(db_.run(kTimelines.select, {known}, read_timeline));
+Status StateStore::apply_to_cache(const std::vector<Document>& documents, bool are_new) {
+  for (const Document& document : documents) {
+    if (!is_cached(document)) continue;
+    const auto count_uses = [&](int64_t step) {
+      if (!document.kind.empty() && document.kind != kTenantKind) return;
+      const TenantConfig* tenant = stored_.find_tenant(parse_tenant_id(document.owner).value_or(TenantId()));
+      if (tenant == nullptr) return;
+      pageserver_uses_[tenant->pageserver] += step;
+      pageserver_uses_[tenant->moving_to.value_or(tenant->pageserver)] += step;
+    };
+    if (!are_new) count_uses(-1);
+    HELIUM_TRY(apply_document(document, stored_, are_new));
+    count_uses(1);
   }
-  if (!bad_column.empty())
-    return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in column '{}'", bad_column));
-  revision_ = newest;
   return {};
 }
 
-Result<StateChanges> StateStore::store(const ClusterConfig& config, const std::vector<Document>& documents) {
+std::vector<uint64_t> StateStore::used_pageservers() const {
+  std::vector<uint64_t> ids;
+  for (const auto& [id, uses] : pageserver_uses_) {
+    if (uses > 0) ids.push_back(id);
+  }
+  return ids;
+}
+
+Status StateStore::load(ClusterConfig& config, const TenantScope& modified) {
+  HELIUM_ASSIGN(const RecordChanges changes, records().changes_since(revision_, kCachedKinds));
+  const bool is_incremental = !changes.is_complete && modified && reset_tenants(stored_, *modified, config);
+  revision_ = 0;  // After an error, the next call reads everything.
+  if (changes.is_complete) {
+    stored_ = {};
+    pageserver_uses_.clear();
+  }
+  for (const std::vector<Document>* documents : {&changes.removed, &changes.written}) {
+    HELIUM_TRY(apply_to_cache(*documents, changes.is_complete));
+    if (!is_incremental) continue;
+    for (const Document& document : *documents) HELIUM_TRY(apply_document(document, config));
+  }
+  revision_ = changes.revision;
+  if (!is_incremental) config.tenants = stored_.tenants;
+  config.default_tenant = stored_.default_tenant;
+  config.deletions = stored_.deletions;
+  return {};
+}
+
+Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<Document> documents,
+                                       const TenantScope& modified) {
   StateChanges changes;
-  HELIUM_TRY(db_.transaction(true, [&]() -> Status {
-    int64_t newest = 0;
-    HELIUM_TRY(db_.run("SELECT revision FROM cluster", {}, [&](SqlRow row) { newest = row.number(); }));
-    if (newest != revision_)
-      return fail(ErrorCode::kExists, "another command changed the cluster at the same time", "Try again.");
-    HELIUM_TRY(write_documents(documents));
-    return write_changes(config, changes);
-  }));
-  ++revision_;
-  copy_state(config, stored_, changes);
+  for (const Document& document : documents) {
+    if (document.kind == kEndpointKind && !document.body.empty()) changes.endpoints.push_back(document.id);
+  }
+  const auto diff = [&](const TenantConfig* before, const TenantConfig* after) {
+    if (before || after) diff_tenant(config, before, after, documents, changes);
+  };
+  // Adding or removing a tenant is rare, and the order of the tenants matters then.
+  if (modified && config.tenants.size() == stored_.tenants.size()) {
+    for (const TenantId& id : *modified) diff(stored_.find_tenant(id), config.find_tenant(id));
+  } else {
+    for_each_pair(stored_.tenants, config.tenants, diff);
+  }
+  if (config.default_tenant != stored_.default_tenant || config.deletions != stored_.deletions)
+    documents.push_back({kClusterKind, kClusterKind, "", encode_columns(config)});
+  HELIUM_ASSIGN(const Revision committed, records().commit(revision_, documents, kCachedKinds));
+  revision_ = 0;
+  HELIUM_TRY(apply_to_cache(documents));
+  revision_ = committed;
   return changes;
 }
 
-Status StateStore::write_changes(const ClusterConfig& config, StateChanges& changes) {
-  const int64_t revision = revision_ + 1;
-  int64_t removal_revision = 0;
-  const auto write = [&](const auto& table, const TenantId& tenant, const auto* before, const auto* after) {
-    if (after != nullptr) return db_.run(table.replace, row_of(revision, tenant, *after));
-    removal_revision = revision;
-    return db_.run(table.remove, {to_string(tenant), to_string(before->id)});
-  };
-  const std::vector<TimelineConfig> none;
-  HELIUM_TRY(for_each_pair(
-      stored_.tenants, config.tenants, [&](const TenantConfig* old_tenant, const TenantConfig* new_tenant) -> Status {
-        if (old_tenant && new_tenant && *old_tenant == *new_tenant) return {};
-        const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
-        if (!old_tenant || !new_tenant || row_of(0, id, *old_tenant) != row_of(0, id, *new_tenant)) {
-          changes.tenants.push_back(id);
-          HELIUM_TRY(write(kTenants, id, old_tenant, new_tenant));
-        }
-        if (!config.find_tenant(id)) HELIUM_TRY(db_.run("DELETE FROM documents WHERE owner = ?", {to_string(id)}));
-        return for_each_pair(old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
-                             [&](const TimelineConfig* before, const TimelineConfig* after) -> Status {
-                               if (before && after && *before == *after) return Status();
-                               changes.timelines.push_back({id, before ? std::optional(*before) : std::nullopt,
-                                                            after ? std::optional(*after) : std::nullopt});
-                               if (!after && !config.find_timeline({id, before->id}))
-                                 HELIUM_TRY(write_documents({{kCatalogKind, to_string(before->id)},
-                                                             {kRemovedEndpointsKind, to_string(before->id)}}));
-                               return write(kTimelines, id, before, after);
-                             });
-      }));
-  return db_.run(
-      "UPDATE cluster SET revision = ?, removal_revision = max(removal_revision, ?), default_tenant = ?, deletions = ?",
-      {revision, removal_revision, ColumnWriter::encode(config.default_tenant),
-       ColumnWriter::encode(config.deletions)});
-}
-
-Status StateStore::write_documents(const std::vector<Document>& documents) {
-  for (const Document& each : documents) {
-    HELIUM_TRY(
-        each.body.empty()
-            ? db_.run("DELETE FROM documents WHERE kind = ? AND id = ?", {each.kind, each.id})
-            : db_.run("INSERT INTO documents VALUES (NULL, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET body = excluded.body",
-                      {each.kind, each.id, each.owner, each.body}));
-  }
+Status StateStore::put(const std::vector<Document>& documents) {
+  HELIUM_TRY(records().commit(std::nullopt, documents));
   return {};
 }
 
-Result<Bytes> StateStore::image() {
-  Bytes copy;
-  HELIUM_TRY(db_.transaction(false, [&]() -> Status {
-    std::string verdict;
-    HELIUM_TRY(db_.run("PRAGMA quick_check(1)", {}, [&](SqlRow row) { verdict = row.text(); }));
-    if (verdict != "ok")
-      return fail(ErrorCode::kCorrupt, fmt::format("control.db is damaged ({})", verdict),
-                  "Keep your most recent backup.");
-    HELIUM_ASSIGN(copy, db_.image());
-    return {};
-  }));
-  return copy;
-}
-
-Status StateStore::put(const std::vector<Document>& documents) {
-  return db_.transaction(true, [&] { return write_documents(documents); });
-}
-
-Result<std::vector<Document>> StateStore::select(const std::string& condition, const std::vector<SqlValue>& values) {
-  std::vector<Document> found;
-  HELIUM_TRY(db_.run("SELECT * FROM documents WHERE " + condition, values, [&](SqlRow row) {
-    Document& document = found.emplace_back(Document{.number = row.number()});
-    for (std::string* text : {&document.kind, &document.id, &document.owner, &document.body}) *text = row.text();
-  }));
-  return found;
-}
-
 Result<Document> StateStore::find(const std::string& kind, const std::string& id) {
-  HELIUM_ASSIGN(std::vector<Document> found, select("kind = ? AND id = ?", {kind, id}));
+  HELIUM_ASSIGN(std::vector<Document> found, records().select({.kind = kind, .id = id}));
   if (found.empty()) return fail(ErrorCode::kNotFound, fmt::format("there is no {} '{}'", kind, id));
   return std::move(found.front());
 }
 
 Result<std::vector<Document>> StateStore::list(const std::string& kind, const std::string& owner, int64_t limit,
                                                int64_t below) {
-  return select("owner = ? AND kind = ? AND number < ? ORDER BY number DESC LIMIT ?", {owner, kind, below, limit});
+  return records().select({.kind = kind, .owner = owner, .below = below, .limit = limit});
+}
+
+Result<std::vector<Document>> StateStore::list_all(const std::string& kind) {
+  HELIUM_ASSIGN(std::vector<Document> found, records().select({.kind = kind}));
+  std::ranges::sort(found, {}, &Document::id);
+  return found;
 }
 
 Status StateStore::remove_below(const std::string& kind, const std::string& field, int64_t minimum) {
-  return db_.run("DELETE FROM documents WHERE kind = ? AND json_extract(body, ?) < ?", {kind, "$." + field, minimum});
+  HELIUM_ASSIGN(std::vector<Document> found, records().select({.kind = kind, .field_below = {{field, minimum}}}));
+  for (Document& document : found) document.body.clear();
+  return put(found);
 }
 
 }  // namespace helium::state

@@ -1,25 +1,22 @@
-// StateStore reads and writes control.db, which holds tenants, timelines, and JSON documents for everything else
+// StateStore maps tenants and timelines to the documents of a RecordStore, and gives access to all other documents
 // (docs/formats/control_db.md).
 //
-// It caches the tenants, so it reads only the rows that other writers changed and writes only the rows that the caller
-// changed. Not thread safe, but any number of stores may be open on one file. Errors: those of sqlite.h, and kTooNew.
+// It caches the tenants, so it reads only what other writers changed and writes only what the caller changed. load()
+// and store() are not thread safe, but any number of stores may be open on one file. Errors: those of the RecordStore.
 #pragma once
 
 #include <limits>
+#include <map>
 
 #include "control/state/config.h"
-#include "control/state/sqlite/sqlite.h"
+#include "control/state/record_store.h"
+#include "control/state/sqlite/sqlite_record_store.h"
 
 namespace helium::state {
 
-struct Document {
-  std::string kind, id;
-  // The id of the tenant that the document belongs to, or empty. Deleting the tenant also deletes the document.
-  std::string owner;
-  std::string body;    // JSON. Storing an empty body removes the document.
-  int64_t number = 0;  // A sequence number that the store assigns. The numbers increase and are never reused.
-};
-
+inline constexpr const char* kTenantKind = "tenant";
+inline constexpr const char* kTimelineKind = "timeline";
+inline constexpr const char* kEndpointKind = "endpoint";
 // Documents of these kinds use a timeline id as their id, and are deleted with that timeline.
 inline constexpr const char* kCatalogKind = "catalog";
 inline constexpr const char* kRemovedEndpointsKind = "removed_endpoints";
@@ -32,23 +29,29 @@ struct StateChanges {
   };
   std::vector<TenantId> tenants;
   std::vector<Timeline> timelines;
+  std::vector<std::string> endpoints;  // The names of the endpoints that were written.
 };
+
+// A set of tenants. If it has no value, it stands for all tenants.
+using TenantScope = std::optional<std::set<TenantId>>;
 
 class StateStore {
  public:
-  Status open(const std::filesystem::path& file, bool may_create);
-  bool can_write() const { return db_.can_write(); }
-
-  // Loads `tenants`, `default_tenant` and `deletions` of `config` from control.db. If `is_unmodified` is set, the
-  // tenants in `config` must be as the last load() or store() left them, and only the changes of other writers are
-  // copied.
-  Status load(ClusterConfig& config, bool is_unmodified = false);
-  // Stores `tenants`, `default_tenant` and `deletions` of `config`, together with `documents`, in one commit. Returns
-  // kExists if another writer has stored since load().
-  Result<StateChanges> store(const ClusterConfig& config, const std::vector<Document>& documents);
-
+  Status open(const std::filesystem::path& file, bool may_create) { return sqlite_.open(file, may_create); }
+  bool can_write() const { return sqlite_.can_write(); }
   // Checks the database's pages, then returns the bytes of a file that can replace control.db.
-  Result<Bytes> image();
+  Result<Bytes> image() { return sqlite_.image(); }
+  RecordStore& records() { return sqlite_; }
+
+  // Loads `tenants`, `default_tenant` and `deletions` of `config`. The tenants outside `modified` must be as the last
+  // load() or store() left them. For those, only the changes of other writers are copied.
+  Status load(ClusterConfig& config, const TenantScope& modified = std::nullopt);
+  // Stores `default_tenant`, `deletions` and the `modified` tenants of `config`, together with `documents`, in one
+  // commit. Returns kExists if another writer has changed any of these fields or any tenant since load().
+  Result<StateChanges> store(const ClusterConfig& config, std::vector<Document> documents,
+                             const TenantScope& modified = std::nullopt);
+  // Returns the pageservers that the loaded tenants are on or are moving to.
+  std::vector<uint64_t> used_pageservers() const;
 
   // Returns kNotFound if there is no such document.
   Result<Document> find(const std::string& kind, const std::string& id);
@@ -56,24 +59,20 @@ class StateStore {
   // newest first.
   Result<std::vector<Document>> list(const std::string& kind, const std::string& owner, int64_t limit = -1,
                                      int64_t below = std::numeric_limits<int64_t>::max());
-  Result<std::vector<Document>> list_all(const std::string& kind) { return select("kind = ?", {kind}); }
+  Result<std::vector<Document>> list_all(const std::string& kind);  // Sorted by id.
   // Writes the documents in one commit, replacing those with the same kind and id.
   Status put(const std::vector<Document>& documents);
   // Removes the documents whose JSON field `field` holds a number less than `minimum`.
   Status remove_below(const std::string& kind, const std::string& field, int64_t minimum);
 
  private:
-  Status create_tables();
-  // Brings the cached state up to date with control.db, and lists the differences in `changes`. If all rows had to be
-  // reread, `changes` is left unset.
-  Status read_changes(std::optional<StateChanges>& changes);
-  Status write_changes(const ClusterConfig& config, StateChanges& changes);
-  Status write_documents(const std::vector<Document>& documents);
-  Result<std::vector<Document>> select(const std::string& condition, const std::vector<SqlValue>& values);
+  // Applies removed or written documents to stored_, and keeps pageserver_uses_ up to date.
+  Status apply_to_cache(const std::vector<Document>& documents, bool are_new = false);
 
-  Sqlite db_;
-  int64_t revision_ = 0;  // The revision that `stored_` reflects.
+  SqliteRecordStore sqlite_;
+  Revision revision_ = 0;  // The revision that `stored_` reflects.
   ClusterConfig stored_;
+  std::map<uint64_t, int64_t> pageserver_uses_;  // How often the tenants in stored_ refer to each pageserver.
 };
 
 }  // namespace helium::state

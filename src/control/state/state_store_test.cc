@@ -7,9 +7,11 @@
 
 #include <nlohmann/json.hpp>
 #include <random>
+#include <sstream>
 
 #include "control/state/cluster.h"
 #include "common/io/durable_file.h"
+#include "common/base/testing/source_dir.h"
 
 namespace helium::state {
 namespace {
@@ -104,7 +106,17 @@ TEST_F(StateTest, IncrementalLoadEqualsFullLoad) {
   };
   for (int step = 0; step < 150; ++step) {
     Cluster& one = clusters[random() % clusters.size()];
-    if (random() % 4 > 0) {
+    if (random() % 3 == 0) {
+      ASSERT_TRUE(one.refresh());
+      const TenantId id = one.config.tenants[random() % one.config.tenants.size()].id;
+      const auto change_one = [&](ClusterConfig& config) {
+        config.find_tenant(id)->timelines.push_back(full_timeline());
+        return random() % 4 == 0 ? Status(fail(ErrorCode::kInvalid, "refused half way")) : Status();
+      };
+      if (one.update(id, change_one)) {
+        ASSERT_EQ(one.config, Cluster::open()->config) << step;
+      }
+    } else if (random() % 4 > 0) {
       (void)one.update(change);
     } else {
       const ClusterLock lock = one.take_lock().value();
@@ -150,10 +162,77 @@ TEST_F(StateTest, LegacyTenantsAreMigratedEvenAfterAnInterruption) {
   }
 }
 
+TEST_F(StateTest, AnUnrelatedCommitIsNoConflict) {
+  Cluster cluster = stored_cluster();
+  ASSERT_TRUE(Cluster::open()->state().put({{"note", "a", "", "1"}}));
+  cluster.config.tenants[0].project.name = "any \xff bytes\n100%";
+  ASSERT_TRUE(cluster.store());
+  EXPECT_EQ(Cluster::open()->config, cluster.config);
+}
+
+TEST_F(StateTest, ConfigJsonIsDerivedAndItsEditsAreImported) {
+  Cluster cluster = stored_cluster();
+  const std::filesystem::path file = dir_ / "config.json";
+  const std::string first = read_text_file(file).value();
+  const auto port_without_the_file = [&] {
+    std::filesystem::remove(file);
+    return Cluster::open().value().config.endpoint_port;
+  };
+  // The commit succeeds but the file cannot be written, as after a crash. The old file must not count as an edit.
+  std::filesystem::create_directory(dir_ / "config.json.tmp");
+  cluster.config.endpoint_port = 1000;
+  EXPECT_FALSE(cluster.store());
+  std::filesystem::remove(dir_ / "config.json.tmp");
+  EXPECT_EQ(Cluster::open()->config.endpoint_port, 1000);
+  EXPECT_EQ(decode_config(read_text_file(file).value())->endpoint_port, 1000);
+  // Now the same content is an edit.
+  ASSERT_TRUE(write_durable(file, as_bytes(first)));
+  EXPECT_EQ(Cluster::open()->config.endpoint_port, ClusterConfig().endpoint_port);
+  EXPECT_EQ(port_without_the_file(), ClusterConfig().endpoint_port);
+  EXPECT_EQ(read_text_file(file).value(), first);
+  // A damaged file is reported, and does not replace the stored configuration.
+  ASSERT_TRUE(write_durable(file, as_bytes(first.substr(0, 50))));
+  EXPECT_FALSE(Cluster::open());
+  EXPECT_EQ(port_without_the_file(), ClusterConfig().endpoint_port);
+}
+
+TEST_F(StateTest, TheGoldenDatabaseOfFormat1BecomesTheGoldenDocuments) {
+  {
+    Sqlite db;
+    ASSERT_TRUE(db.open(dir_ / "control.db", true));
+    std::istringstream statements(read_text_file(source_path("tests/compat/control_db_v1.sql")).value());
+    for (std::string sql; std::getline(statements, sql);) ASSERT_TRUE(db.run(sql)) << sql;
+  }
+  StateStore store;
+  ASSERT_TRUE(store.open(dir_ / "control.db", false));
+  const RecordChanges converted = store.records().load_all().value();
+  if (const char* dir = std::getenv("HELIUM_WRITE_GOLDEN")) {
+    const std::string text = nlohmann::json::parse(encode_changes(converted)).dump(1) + "\n";
+    ASSERT_TRUE(write_durable(std::filesystem::path(dir) / "control_db_v2.json", as_bytes(text)));
+  }
+  const auto golden = decode_changes(read_text_file(source_path("tests/compat/control_db_v2.json")).value());
+  EXPECT_EQ(converted, golden.value());
+  ClusterConfig config;
+  ASSERT_TRUE(store.load(config));
+  ASSERT_EQ(config.tenants.size(), 1u);
+  EXPECT_EQ(config.default_tenant, config.tenants[0].id);
+  EXPECT_EQ(config.deletions.size(), 1u);
+  EXPECT_EQ(config.tenants[0].project.name, "100% caf\u00e9");
+  ASSERT_EQ(config.tenants[0].timelines.size(), 2u);
+  const TimelineConfig& child = config.tenants[0].timelines[1];
+  EXPECT_EQ(child.ancestor_id, config.tenants[0].timelines[0].id);
+  EXPECT_EQ(child.members, (std::vector<uint64_t>{1, 2, 4}));
+  EXPECT_EQ(child.creation, (PendingCreation{std::nullopt, Lsn(0x2000028), true}));
+  EXPECT_EQ(child.branch.deleted, (Instant{1700000009000, 12}));
+  EXPECT_EQ(store.find("api_key", "digest")->number, 7);
+}
+
 TEST_F(StateTest, DamagedOrMissingDatabaseIsAnError) {
   stored_cluster();
-  EXPECT_THAT(error_after("UPDATE tenants SET pageserver = 3"), testing::HasSubstr("no pageserver 3"));
-  EXPECT_THAT(error_after("UPDATE timelines SET members = '1 x'"), testing::HasSubstr("members"));
+  EXPECT_THAT(error_after("UPDATE documents SET body = replace(body, 'pageserver 1', 'pageserver 3')"),
+              testing::HasSubstr("no pageserver 3"));
+  EXPECT_THAT(error_after("UPDATE documents SET body = replace(body, 'members 1 2', 'members 1 x')"),
+              testing::HasSubstr("members"));
   EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("too new"));
   std::filesystem::remove(dir_ / "control.db");
   EXPECT_FALSE(Cluster::open());

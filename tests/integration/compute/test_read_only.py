@@ -212,8 +212,7 @@ def test_leases_retain_history_and_lag_is_reported(cluster):
 
     # Simulate a stop that lasts longer than the lease.
     static.stop()
-    registration = static.dir / "endpoint.json"
-    registration.write_text(json.dumps(json.loads(registration.read_text()) | {"lsn": unleased}))
+    static.edit_record(lsn=unleased)
     assert "only while it runs" in cluster.expect_error("endpoint", "start", "then")
 
 

@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import select
+import shutil
 import signal
 import socket
 import struct
@@ -225,9 +226,16 @@ def test_a_superuser_cannot_gain_root_access_through_the_endpoint_directory(shar
         assert "symbolic links" in shared.expect_error("endpoint", "start", "hostile")
         (endpoint.dir / name).unlink()
     assert secret.read_text() == "root's"
+    registration = json.loads((endpoint.dir / "endpoint.json").read_text())
     os.chown(endpoint.dir / "endpoint.json", endpoint.dir.stat().st_uid, -1)
-    assert "another user has written" in shared.expect_error("endpoint", "start", "hostile")
-    assert "hostile" not in shared.helium("endpoint", "list")
+    (endpoint.dir / "endpoint.json").write_text(json.dumps(registration | {"timeline_id": shared.main_id}))
+    shutil.copytree(endpoint.dir, endpoint.dir.with_name("forged"), ignore=lambda _, names: set(names) - {"endpoint.json"})
+    os.chown(endpoint.dir.with_name("forged") / "endpoint.json", endpoint.dir.stat().st_uid, -1)
+    shared.run("doctor", check=False)  # imports the directories that control.db does not know
+    assert "forged" not in shared.helium("endpoint", "list")
+    endpoint.start()
+    assert endpoint.status()["timeline_id"] == registration["timeline_id"] != shared.main_id
+    endpoint.stop(destroy=True)
 
 
 def test_slow_and_malformed_requests_are_refused_and_delay_nobody(shared, main):
@@ -334,6 +342,10 @@ def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluste
     (cluster.repo / "keys").rename(cluster.dir / "lost")
     assert opened_by(cluster, "") == set()
     cluster.helium("storage_broker", "stop")
+    cluster.helium("storage_broker", "start")  # writes the keys again from control.db
+    assert (cluster.repo / "keys" / "keyring").read_text() == (cluster.dir / "lost" / "keyring").read_text()
+    cluster.helium("storage_broker", "stop")
+    (cluster.repo / "keys" / "keyring").write_text("damaged")
     assert "auth enable" in cluster.expect_error("storage_broker", "start")
     cluster.helium("auth", "enable", "--no-pgpass")
     with psycopg.connect(main.dsn(), password="my own") as session:

@@ -306,14 +306,11 @@ def test_a_safekeeper_that_lost_its_directory_does_not_vote_for_an_empty_log(clu
         cluster.safekeeper(1)
 
 
-def test_a_damaged_registration_affects_no_other_endpoint(cluster):
+def test_a_damaged_registration_is_written_again(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     endpoint.stop()
     (endpoint.dir / "endpoint.json").write_text('{"name": "main", ')
-    assert "endpoint.json" in cluster.expect_error("endpoint", "start", "main")
-    shutil.rmtree(endpoint.dir)
-    endpoint.create()
     endpoint.start()
     assert endpoint.value("SELECT x FROM t") == 1
 

@@ -8,7 +8,6 @@ import re
 import shutil
 import signal
 import socket
-import sqlite3
 import struct
 import subprocess
 
@@ -166,8 +165,7 @@ def test_settings_stay_with_the_endpoint(cluster):
     # the one that 'helium start' starts.
     postgres = endpoint.status()["postgres_pid"]
     gone = cluster.endpoint("gone", branch="main", settings={"work_mem": "5MB"}, start=False)
-    registration = gone.dir / "endpoint.json"
-    registration.write_text(registration.read_text().replace('"work_mem": "5MB"', '"shared_preload_libraries": "nosuch"'))
+    gone.edit_record(settings={"shared_preload_libraries": "nosuch"})
     assert '"nosuch"' in cluster.expect_error("endpoint", "start", "gone", "--take-over")
     endpoint.sql("CREATE TABLE goes_on AS SELECT 1 AS x")
     assert endpoint.status()["postgres_pid"] == postgres
@@ -374,9 +372,9 @@ def test_start_restarts_endpoints_despite_an_unrelated_error(cluster):
     assert f":{endpoint.pg_port}/" in cluster.helium("start")
     # 'start' reports an interrupted creation that can never be finished, and still starts the endpoint.
     cluster.stop()
-    with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as state, state:
-        state.execute("INSERT INTO timelines (number, revision, tenant, id, branch_name, start_lsn, pg_version, creation) "
-                      "VALUES (0, 1, ?, ?, 'lost', '0/0', 13, '0/0 0')", (cluster.tenant_id, "ab" * 16))
+    cluster.state_sql("INSERT INTO documents (kind, id, owner, body) VALUES ('timeline', ?, ?, ?)",
+                      f"{cluster.tenant_id}/{'ab' * 16}", cluster.tenant_id,
+                      f"id {'ab' * 16}\nbranch_name lost\npg_version 13\ncreation 0/0 0\n")
     result = cluster.run("start", check=False)
     assert result.returncode == 1 and "PostgreSQL 13" in result.stderr, result
     assert endpoint.value("SELECT x FROM t") == 42
@@ -416,8 +414,7 @@ def test_start_restarts_the_endpoints_that_were_running(cluster):
     # Neither these commands nor a restart end a running primary.
     postgres = one.status()["postgres_pid"]
     for endpoint, wanted in ((one, "stopped"), (two, "running")):
-        registration = endpoint.dir / "endpoint.json"
-        registration.write_text(re.sub('"wanted": "[a-z]*"', f'"wanted": "{wanted}"', registration.read_text()))
+        endpoint.edit_record(wanted=wanted)
     for command in (["endpoint", "start", "--all"], ["start"]):
         assert "endpoint two is not started, because main serves branch 'main'" in cluster.helium(*command)
     assert "endpoint 'main' serves branch 'main'" in cluster.expect_error("endpoint", "restart", "two")

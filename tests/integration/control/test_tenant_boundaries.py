@@ -120,6 +120,7 @@ def test_no_response_names_an_endpoint_of_another_project(api, main, production)
             fcntl.flock(lock, fcntl.LOCK_EX)
             waking = pool.submit(key.send, "POST", f"{dev.path}/roles", {"role": {"name": "r"}})
             wait_until(lambda: has_open(descriptors, repo / "lock"), what="the wake's wait for the lock")
+            api.cluster.state_sql("DELETE FROM documents WHERE kind = 'endpoint' AND id = ?", made["id"])
             shutil.rmtree(repo / "endpoints" / made["id"])
         status, response = waking.result()
     assert status >= 400 and production.endpoint_id not in response["message"]

@@ -14,6 +14,7 @@ import secrets
 import shutil
 import signal
 import socket
+import sqlite3
 import subprocess
 import time
 import urllib.error
@@ -304,6 +305,16 @@ class Cluster:
 
     # --- HTTP
 
+    def state_sql(self, statement, *values):
+        """Runs a statement on control.db (docs/formats/control_db.md), and returns its rows."""
+        with contextlib.closing(sqlite3.connect(self.repo / "control.db", timeout=60)) as state, state:
+            return state.execute(statement, values).fetchall()
+
+    def edit_endpoint_record(self, name, **fields):
+        """Changes an endpoint in control.db, which bypasses the checks of the commands."""
+        assert self.state_sql("UPDATE documents SET body = json_patch(body, ?) WHERE kind = 'endpoint' AND id = ? RETURNING id",
+                              json.dumps(fields), name)
+
     def token(self, holder="control"):
         """Returns the token of a holder such as "endpoint-main" or "safekeeper-1", or None if authentication is off."""
         with contextlib.suppress(FileNotFoundError):
@@ -418,7 +429,11 @@ class Endpoint:
     def wipe(self):
         """Deletes all local files of the stopped endpoint and creates the endpoint again."""
         shutil.rmtree(self.dir)
+        self.stop("immediate", destroy=True)
         self.create()
+
+    def edit_record(self, **fields):
+        self.cluster.edit_endpoint_record(self.name, **fields)
 
     def kill(self):
         """Kills the agent, and with it every PostgreSQL process."""

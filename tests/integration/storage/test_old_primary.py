@@ -103,8 +103,7 @@ def test_a_start_by_the_control_plane_kills_the_old_primary(api, main, way):
         else:
             # The proxy gets the roles from the primary that 'helium start' would start. That must not be the stopped
             # one.
-            registration = api.cluster.repo / "endpoints" / "old-proxy" / "endpoint.json"
-            registration.write_text(registration.read_text().replace('"wanted": "running"', '"wanted": "stopped"'))
+            api.cluster.edit_endpoint_record("old-proxy", wanted="stopped")
             api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": 600}})  # publishes the routes again
             assert main.sql("TABLE t") == 1
         assert_dead(postgres)

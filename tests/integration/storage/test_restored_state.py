@@ -4,7 +4,6 @@ Method: a stopped cluster is copied twice, before and after a day's work. Each t
 restores some parts from the first. docs/concepts/restored-state.md has the table of expected outcomes.
 """
 
-import contextlib
 import datetime
 import json
 import os
@@ -12,7 +11,6 @@ import re
 import shlex
 import shutil
 import signal
-import sqlite3
 import subprocess
 import tempfile
 
@@ -400,8 +398,8 @@ def test_an_old_control_db_brings_back_no_expiry_and_no_revoked_key(make_cluster
     for path in cluster.repo.glob(CONTROL_DB):
         path.unlink()
     (cluster.dir / "copy").rename(cluster.repo / "control.db")
-    with contextlib.closing(sqlite3.connect(cluster.repo / "control.db")) as db, db:  # as if a day had passed
-        db.execute("UPDATE timelines SET expires_at = 1 WHERE expires_at != 0")
+    cluster.state_sql("UPDATE documents SET body = replace(body, 'expires_at ', 'expires_at 1' || char(10) || 'was ') "
+                      "WHERE kind = 'timeline'")  # as if a day had passed
     cluster.start()
     revoked.expect_error(401, "GET", "/projects")
     assert "revoked" not in [key["name"] for key in api("GET", "/api_keys")]

@@ -121,8 +121,7 @@ def test_a_take_over_that_cannot_start_does_not_disturb_a_restarting_primary(clu
     first.sql("CREATE TABLE t AS SELECT 42 AS x")
     agent = first.agent_pid
     second = cluster.endpoint("second", branch="main", settings={"work_mem": "5MB"}, start=False)
-    registration = second.dir / "endpoint.json"
-    registration.write_text(registration.read_text().replace('"work_mem": "5MB"', '"shared_preload_libraries": "nosuch"'))
+    second.edit_record(settings={"shared_preload_libraries": "nosuch"})
     with failing(first):
         assert '"nosuch"' in cluster.expect_error("endpoint", "start", "second", "--take-over")
     first.wait_for_sql()

@@ -4,7 +4,7 @@
 #include <openssl/evp.h>
 
 #include "common/auth/random.h"
-#include "common/io/durable_file.h"
+#include "control/state/state_files.h"
 
 namespace helium::control {
 namespace {
@@ -12,16 +12,14 @@ namespace {
 constexpr int kEncryptionKeyBytes = 32, kNonceBytes = 12, kTagBytes = 16;
 
 Result<Bytes> encryption_key(const state::Cluster& cluster, bool may_create) {
-  const std::filesystem::path file = cluster.dir() / "keys" / "passwords.key";
-  Result<Bytes> key = read_file(file);
+  Result<std::string> key = state::load_file(cluster, state::kPasswordKeyFile);
   if (may_create && !key && key.error().code == ErrorCode::kNotFound) {
-    key = auth::random_bytes(kEncryptionKeyBytes);
-    HELIUM_TRY(make_dirs(file.parent_path()));
-    HELIUM_TRY(write_durable(file, *key));
+    key = std::string(as_text(auth::random_bytes(kEncryptionKeyBytes)));
+    HELIUM_TRY(state::store_file(cluster, state::kPasswordKeyFile, *key));
   }
-  if (key && key->size() == kEncryptionKeyBytes) return key;
+  if (key && key->size() == kEncryptionKeyBytes) return Bytes(as_bytes(*key).begin(), as_bytes(*key).end());
   return fail(ErrorCode::kCorrupt, "the password encryption key keys/passwords.key is missing or damaged",
-              "Restore the file from a backup, or remove it and reset the passwords.");
+              "Remove the file, so that it is written again from control.db. If that fails, reset the passwords.");
 }
 
 // Encrypts or decrypts `buffer` in place. It holds the nonce, the text and the tag.

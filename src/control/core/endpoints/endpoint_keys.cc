@@ -11,11 +11,17 @@
 #include "common/io/untrusted_file.h"
 #include "control/clients/history_check.h"
 #include "common/wire/term_range.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::control {
 namespace {
 
 std::string credentials_name(const std::string& name) { return "endpoint-" + name; }
+
+auth::Claims claims_of(const Endpoint& endpoint, uint64_t start_number) {
+  const auth::Role role = endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader;
+  return {role, start_number, {endpoint.tenant, endpoint.timeline}};
+}
 
 uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const TenantTimelineId& id) {
   const state::TenantConfig* tenant = config.find_tenant(id.tenant);
@@ -29,11 +35,10 @@ uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const T
 
 }  // namespace
 
-Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
-                                 std::vector<std::string>& argv) {
-  if (!cluster.config.auth) return {};
-  auth::Claims claims{
-      endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader, 0, {endpoint.tenant, endpoint.timeline}};
+Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
+                                           std::vector<std::string>& argv) {
+  if (!cluster.config.auth) return 0;
+  auth::Claims claims = claims_of(endpoint, 0);
   uint64_t latest_start = 0;
   if (endpoint.is_primary()) {
     // The new start number must exceed that of every earlier primary. The local counter and the safekeepers may both
@@ -46,14 +51,14 @@ Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& 
   HELIUM_ASSIGN(claims.number, keys.next_start_number(latest_start));
   HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(credentials_name(endpoint.name), claims));
   argv.insert(argv.end(), {"--credentials", file.string()});
-  if (!cluster.config.pgpass) return {};
+  if (!cluster.config.pgpass) return claims.number;
   const Status updated = state::change_pgpass([&](const std::string& text) {
     return state::with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
   });
   if (!updated)
     print_progress("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.",
                    state::pgpass_file().string(), updated.error().message);
-  return {};
+  return claims.number;
 }
 
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name) {
@@ -61,9 +66,15 @@ Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const
   struct stat dir{};
   if (::stat(cluster.endpoint_files(name).dir.c_str(), &dir) != 0)
     return fail_errno("stat the endpoint's directory", errno);
-  HELIUM_ASSIGN(const auth::Keyring lock, state::open_keys(cluster));
-  const Result<auth::Credentials> credentials =
-      auth::decode_credentials(read_text_file(state::credentials_file(cluster, credentials_name(name))).value_or(""));
+  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
+  const std::filesystem::path file = state::credentials_file(cluster, credentials_name(name));
+  if (::access(file.c_str(), F_OK) != 0) {  // Signing the same claims again gives the token that the agent has.
+    const Result<Endpoint> endpoint = find_endpoint(cluster, name);
+    const uint64_t start_number = recorded_start_number(cluster, name).value_or(0);
+    if (endpoint && start_number != 0)
+      HELIUM_TRY(keys.issue(credentials_name(name), claims_of(*endpoint, start_number)));
+  }
+  const Result<auth::Credentials> credentials = auth::decode_credentials(read_text_file(file).value_or(""));
   if (!credentials)
     return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{}' has no credentials", name),
                 fmt::format("Run 'helium endpoint restart {}'.", name));
@@ -99,15 +110,6 @@ Result<std::string> read_registration(const state::Cluster& cluster, const std::
                 fmt::format("another user has written '{}', so it cannot be trusted", path.string()),
                 "Remove its directory and create the endpoint again.");
   return read_untrusted_file(file, kRegistrationBytesMax);
-}
-
-Status reclaim_registrations(const state::Cluster& cluster) {
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
-    const std::filesystem::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
-    HELIUM_ASSIGN(const std::string text, read_registration(cluster, file));
-    HELIUM_TRY(write_durable(file, as_bytes(text)));
-  }
-  return {};
 }
 
 }  // namespace helium::control

@@ -11,8 +11,9 @@ namespace helium::control {
 // Prepares the launch of an agent: assigns a new start number (which determines the terms that a primary may use in
 // elections), issues credentials and adds them to `argv`, and updates the user's password file. The caller must hold
 // the cluster lock, so that start numbers follow the order of launches.
-Status issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
-                                 std::vector<std::string>& argv);
+// Returns the start number, which is 0 if authentication is off.
+Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
+                                           std::vector<std::string>& argv);
 // Returns the credentials for requests to the endpoint's agent: the agent's own token, restricted to a process of the
 // user who owns the endpoint's directory.
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name);
@@ -27,8 +28,5 @@ bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint);
 // directory. With authentication on, it is therefore accepted only if the cluster's owner or this process's user owns
 // it.
 Result<std::string> read_registration(const state::Cluster& cluster, const std::filesystem::path& path);
-// Rewrites every endpoint.json so that this user owns them, because agents of earlier releases gave them to
-// PostgreSQL's user. Call it before turning authentication on.
-Status reclaim_registrations(const state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -13,6 +13,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::control {
 namespace {
@@ -352,13 +353,14 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
 
 Status destroy_endpoint(const state::Cluster& cluster, const std::string& name) {
   remove_credentials(cluster, name);
-  const Result<Endpoint> endpoint = load_endpoint(cluster, name);
+  const Result<Endpoint> endpoint = find_endpoint(cluster, name);
   if (endpoint) remove_route(cluster, endpoint->id());
   std::error_code error;
   fs::remove_all(cluster.endpoint_files(name).dir, error);
   if (error)
     return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}",
                                             cluster.endpoint_files(name).dir.string(), error.message()));
+  HELIUM_TRY(remove_endpoint_record(cluster, name));
   if (endpoint) remove_unused_primary_lock(cluster, *endpoint);
   if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   print_line("endpoint {} destroyed", name);

@@ -8,30 +8,27 @@
 
 #include <algorithm>
 #include <nlohmann/json.hpp>
-#include <set>
 #include <thread>
 #include <tuple>
 
-#include "common/base/threads/mutex.h"
 #include "control/node/disk_reserve.h"
 #include "common/base/failpoint.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/state/suggest.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoint_file.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/error_codes.h"
-#include "control/core/endpoints/routes.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
 #include "common/wire/agent_heartbeat.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/unclean_stop.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::control {
 
@@ -48,69 +45,6 @@ constexpr const char* kFencedFile = "fenced";    // Written by compute_ctl when 
 constexpr const char* kElectedFile = "elected";  // Written by compute_ctl when it wins a takeover election.
 constexpr const char* kTakeoverFile =
     "taken_over_by";  // Written by record_takeover(). Names the endpoint that took over.
-
-fs::path registration_file(const state::Cluster& cluster, const std::string& name) {
-  return cluster.endpoints_dir() / name / "endpoint.json";
-}
-
-std::vector<std::string> endpoint_names(const state::Cluster& cluster) {
-  std::vector<std::string> names;
-  std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
-       entry.increment(error)) {
-    std::error_code ignored;
-    if (fs::exists(entry->path() / "endpoint.json", ignored)) names.push_back(entry->path().filename());
-  }
-  std::ranges::sort(names);
-  return names;
-}
-
-// Returns the endpoints that match `filter`, sorted by name, exactly as stored in their endpoint.json. Their timeline
-// may be outdated, because follow_branch() is not applied. Files are cached, and reread only if they may have changed.
-std::vector<Endpoint> read_registrations(const state::Cluster& cluster,
-                                         const std::function<bool(const Endpoint&)>& filter) {
-  using Stamp = std::tuple<ino_t, time_t, long>;
-  static Mutex mutex;
-  static std::map<std::string, std::pair<Stamp, Result<Endpoint>>> cache GUARDED_BY(mutex);
-  const MutexLock lock(mutex);
-  auto old_cache = std::exchange(cache, {});
-  std::vector<Endpoint> found;
-  std::error_code error;
-  for (fs::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
-       entry.increment(error)) {
-    const std::string file = entry->path().native() + "/endpoint.json";
-    struct stat status{};
-    if (::stat(file.c_str(), &status) != 0) continue;
-    cache.insert(old_cache.extract(file));
-    auto& [stamp, endpoint] = cache[file];
-    if (const Stamp now{status.st_ino, status.st_ctim.tv_sec, status.st_ctim.tv_nsec}; now != stamp) {
-      // Do not cache a recent file, which could change again without a new ctime.
-      const bool is_recent = std::time(nullptr) - status.st_ctim.tv_sec < 2;
-      endpoint = decode_endpoint(read_registration(cluster, file).value_or(""));
-      if (endpoint) endpoint->name = entry->path().filename();
-      stamp = is_recent || !endpoint ? Stamp() : now;
-    }
-    if (endpoint && filter(*endpoint)) found.push_back(*endpoint);
-  }
-  std::ranges::sort(found, {}, &Endpoint::name);
-  return found;
-}
-
-// An endpoint follows its branch when a reset or restore moves it to another timeline. A static endpoint does not,
-// because its LSN is meaningful on only one timeline.
-bool belongs_to(const Endpoint& endpoint, const state::TimelineConfig& timeline) {
-  if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
-  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name
-                                    : endpoint.branch_id == timeline.branch.id;
-}
-
-void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint) {
-  const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
-  if (tenant == nullptr) return;
-  const auto branch =
-      std::ranges::find_if(tenant->timelines, [&](const auto& each) { return belongs_to(endpoint, each); });
-  if (branch != tenant->timelines.end()) endpoint.set_branch(*branch);
-}
 
 std::string parse_agent_state(const std::string& body) {
   const json status = json::parse(body, nullptr, false);
@@ -149,7 +83,7 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
 std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
-  for (const Endpoint& other : load_endpoints(cluster)) {
+  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (other.is_primary() && other.timeline == endpoint.timeline)
       apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
   }
@@ -242,59 +176,6 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
   }
 }
 
-Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string& name) {
-  HELIUM_TRY(state::check_name("endpoint", name));
-  const Result<std::string> text = read_registration(cluster, registration_file(cluster, name));
-  if (!text && text.error().code == ErrorCode::kNotFound) {
-    const std::vector<std::string> names = endpoint_names(cluster);
-    const std::vector<std::string> suggestions = state::similar_words(name, names);
-    return fail(ErrorCode::kNotFound,
-                fmt::format("endpoint '{}' does not exist (existing endpoints: {})", name, state::join_names(names)),
-                suggestions.empty() ? fmt::format("Create it with 'helium endpoint create {}'.", name)
-                                    : fmt::format("Did you mean {}?", state::join_alternatives(suggestions)));
-  }
-  if (!text) return fail(text.error());
-  Result<Endpoint> endpoint = decode_endpoint(*text);
-  if (!endpoint) {
-    return fail(endpoint.error().code,
-                fmt::format("could not read '{}/endpoints/{}/endpoint.json': {}", cluster.display_path(), name,
-                            endpoint.error().message),
-                "Remove that directory and create the endpoint again. The branch's data is not affected.");
-  }
-  endpoint->name = name;
-  follow_branch(cluster.config, *endpoint);
-  return endpoint;
-}
-
-Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name) {
-  if (::access(registration_file(cluster, name).c_str(), F_OK) != 0)
-    return fail(ErrorCode::kNotFound, "endpoint not found");
-  return load_endpoint(cluster, name);
-}
-
-std::vector<Endpoint> load_endpoints(const state::Cluster& cluster) {
-  std::vector<Endpoint> endpoints = read_registrations(cluster, [](const Endpoint&) { return true; });
-  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
-  return endpoints;
-}
-
-std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id) {
-  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
-  std::vector<Endpoint> endpoints = read_registrations(cluster, [&](const Endpoint& each) {
-    return each.tenant == id.tenant && (timeline != nullptr ? belongs_to(each, *timeline) : !id.timeline.is_valid());
-  });
-  for (Endpoint& endpoint : endpoints) follow_branch(cluster.config, endpoint);
-  return endpoints;
-}
-
-Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id) {
-  if (Result<Endpoint> named = find_endpoint(cluster, id); named && named->id() == id) return named;
-  const std::vector<Endpoint> found =
-      read_registrations(cluster, [&](const Endpoint& each) { return each.id() == id; });
-  if (found.empty()) return fail(ErrorCode::kNotFound, "endpoint not found");
-  return load_endpoint(cluster, found.front().name);
-}
-
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline) {
   const Endpoint* primary = nullptr;
   for (const Endpoint& each : endpoints) {
@@ -303,9 +184,6 @@ const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const Time
   return primary;
 }
 
-namespace {
-
-// Returns the endpoint.json text that compute_ctl reads.
 Result<std::string> build_registration(const state::Cluster& cluster, const Endpoint& endpoint,
                                        const ClusterIdentity& storage) {
   const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
@@ -326,17 +204,16 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
       endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint));
 }
 
-}  // namespace
+Status write_registration(const state::Cluster& cluster, const std::string& name, const std::string& content) {
+  const fs::path file = cluster.endpoint_files(name).dir / "endpoint.json";
+  if (read_registration(cluster, file) == content) return {};
+  HELIUM_TRY(make_dirs(file.parent_path()));
+  return write_durable(file, as_bytes(content));
+}
 
-Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage) {
-  HELIUM_ASSIGN(const std::string content, build_registration(cluster, endpoint, storage));
-  const fs::path file = registration_file(cluster, endpoint.name);
-  if (read_registration(cluster, file) != content) {
-    HELIUM_TRY(make_dirs(file.parent_path()));
-    HELIUM_TRY(write_durable(file, as_bytes(content)));
-  }
-  publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
-  return {};
+Status refresh_registration(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const std::string content, build_registration(cluster, endpoint, {}));
+  return write_registration(cluster, endpoint.name, content);
 }
 
 Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& endpoint) {
@@ -352,14 +229,10 @@ Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& en
 }
 
 Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster) {
-  std::set<uint16_t> used;
-  read_registrations(cluster, [&](const Endpoint& each) {
-    used.insert({each.pg_port, each.http_port});
-    return false;
-  });
   const std::string& host = cluster.config.host;
   const auto is_usable = [&](uint16_t port) {
-    return !used.contains(port) && !state::port_owner(cluster.config, port) && process::is_port_free({host, port});
+    return endpoints_with_port(cluster, port).empty() && !state::port_owner(cluster.config, port) &&
+           process::is_port_free({host, port});
   };
   for (uint32_t port = cluster.config.endpoint_port; port + 1 <= UINT16_MAX; port += 2) {
     const auto pg_port = static_cast<uint16_t>(port);
@@ -381,9 +254,9 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner),
                   "Choose another port.");
     }
-    for (const Endpoint& other : load_endpoints(cluster)) {
-      if (other.name == endpoint.name || (port != other.pg_port && port != other.http_port)) continue;
-      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other.name),
+    for (const std::string& other : endpoints_with_port(cluster, port)) {
+      if (other == endpoint.name) continue;
+      return fail(ErrorCode::kExists, fmt::format("port {} belongs to endpoint '{}'", port, other),
                   "Choose another port.");
     }
   }
@@ -579,13 +452,14 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
   for (const char* stale_file : {kTakeoverFile, kElectedFile, wire::kHeartbeatFile})
     fs::remove(files.dir / stale_file, error);
   drop_stale_role_caches(cluster, endpoint);
+  HELIUM_TRY(sync_system_settings(cluster, endpoint));
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.dir.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
   const uint64_t temp_limit =
       endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", node::disk_reserve_at(cluster, files.dir)));
-  HELIUM_TRY(issue_compute_credentials(cluster, endpoint, argv));
+  HELIUM_ASSIGN(const uint64_t start_number, issue_compute_credentials(cluster, endpoint, argv));
   add_primary_lock(cluster, endpoint, argv);
   Fd cancel_pipe_read_end;
   if (takes_over) {
@@ -596,6 +470,7 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
     launched.cancel_pipe = Fd(ends[1]);
   }
   HELIUM_ASSIGN(launched.pid, process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe));
+  record_launch(cluster, endpoint, start_number);
   return launched;
 }
 
@@ -671,6 +546,7 @@ Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>&
   for (const Endpoint* endpoint : stopping) {
     const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
     if (wait_for_agent_exit(cluster, *endpoint, remaining, mode == node::StopMode::kFast ? timeout : Timeout(0))) {
+      (void)import_system_settings(cluster, *endpoint);  // The next start repeats this.
       print_line("endpoint {} stopped", endpoint->name);
     } else if (status) {
       status = fail(ErrorCode::kTimeout,

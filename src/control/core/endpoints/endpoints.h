@@ -1,8 +1,8 @@
-// Manages endpoints: the registration of a compute (endpoints/NAME/endpoint.json), and its agent process.
+// Manages endpoints: their documents in control.db, and their agent processes.
 //
-// The registration exists only in the endpoint's directory, so deleting that directory loses only this endpoint.
-// compute_ctl reads the same file, and the storage addresses in it are refreshed at each start. The types are plain
-// values, and the functions block.
+// compute_ctl reads the endpoint's registration, endpoints/NAME/endpoint.json. That file is derived from control.db at
+// each start, so the directory of a stopped endpoint can be deleted. Lookups read control.db through an index, and do
+// not depend on when the cluster was loaded. The types are plain values, and the functions block.
 
 #pragma once
 
@@ -85,11 +85,11 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
                             const ClusterIdentity& storage = {}, const std::vector<std::string>& peer_apis = {});
 Result<Endpoint> decode_endpoint(std::string_view text);
 
-// Loads an endpoint's registration. The kNotFound error lists the existing endpoints.
+// Loads an endpoint. The kNotFound error lists the existing endpoints.
 Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string& name);
 // Like load_endpoint(), but the kNotFound error is cheap and does not list the other endpoints.
 Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name);
-// Returns all endpoints, sorted by name. Skips directories whose registration is damaged or missing.
+// Returns all endpoints, sorted by name. Periodic tasks use RunningEndpoints instead.
 std::vector<Endpoint> load_endpoints(const state::Cluster& cluster);
 // Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
 std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id);
@@ -97,8 +97,15 @@ std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTi
 Result<Endpoint> find_endpoint_by_id(const state::Cluster& cluster, const std::string& id);
 // Returns the timeline's primary with the autostart flag, or else its first primary. Returns null if it has none.
 const Endpoint* primary_among(const std::vector<Endpoint>& endpoints, const TimelineId& timeline);
-// Fills in the addresses of storage and stores the registration durably.
+// Commits the endpoint to control.db, and then writes its routes and its registration.
 Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, const ClusterIdentity& storage = {});
+// Like store_endpoint(), but the next Cluster::store() commits the endpoint together with its other changes.
+Status stage_endpoint(state::Cluster& cluster, const Endpoint& endpoint);
+// These functions return the text of endpoint.json with the addresses of storage, write such a text, and do both.
+Result<std::string> build_registration(const state::Cluster& cluster, const Endpoint& endpoint,
+                                       const ClusterIdentity& storage);
+Status write_registration(const state::Cluster& cluster, const std::string& name, const std::string& content);
+Status refresh_registration(const state::Cluster& cluster, const Endpoint& endpoint);
 // Checks whether PostgreSQL accepts the endpoint's settings, without changing anything. Returns kInvalid with
 // PostgreSQL's message if it does not.
 Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& endpoint);

@@ -30,7 +30,7 @@ Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& t
                 fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
                 "Use the parent branch to read earlier data.");
   }
-  if (!load_endpoint(cluster, point_name(branch, requested.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
+  if (!find_endpoint(cluster, point_name(branch, requested.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
   HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point(cluster.config, tenant, branch, requested));
   Endpoint endpoint{.name = point_name(branch, point.renewal_lsn), .tenant = tenant};
   endpoint.set_branch(branch);
@@ -58,7 +58,7 @@ Result<Endpoint> find_point(const state::Cluster& cluster, const std::string& br
 Status register_point(state::Cluster& cluster, Endpoint endpoint) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load());
-  if (load_endpoint(cluster, endpoint.name)) return {};
+  if (find_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
   HELIUM_TRY(check_point_limit(cluster, endpoint.tenant));
   HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));

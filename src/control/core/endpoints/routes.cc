@@ -154,6 +154,12 @@ Status check_route_is_ready(const state::Cluster& cluster, const std::string& en
 }
 
 void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes) {
+  for (const std::string& name : changes.endpoints) {
+    const Result<Endpoint> endpoint = find_endpoint(cluster, name);
+    if (!endpoint) continue;
+    (void)refresh_registration(cluster, *endpoint);  // The endpoint's start repeats this, and reports an error.
+    publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
+  }
   if (!has_routes(cluster)) return;
   for (const auto& [tenant, before, after] : changes.timelines) {
     if (!after)

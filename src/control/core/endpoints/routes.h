@@ -10,7 +10,7 @@
 
 namespace helium::control {
 
-// Updates the routes that a commit affects. Meant to be installed as Cluster::on_change.
+// Updates the routes and registrations that a commit affects. Meant to be installed as Cluster::on_change.
 void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes);
 // Updates the routes of the timeline's branch and of its endpoints.
 void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);

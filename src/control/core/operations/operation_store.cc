@@ -67,6 +67,14 @@ std::string uuid_from_seed(std::string_view seed) {
 void stage_operation(state::Cluster& cluster, const Operation& operation) {
   cluster.stage({kOperationKind, operation.id, to_string(operation.tenant), encode_operation(operation)});
   cluster.stage({kOpenKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
+  if (operation.is_open()) return;
+  // This operation counts towards the limit, whether or not it is among the newest.
+  const auto oldest = cluster.state().records().select(
+      {.kind = kOperationKind, .owner = to_string(operation.tenant), .skip = kFinishedOperationsMax - 1});
+  for (size_t i = 0; oldest && i < oldest->size(); ++i) {
+    const std::string& id = (*oldest)[i].id;
+    if (id != operation.id && !cluster.state().find(kOpenKind, id)) cluster.stage({kOperationKind, id});
+  }
 }
 
 Result<Operation> load_operation(const state::Cluster& cluster, const std::string& id) {

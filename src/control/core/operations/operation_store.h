@@ -7,13 +7,15 @@
 namespace helium::control {
 
 inline constexpr const char* kOperationKind = "operation";
+inline constexpr int64_t kFinishedOperationsMax = 1000;  // Per project.
 
 std::string encode_operation(const Operation& operation);
 Result<Operation> decode_operation(std::string_view text);  // Errors: kCorrupt.
 // Derives a UUID deterministically from `seed`. It has the format of version 4.
 std::string uuid_from_seed(std::string_view seed);
 
-// Stages the operation for the next Cluster::store().
+// Stages the operation for the next Cluster::store(). If it has ended, also stages the removal of the project's oldest
+// finished operations beyond the limit.
 void stage_operation(state::Cluster& cluster, const Operation& operation);
 // Returns kNotFound if no operation has this id.
 Result<Operation> load_operation(const state::Cluster& cluster, const std::string& id);

@@ -1,16 +1,31 @@
-// Maps the fields of tenants and timelines to columns of control.db, and encodes their values. Does no I/O.
+// Encodes tenants and timelines as the bodies of documents. Does no I/O.
 //
-// They are stored in columns instead of JSON for speed, because every command reads all timelines.
+// A body has one line "NAME VALUE" for each field that differs from its default. That is much faster to decode than
+// JSON, which matters because every command reads all timelines. To store a new field, add it to visit_columns().
 #pragma once
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <charconv>
+#include <utility>
 
+#include "common/base/text/percent_encoding.h"
 #include "control/state/config.h"
-#include "control/state/sqlite/sqlite.h"
 
 namespace helium::state {
+
+// Escapes '%', line breaks and all bytes that are not printable ASCII.
+inline std::string escape_value(std::string_view text) {
+  return percent_encode(text, " !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~");
+}
+
+// The fields of ClusterConfig that are neither in config.json nor part of one tenant.
+template <typename Visit>
+void visit_columns(ClusterConfig& config, Visit&& column) {
+  column("default_tenant", config.default_tenant);
+  column("deletions", config.deletions);
+}
 
 template <typename Visit>
 void visit_columns(TenantConfig& tenant, Visit&& column) {
@@ -27,6 +42,7 @@ void visit_columns(TenantConfig& tenant, Visit&& column) {
   column("default_branch", project.default_branch);
   column("stores_passwords", project.stores_passwords);
   column("settings", project.settings);
+  column("assignment", tenant.assignment);
 }
 
 template <typename Visit>
@@ -58,15 +74,13 @@ void visit_columns(TimelineConfig& timeline, Visit&& column) {
   column("meant_to_replace", branch.source_branch_id);
 }
 
-// Encodes fields as column values. A compound value is stored as text, with its parts separated by spaces. An absent
-// optional value is encoded as an empty string.
+// Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
 struct ColumnWriter {
-  std::vector<SqlValue> values;
+  std::vector<std::pair<const char*, std::string>> values;
 
-  void operator()(const char*, const std::integral auto& value) { values.emplace_back(static_cast<int64_t>(value)); }
-  void operator()(const char*, const std::string& value) { values.emplace_back(value); }
-  void operator()(const char*, const auto& value) { values.emplace_back(encode(value)); }
+  void operator()(const char* name, const auto& value) { values.emplace_back(name, encode(value)); }
 
+  static std::string encode(const std::string& value) { return escape_value(value); }
   static std::string encode(const auto& value) { return to_string(value); }
   static std::string encode(const std::integral auto& value) { return std::to_string(value); }
   static std::string encode(const TenantTimelineId& id) { return encode(id.tenant) + " " + encode(id.timeline); }
@@ -87,18 +101,30 @@ struct ColumnWriter {
   }
 };
 
+// Assigns the fields that a body has. It ignores unknown names, which a later release may have added.
 class ColumnReader {
  public:
-  // `bad_column` receives the name of a column that cannot be parsed.
-  ColumnReader(SqlRow row, std::string& bad_column) : row_(row), bad_column_(bad_column) {}
-
-  void operator()(const char*, std::integral auto& value) { value = row_.number(); }
-  void operator()(const char*, std::string& value) { value = row_.text(); }
-  void operator()(const char* name, auto& value) {
-    remaining_ = row_.text();
-    value = {};
-    if (!parse(value) || !remaining_.empty()) bad_column_ = name;
+  explicit ColumnReader(std::string_view body) {
+    lines_.reserve(32);
+    while (!body.empty()) {
+      remaining_ = body.substr(0, body.find('\n'));
+      body.remove_prefix(std::min(body.size(), remaining_.size() + 1));
+      const std::string_view name = next_word();
+      lines_.emplace_back(name, remaining_);
+    }
   }
+
+  void operator()(std::string_view name, auto& value) {
+    for (const auto& [line_name, text] : lines_) {
+      if (line_name != name) continue;
+      remaining_ = text;
+      value = {};
+      if (!parse(value) || !remaining_.empty()) bad_column = name;
+      return;
+    }
+  }
+
+  std::string bad_column;  // The name of a field that could not be parsed.
 
  private:
   std::string_view next_word() {
@@ -114,6 +140,12 @@ class ColumnReader {
   bool parse(std::integral auto& value) {
     const std::string_view text = next_word();
     return !text.empty() && std::from_chars(text.begin(), text.end(), value).ptr == text.end();
+  }
+  bool parse(std::string& value) {
+    const std::string_view text = std::exchange(remaining_, {});
+    if (text.contains('%')) return assign_if_ok(percent_decode(text), value);
+    value = text;
+    return true;
   }
   bool parse(bool& value) { return assign_if_ok(Result<bool>(next_word() == "1"), value); }
   bool parse(Lsn& value) { return assign_if_ok(parse_lsn(next_word()), value); }
@@ -136,9 +168,40 @@ class ColumnReader {
     return true;
   }
 
-  SqlRow row_;
-  std::string& bad_column_;
+  std::vector<std::pair<std::string_view, std::string_view>> lines_;
   std::string_view remaining_;
 };
+
+// Returns the body of the document for a TenantConfig (without its timelines), TimelineConfig or ClusterConfig. It is
+// empty if all fields have their defaults.
+template <typename T>
+std::string encode_columns(const T& object) {
+  static const ColumnWriter defaults = [] {
+    ColumnWriter writer;
+    T initial{};
+    visit_columns(initial, writer);
+    return writer;
+  }();
+  ColumnWriter writer;
+  visit_columns(const_cast<T&>(object), writer);
+  std::string body;
+  for (size_t i = 0; i < writer.values.size(); ++i) {
+    const auto& [name, value] = writer.values[i];
+    // The defaults of these two may change in a later release, so they are always written.
+    const bool is_required = name == std::string_view("pg_version") || name == std::string_view("pageserver");
+    if (is_required || value != defaults.values[i].second) body += fmt::format("{} {}\n", name, value);
+  }
+  return body;
+}
+
+// Returns kCorrupt if a value cannot be parsed.
+template <typename T>
+Result<T> decode_columns(std::string_view body) {
+  T object{};
+  ColumnReader reader(body);
+  visit_columns(object, reader);
+  if (reader.bad_column.empty()) return object;
+  return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in field '{}'", reader.bad_column));
+}
 
 }  // namespace helium::state

@@ -1,0 +1,36 @@
+#include "control/core/endpoints/running_endpoints.h"
+
+#include "control/core/endpoints/endpoint_records.h"
+
+namespace helium::control {
+
+std::vector<Endpoint> RunningEndpoints::list(const state::Cluster& cluster, std::vector<Endpoint>* stopped) {
+  const auto is_running = [&](const std::string& name) {
+    return process::running_pid(cluster.endpoint_files(name).pid_file).has_value();
+  };
+  if (const auto launches = cluster.state().records().changes_since(revision_, {kLaunchKind})) {
+    revision_ = launches->revision;
+    for (const state::Document& launch : launches->written) {
+      if (!launches->is_complete || is_running(launch.id)) names_.insert(launch.id);
+    }
+  }
+  // A launch is not recorded if the disk is full, or if the launching process is killed at that moment.
+  if (const auto now = std::chrono::steady_clock::now(); now >= next_full_check_) {
+    next_full_check_ = now + std::chrono::minutes(1);
+    const auto documents = cluster.state().records().select({.kind = state::kEndpointKind});
+    for (size_t i = 0; documents && i < documents->size(); ++i) {
+      if (is_running((*documents)[i].id)) names_.insert((*documents)[i].id);
+    }
+  }
+  std::vector<Endpoint> running;
+  std::erase_if(names_, [&](const std::string& name) {
+    const bool runs = is_running(name);
+    std::vector<Endpoint>* destination = runs ? &running : stopped;
+    if (Result<Endpoint> endpoint = find_endpoint(cluster, name); endpoint && destination != nullptr)
+      destination->push_back(std::move(*endpoint));
+    return !runs;
+  });
+  return running;
+}
+
+}  // namespace helium::control

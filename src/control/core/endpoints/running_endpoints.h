@@ -1,0 +1,24 @@
+// RunningEndpoints finds the endpoints whose agent runs, for periodic tasks. It follows the launches that control.db
+// records, so its cost does not depend on the number of suspended endpoints. Not thread safe.
+#pragma once
+
+#include <chrono>
+#include <set>
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+class RunningEndpoints {
+ public:
+  // Returns the running endpoints, sorted by name. If `stopped` is given, it receives those that have run since the
+  // previous call and no longer do.
+  std::vector<Endpoint> list(const state::Cluster& cluster, std::vector<Endpoint>* stopped = nullptr);
+
+ private:
+  state::Revision revision_ = 0;
+  std::set<std::string> names_;  // The endpoints that were running at the previous call.
+  std::chrono::steady_clock::time_point next_full_check_{};
+};
+
+}  // namespace helium::control

@@ -1,0 +1,40 @@
+#include "control/state/record_store.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+namespace helium::state {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Document, kind, id, owner, body, number, labels)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RecordChanges, revision, is_complete, last_number, removed, written)
+
+namespace {
+
+constexpr int kChangesFormatVersion = 1;
+
+}  // namespace
+
+std::string Document::key() const {
+  const std::string prefix = owner.empty() ? "cluster/" : fmt::format("tenants/{}/", owner);
+  return kind.empty() ? prefix : fmt::format("{}{}/{}", prefix, kind, id);
+}
+
+std::string encode_changes(const RecordChanges& changes) {
+  nlohmann::json out = changes;
+  out["format_version"] = kChangesFormatVersion;
+  return out.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+}
+
+Result<RecordChanges> decode_changes(std::string_view text) {
+  try {
+    const nlohmann::json in = nlohmann::json::parse(text);
+    if (in.at("format_version").get<int>() > kChangesFormatVersion)
+      return fail(ErrorCode::kTooNew, "the copy of the state is too new for this program", "Update helium.");
+    return in.get<RecordChanges>();
+  } catch (const std::exception& error) {
+    return fail(ErrorCode::kCorrupt, fmt::format("could not decode the copy of the state: {}", error.what()));
+  }
+}
+
+}  // namespace helium::state

@@ -1,0 +1,178 @@
+// Goal: specify the behaviour of every RecordStore. Method: the tests use only the interface. To test another
+// implementation, add a class like SqliteStores to `Implementations`.
+#include "control/state/record_store.h"
+
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <map>
+#include <memory>
+#include <random>
+#include <thread>
+
+#include "control/state/sqlite/sqlite_record_store.h"
+
+namespace helium::state {
+namespace {
+
+// Opens connections to one state, which is empty at first and remembers removals for only a few revisions.
+class SqliteStores {
+ public:
+  SqliteStores() {
+    std::string pattern = std::filesystem::temp_directory_path() / "helium records XXXXXX";
+    dir_ = mkdtemp(pattern.data());
+  }
+  ~SqliteStores() { std::filesystem::remove_all(dir_); }
+
+  std::unique_ptr<RecordStore> open(const char* name = "control.db") const {
+    auto store = std::make_unique<SqliteRecordStore>(8);
+    EXPECT_TRUE(store->open(dir_ / name, true));
+    return store;
+  }
+  std::unique_ptr<RecordStore> create_from(const std::vector<RecordChanges>& history) const {
+    EXPECT_TRUE(create_control_db(dir_ / "copy.db", history));
+    return open("copy.db");
+  }
+
+ private:
+  std::filesystem::path dir_;
+};
+
+template <typename Stores>
+class RecordStoreTest : public testing::Test {
+ protected:
+  std::string ids(const DocumentQuery& query) {
+    std::string found;
+    const std::vector<Document> documents = store_->select(query).value();
+    for (const Document& each : documents) found += each.id;
+    return found;
+  }
+
+  Stores stores_;
+  const std::unique_ptr<RecordStore> store_ = stores_.open(), other_ = stores_.open();
+};
+using Implementations = testing::Types<SqliteStores>;
+TYPED_TEST_SUITE(RecordStoreTest, Implementations);
+
+// A reader's copy of the state, by key.
+using DocumentsByKey = std::map<std::string, Document>;
+
+void remove_by_key(DocumentsByKey& copy, const Document& removal) {
+  const std::string key = removal.key();
+  std::erase_if(
+      copy, [&](const auto& each) { return removal.kind.empty() ? each.first.starts_with(key) : each.first == key; });
+}
+
+void follow_changes(DocumentsByKey& copy, const RecordChanges& changes) {
+  if (changes.is_complete) copy.clear();
+  for (const Document& each : changes.removed) remove_by_key(copy, each);
+  for (const Document& each : changes.written) copy[each.key()] = each;
+}
+
+TYPED_TEST(RecordStoreTest, ACommitFailsAsAWholeIfTheRevisionHasChanged) {
+  RecordStore &store = *this->store_, &other = *this->other_;
+  EXPECT_EQ(store.revision().value(), 0);
+  EXPECT_EQ(store.commit(0, {{"a", "1", "", "x"}}).value(), 1);
+  EXPECT_EQ(other.commit(0, {{"a", "1", "", "y"}, {"a", "2", "", "y"}}).error().code, ErrorCode::kExists);
+  EXPECT_FALSE(other.commit(1, {{"a", "2", "", "y"}, Document()})) << "the second write is invalid";
+  EXPECT_EQ(other.commit(1, {}).value(), 1);
+  EXPECT_EQ(other.load_all()->written, (std::vector<Document>{{"a", "1", "", "x", 1}}));
+}
+
+TYPED_TEST(RecordStoreTest, AConditionCanBeLimitedToKinds) {
+  RecordStore& store = *this->store_;
+  ASSERT_EQ(store.commit({}, {{"a", "1", "t", "x"}, {"a", "2", "t", "x"}}).value(), 1);
+  ASSERT_EQ(store.commit(1, {{"b", "1", "", "x"}}).value(), 2);
+  EXPECT_FALSE(store.commit(1, {{"a", "1"}}, {"a", "b"}));
+  EXPECT_EQ(store.commit(1, {{"a", "1"}}, {"a"}).value(), 3);
+  EXPECT_FALSE(store.commit(2, {}, {"a"})) << "a removal is a change";
+  EXPECT_EQ(store.commit(3, {Document::remove_all_of("t")}).value(), 4);
+  EXPECT_FALSE(store.commit(3, {}, {"a"}));
+}
+
+TYPED_TEST(RecordStoreTest, DocumentsAreFoundByIdOwnerAndLabel) {
+  RecordStore& store = *this->store_;
+  ASSERT_TRUE(store.commit({}, {{"a", "1", "t", R"({"n":5})", 0, {"red", "big"}},
+                                {"a", "2", "u", R"({"n":9})", 0, {"red"}},
+                                {"a", "3", "t", "{}"},
+                                {"b", "4", "t", "{}", 0, {"red"}}}));
+  EXPECT_EQ(this->ids({.kind = "a"}), "321");
+  EXPECT_EQ(this->ids({.kind = "a", .id = "2"}), "2");
+  EXPECT_EQ(this->ids({.kind = "a", .owner = "t"}), "31");
+  EXPECT_EQ(this->ids({.kind = "a", .label = "red"}), "21");
+  EXPECT_EQ(this->ids({.kind = "a", .below = 3, .limit = 1}), "2");
+  EXPECT_EQ(this->ids({.kind = "a", .skip = 1}), "21");
+  EXPECT_EQ(this->ids({.kind = "a", .field_below = {{"n", 9}}}), "1");
+  ASSERT_TRUE(store.commit({}, {{"a", "1", "t", "{}", 0, {"big"}}}));
+  EXPECT_EQ(this->ids({.kind = "a", .label = "red"}), "2");
+  ASSERT_TRUE(store.commit({}, {Document::remove_all_of("t"), {"a", "1", "t", "{}"}}));
+  EXPECT_EQ(this->ids({.kind = "a"}) + this->ids({.kind = "b"}) + this->ids({.kind = "a", .label = "big"}), "12");
+  EXPECT_EQ(store.select({.kind = "a", .id = "1"})->at(0).number, 5) << "numbers are not reused";
+}
+
+TYPED_TEST(RecordStoreTest, AWatchEndsAtTheNextCommitOrAtItsTimeout) {
+  EXPECT_EQ(this->store_->watch(0, std::chrono::milliseconds(1)).value(), 0);
+  const std::jthread writer([&] { EXPECT_TRUE(this->other_->commit({}, {{"a", "1", "", "x"}})); });
+  EXPECT_EQ(this->store_->watch(0, std::chrono::minutes(1)).value(), 1);
+}
+
+TYPED_TEST(RecordStoreTest, ConditionalCommitsLoseNoUpdate) {
+  ASSERT_TRUE(this->store_->commit({}, {{"a", "1", "", "x"}}));
+  const auto append = [](RecordStore& store) {
+    for (int done = 0; done < 20;) {
+      RecordChanges all = store.load_all().value();
+      all.written.at(0).body += "x";
+      done += store.commit(all.revision, all.written).has_value();
+    }
+  };
+  std::jthread second([&] { append(*this->other_); });
+  append(*this->store_);
+  second.join();
+  EXPECT_EQ(this->store_->load_all()->written.at(0).body.size(), 41u);
+}
+
+// Readers that follow the changes at different rates, and a store created from those changes, must equal a model.
+TYPED_TEST(RecordStoreTest, ChangesSinceAnyRevisionLeadToTheCurrentState) {
+  std::mt19937 random(1);
+  DocumentsByKey model, copies[2];
+  Revision revisions[2] = {};
+  int complete_reads[2] = {};
+  int64_t last_number = 0;
+  std::vector<RecordChanges> history;
+  for (int step = 1; step <= 120; ++step) {
+    std::vector<Document> writes;
+    for (size_t count = 1 + random() % 3; count > 0; --count) {
+      const size_t id = random() % 9, action = random() % 10;
+      const std::string owner = id % 3 == 0 ? "" : std::to_string(id % 3);
+      Document write{id < 5 ? "a" : "b", std::to_string(id), owner, action < 7 ? std::to_string(step) : ""};
+      if (action < 3) write.labels = {"one", std::to_string(step)};
+      if (action == 9 && !owner.empty()) write = Document::remove_all_of(owner);
+      writes.push_back(write);
+      if (write.body.empty()) {
+        remove_by_key(model, write);
+      } else {
+        write.number = model.contains(write.key()) ? model[write.key()].number : ++last_number;
+        model[write.key()] = write;
+      }
+    }
+    ASSERT_EQ(this->store_->commit(step - 1, writes).value(), step);
+    for (const int reader : {0, 1}) {
+      if (step % (reader == 0 ? 3 : 20) != 0) continue;
+      const RecordChanges changes = this->other_->changes_since(revisions[reader]).value();
+      follow_changes(copies[reader], changes);
+      revisions[reader] = changes.revision;
+      complete_reads[reader] += changes.is_complete;
+      ASSERT_EQ(copies[reader], model) << "step " << step;
+      if (reader == 0) history.push_back(decode_changes(encode_changes(changes)).value());
+    }
+  }
+  EXPECT_EQ(complete_reads[0], 1);
+  EXPECT_GT(complete_reads[1], 1) << "the slow reader must have met forgotten removals";
+  const std::unique_ptr<RecordStore> copy = this->stores_.create_from(history);
+  EXPECT_EQ(copy->load_all().value(), this->store_->load_all().value());
+  EXPECT_EQ(copy->select({.kind = "a", .label = "one"}).value(),
+            this->store_->select({.kind = "a", .label = "one"}).value());
+}
+
+}  // namespace
+}  // namespace helium::state

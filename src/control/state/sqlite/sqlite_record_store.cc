@@ -1,0 +1,295 @@
+#include "control/state/sqlite/sqlite_record_store.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <ranges>
+#include <thread>
+
+#include "common/base/failpoint.h"
+#include "common/io/durable_file.h"
+#include "control/state/sqlite/state_columns.h"
+
+namespace helium::state {
+namespace {
+
+constexpr int64_t kStateFormatVersion = 2;
+constexpr const char* kDocumentColumns = "SELECT number, kind, id, owner, body, labels FROM documents";
+
+// Returns an SQL condition that is true for the given kinds, and appends its values.
+std::string kind_condition(const std::vector<std::string>& kinds, std::vector<SqlValue>& values) {
+  values.insert(values.end(), kinds.begin(), kinds.end());
+  return kinds.empty() ? "1" : fmt::format("kind IN ({})", fmt::join(std::string(kinds.size(), '?'), ", "));
+}
+
+}  // namespace
+
+Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_create) {
+  if (std::error_code ignored; !may_create && !std::filesystem::exists(file, ignored))
+    return fail(ErrorCode::kCorrupt, "control.db, which stores the tenants and branches, is missing",
+                fmt::format("Restore '{}' from a backup.", file.string()));
+  const MutexLock lock(mutex_);
+  HELIUM_TRY(db_.open(file, may_create));
+  int64_t version = 0;
+  const auto read_version = [&]() REQUIRES(mutex_) -> Status {
+    HELIUM_TRY(db_.run("PRAGMA user_version", {}, [&](SqlRow row) { version = row.number(); }));
+    if (version <= kStateFormatVersion) return {};
+    return fail(ErrorCode::kTooNew,
+                fmt::format("control.db has format version {}, which is too new for this program", version),
+                fmt::format("Update helium to read '{}'.", file.string()));
+  };
+  HELIUM_TRY(read_version());
+  if (version == kStateFormatVersion) return {};
+  // The database holds the cluster's keys from now on.
+  for (const char* suffix : {"", "-wal", "-shm"}) ::chmod((file.string() + suffix).c_str(), 0600);
+  return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    HELIUM_TRY(read_version());  // Another process may have converted the file in the meantime.
+    return version == kStateFormatVersion ? Status() : upgrade(version);
+  });
+}
+
+bool SqliteRecordStore::can_write() const {
+  const MutexLock lock(mutex_);
+  return db_.can_write();
+}
+
+Status SqliteRecordStore::upgrade(int64_t version) {
+  if (version == 0) {
+    HELIUM_TRY(db_.run(
+        "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))"));
+    HELIUM_TRY(db_.run("CREATE INDEX documents_by_owner ON documents (owner, kind)"));
+  }
+  for (const char* sql : {
+           "ALTER TABLE documents ADD COLUMN revision DEFAULT 1",
+           "ALTER TABLE documents ADD COLUMN labels DEFAULT ''",
+           "CREATE INDEX documents_by_revision ON documents (revision)",
+           "CREATE TABLE labels (label, document, PRIMARY KEY (label, document)) WITHOUT ROWID",
+           "CREATE INDEX labels_by_document ON labels (document)",
+           "CREATE TRIGGER remove_labels AFTER DELETE ON documents WHEN old.labels != '' "
+           "BEGIN DELETE FROM labels WHERE document = old.number; END",
+           "CREATE TABLE removals (revision, kind, id, owner)",
+           "CREATE INDEX removals_by_revision ON removals (revision)",
+           "CREATE TABLE revisions (newest, oldest)",
+           "INSERT INTO revisions VALUES (0, 0)",
+       })
+    HELIUM_TRY(db_.run(sql));
+  if (version == 1) {
+    HELIUM_TRY(convert_rows("tenants", "tenant"));
+    hit_cli_failpoint();
+    HELIUM_TRY(convert_rows("timelines", "timeline"));
+    HELIUM_TRY(convert_rows("cluster", "cluster"));
+    HELIUM_TRY(db_.run("UPDATE revisions SET newest = 1, oldest = 1"));
+  }
+  return db_.run(fmt::format("PRAGMA user_version = {}", kStateFormatVersion));
+}
+
+// Replaces a table of format 1 with documents. Its columns have the names and the encoding of their fields.
+Status SqliteRecordStore::convert_rows(const char* table, const char* kind) {
+  std::vector<Document> documents;
+  HELIUM_TRY(db_.run(fmt::format("SELECT * FROM {} ORDER BY rowid", table), {}, [&](SqlRow row) {
+    Document& document = documents.emplace_back(Document{kind, kind});
+    while (!row.next_name().empty()) {
+      const std::string name(row.next_name()), value(row.text());
+      if (name == "tenant") document.id = document.owner = value;
+      if (name == "id" && document.kind == "timeline") document.id += "/" + value;
+      if (name != "number" && name != "tenant" && !name.ends_with("revision") && !value.empty())
+        document.body += fmt::format("{} {}\n", name, escape_value(value));
+    }
+  }));
+  for (const Document& document : documents) HELIUM_TRY(write(document, 1));
+  return db_.run(fmt::format("DROP TABLE {}", table));
+}
+
+Status SqliteRecordStore::read_documents(const std::string& sql, const std::vector<SqlValue>& values,
+                                         std::vector<Document>& found) {
+  return db_.run(sql, values, [&](SqlRow row) {
+    Document& document = found.emplace_back(Document{.number = row.number()});
+    for (std::string* text : {&document.kind, &document.id, &document.owner, &document.body}) *text = row.text();
+    for (const auto label : std::views::split(row.text(), ' '))
+      document.labels.emplace_back(label.begin(), label.end());
+  });
+}
+
+Result<RecordChanges> SqliteRecordStore::read_changes(Revision since, const std::vector<std::string>& kinds) {
+  RecordChanges changes;
+  HELIUM_TRY(db_.run("SELECT newest, oldest, (SELECT seq FROM sqlite_sequence) FROM revisions", {}, [&](SqlRow row) {
+    changes.revision = row.number();
+    changes.is_complete = since < row.number() || since == 0 || since > changes.revision;
+    changes.last_number = row.number();
+  }));
+  if (!changes.is_complete && since == changes.revision) return changes;
+  std::vector<SqlValue> values;
+  const std::string of_kinds = kind_condition(kinds, values);
+  if (changes.is_complete) {
+    HELIUM_TRY(read_documents(fmt::format("{} WHERE {}", kDocumentColumns, of_kinds), values, changes.written));
+  } else {
+    values.emplace_back(since);
+    HELIUM_TRY(read_documents(
+        fmt::format("SELECT 0, kind, id, owner, '', '' FROM removals WHERE ({} OR kind = '') AND revision > ?",
+                    of_kinds),
+        values, changes.removed));
+    HELIUM_TRY(read_documents(
+        fmt::format("{} INDEXED BY documents_by_revision WHERE {} AND revision > ?", kDocumentColumns, of_kinds),
+        values, changes.written));
+  }
+  std::ranges::sort(changes.written, {}, &Document::number);
+  return changes;
+}
+
+Result<RecordChanges> SqliteRecordStore::changes_since(Revision since, const std::vector<std::string>& kinds) {
+  const MutexLock lock(mutex_);
+  RecordChanges changes;
+  HELIUM_TRY(db_.transaction(false, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    HELIUM_ASSIGN(changes, read_changes(since, kinds));
+    return {};
+  }));
+  return changes;
+}
+
+// SQLite cannot notify another process of a commit, so this function polls.
+Result<Revision> SqliteRecordStore::watch(Revision since, std::chrono::milliseconds timeout) {
+  constexpr std::chrono::milliseconds kPollInterval(20);
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  while (true) {
+    Revision newest = 0;
+    {
+      const MutexLock lock(mutex_);
+      HELIUM_TRY(db_.run("SELECT newest FROM revisions", {}, [&](SqlRow row) { newest = row.number(); }));
+    }
+    if (newest != since || std::chrono::steady_clock::now() >= deadline) return newest;
+    std::this_thread::sleep_for(kPollInterval);
+  }
+}
+
+Status SqliteRecordStore::write(const Document& document, Revision revision, int64_t number) {
+  const auto& [kind, id, owner, body, ignored_number, labels] = document;
+  if (kind.empty()) {
+    if (owner.empty()) return fail(ErrorCode::kInvalid, "a document needs a kind");
+    HELIUM_TRY(db_.run("INSERT INTO removals VALUES (?, '', '', ?)", {revision, owner}));
+    return db_.run("DELETE FROM documents WHERE owner = ?", {owner});
+  }
+  if (body.empty()) {
+    HELIUM_TRY(db_.run("INSERT INTO removals SELECT ?, kind, id, owner FROM documents WHERE kind = ? AND id = ?",
+                       {revision, kind, id}));
+    return db_.run("DELETE FROM documents WHERE kind = ? AND id = ?", {kind, id});
+  }
+  const std::string label_text = fmt::format("{}", fmt::join(labels, " "));
+  std::string old_labels;
+  bool exists = false;
+  HELIUM_TRY(db_.run("SELECT number, labels FROM documents WHERE kind = ? AND id = ?", {kind, id}, [&](SqlRow row) {
+    exists = true;
+    number = row.number();
+    old_labels = row.text();
+  }));
+  HELIUM_TRY(exists ? db_.run("UPDATE documents SET body = ?, revision = ?, labels = ? WHERE number = ?",
+                              {body, revision, label_text, number})
+                    : db_.run("INSERT INTO documents VALUES (nullif(?, 0), ?, ?, ?, ?, ?, ?) RETURNING number",
+                              {number, kind, id, owner, body, revision, label_text},
+                              [&](SqlRow row) { number = row.number(); }));
+  if (old_labels == label_text) return {};
+  HELIUM_TRY(db_.run("DELETE FROM labels WHERE document = ?", {number}));
+  for (const std::string& label : labels) HELIUM_TRY(db_.run("REPLACE INTO labels VALUES (?, ?)", {label, number}));
+  return {};
+}
+
+Result<Revision> SqliteRecordStore::commit(std::optional<Revision> expected, const std::vector<Document>& writes,
+                                           const std::vector<std::string>& kinds) {
+  const MutexLock lock(mutex_);
+  Revision revision = 0;
+  HELIUM_TRY(db_.transaction(!writes.empty(), [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    HELIUM_TRY(db_.run("SELECT newest FROM revisions", {}, [&](SqlRow row) { revision = row.number(); }));
+    if (expected && *expected != revision) {
+      HELIUM_ASSIGN(const RecordChanges changes, kinds.empty() ? RecordChanges() : read_changes(*expected, kinds));
+      const bool is_too_old = changes.is_complete && *expected != 0;
+      if (kinds.empty() || is_too_old || !changes.removed.empty() || !changes.written.empty())
+        return fail(ErrorCode::kExists, "another command changed the cluster at the same time", "Try again.");
+    }
+    if (writes.empty()) return {};
+    ++revision;
+    for (const Document& document : writes) HELIUM_TRY(write(document, revision));
+    if (revision % retained_ == 0) {
+      HELIUM_TRY(db_.run("DELETE FROM removals WHERE revision <= ?", {revision - retained_}));
+      HELIUM_TRY(db_.run("UPDATE revisions SET oldest = max(oldest, ?)", {revision - retained_}));
+    }
+    return db_.run("UPDATE revisions SET newest = ?", {revision});
+  }));
+  return revision;
+}
+
+Result<std::vector<Document>> SqliteRecordStore::select(const DocumentQuery& query) {
+  // The unary '+' keeps SQLite from choosing the index on the kind, which would read all documents of that kind.
+  std::string sql = fmt::format("{} WHERE {}kind = ? AND number < ?", kDocumentColumns, query.label ? "+" : "");
+  std::vector<SqlValue> values{query.kind, query.below};
+  const auto add = [&](const std::optional<std::string>& value, const char* condition) {
+    if (!value) return;
+    sql += condition;
+    values.emplace_back(*value);
+  };
+  add(query.id, " AND id = ?");
+  add(query.owner, " AND owner = ?");
+  add(query.label, " AND number IN (SELECT document FROM labels WHERE label = ?)");
+  if (query.field_below) {
+    add("$." + query.field_below->first, " AND json_extract(body, ?) < ?");
+    values.emplace_back(query.field_below->second);
+  }
+  // Without an owner, ordering by the plain column would make SQLite scan the table in that order.
+  sql += query.owner ? " ORDER BY number DESC LIMIT ? OFFSET ?" : " ORDER BY +number DESC LIMIT ? OFFSET ?";
+  values.insert(values.end(), {query.limit, query.skip});
+  const MutexLock lock(mutex_);
+  std::vector<Document> found;
+  HELIUM_TRY(read_documents(sql, values, found));
+  return found;
+}
+
+Status SqliteRecordStore::replay(const RecordChanges& changes) {
+  const MutexLock lock(mutex_);
+  return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    if (changes.is_complete) HELIUM_TRY(db_.run("DELETE FROM documents"));
+    for (const Document& document : changes.removed) HELIUM_TRY(write(document, changes.revision));
+    for (const Document& document : changes.written) HELIUM_TRY(write(document, changes.revision, document.number));
+    HELIUM_TRY(db_.run("DELETE FROM removals"));
+    HELIUM_TRY(db_.run("DELETE FROM sqlite_sequence"));
+    HELIUM_TRY(db_.run("INSERT INTO sqlite_sequence VALUES ('documents', ?)", {changes.last_number}));
+    return db_.run("UPDATE revisions SET newest = ?1, oldest = ?1", {changes.revision});
+  });
+}
+
+Result<Bytes> SqliteRecordStore::image() {
+  const MutexLock lock(mutex_);
+  Bytes copy;
+  HELIUM_TRY(db_.transaction(false, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    std::string verdict;
+    HELIUM_TRY(db_.run("PRAGMA quick_check(1)", {}, [&](SqlRow row) { verdict = row.text(); }));
+    if (verdict != "ok")
+      return fail(ErrorCode::kCorrupt, fmt::format("control.db is damaged ({})", verdict),
+                  "Keep your most recent backup.");
+    HELIUM_ASSIGN(copy, db_.image());
+    return {};
+  }));
+  return copy;
+}
+
+Status create_control_db(const std::filesystem::path& file, const std::vector<RecordChanges>& history) {
+  if (history.empty() || !history.front().is_complete)
+    return fail(ErrorCode::kCorrupt, "the copy of the state does not begin with a complete state");
+  const auto remove_database = [](const std::string& path) {
+    for (const char* suffix : {"", "-wal", "-shm"}) ::unlink((path + suffix).c_str());
+  };
+  const std::string scratch = file.string() + ".new";
+  remove_database(scratch);
+  const Result<Bytes> image = [&]() -> Result<Bytes> {
+    SqliteRecordStore store;
+    HELIUM_TRY(store.open(scratch, true));
+    for (const RecordChanges& changes : history) HELIUM_TRY(store.replay(changes));
+    return store.image();
+  }();
+  remove_database(scratch);
+  if (!image) return fail(image.error());
+  remove_database(file.string());  // SQLite would apply the log of an earlier database to the new one.
+  HELIUM_TRY(write_durable(file, *image));
+  return ::chmod(file.c_str(), 0600) == 0 ? Status() : fail_errno("set the permissions of control.db", errno);
+}
+
+}  // namespace helium::state

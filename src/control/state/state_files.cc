@@ -1,0 +1,161 @@
+#include "control/state/state_files.h"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <set>
+#include <thread>
+
+#include "common/auth/credentials.h"
+#include "common/base/failpoint.h"
+#include "common/base/sha256.h"
+#include "common/io/durable_file.h"
+#include "control/state/sqlite/state_columns.h"
+
+namespace helium::state {
+namespace {
+
+constexpr const char* kCaKeyFile = "proxy/ca.key";
+constexpr const char* kCaCertificateFile = "proxy/ca.crt";
+
+// The body of a file's document.
+struct StoredFile {
+  std::string path, content;
+  // The digest of the content that the file had before the commit. It is set until the file has been rewritten, so that
+  // the old content is not mistaken for an edit.
+  std::string replaces{};
+};
+
+template <typename Visit>
+void visit_columns(StoredFile& file, Visit&& column) {
+  column("path", file.path);
+  column("content", file.content);
+  column("replaces", file.replaces);
+}
+
+std::string digest_of(std::string_view content) {
+  const Sha256::Digest digest = Sha256().add(as_bytes(content)).finish();
+  return hex({reinterpret_cast<const uint8_t*>(digest.data()), digest.size()});
+}
+
+// Returns false for content that must not replace the copy in control.db.
+bool is_intact(const std::string& path, const std::string& content) {
+  if (path == kConfigFile) return decode_config(content).has_value();
+  if (path == kKeyringFile) return auth::decode_keyring(content).has_value();
+  if (path == kPasswordKeyFile) return content.size() == 32;
+  if (path == kLastStartFile) return content.ends_with('\n');
+  if (path == kCaKeyFile || path == kCaCertificateFile) return content.contains("-----END ");
+  return !content.empty();
+}
+
+// Orders the writers of the files, in all processes. It is not the cluster lock, because readers import files too.
+Result<Fd> lock_files(const std::filesystem::path& dir) {
+  HELIUM_ASSIGN(Fd lock, open_file(dir, O_RDONLY | O_DIRECTORY));
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+  while (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0) {
+    if (errno != EWOULDBLOCK && errno != EINTR) return fail_errno(fmt::format("lock '{}'", dir.string()), errno);
+    if (std::chrono::steady_clock::now() > deadline)
+      return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for the lock on '{}'", dir.string()),
+                  "Another helium command holds the lock. Wait for it to finish, or stop it.");
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+  }
+  return lock;
+}
+
+template <typename T>
+Result<std::optional<T>> unless_missing(Result<T> found) {
+  if (found) return std::optional<T>(std::move(*found));
+  if (found.error().code == ErrorCode::kNotFound) return std::optional<T>();
+  return fail(found.error());
+}
+
+}  // namespace
+
+Document file_document(const std::string& path, std::string_view content) {
+  return {kFileKind, path, "", encode_columns(StoredFile{path, std::string(content)})};
+}
+
+Status StateFiles::write_file(const std::string& path, const std::string& content) {
+  // Do not bring back a cluster directory that is being removed.
+  if (::access((dir_ / "control.db").c_str(), F_OK) != 0) return fail_errno("find control.db", errno);
+  const std::filesystem::path file = dir_ / path;
+  if (::mkdir(file.parent_path().c_str(), 0700) == 0) HELIUM_TRY(sync_dir(dir_));
+  if (path == kKeyringFile) ::mkdir((file.parent_path() / "holders").c_str(), 0700);
+  HELIUM_TRY(write_durable(file, as_bytes(content)));
+  if (path != kConfigFile) ::chmod(file.c_str(), 0600);
+  return {};
+}
+
+Result<std::string> StateFiles::load(const std::string& path, IfMissing if_missing) {
+  // The first round takes no lock, and normally finds the file and its document equal.
+  for (Fd lock;;) {
+    HELIUM_ASSIGN(const std::optional<Document> document, unless_missing(store_.find(kFileKind, path)));
+    HELIUM_ASSIGN(const StoredFile stored, decode_columns<StoredFile>(document ? document->body : ""));
+    HELIUM_ASSIGN(const std::optional<std::string> text, unless_missing(read_text_file(dir_ / path)));
+    if (!document && !text) return fail(ErrorCode::kNotFound, fmt::format("'{}' does not exist", path));
+    if (text ? document && *text == stored.content && stored.replaces.empty() : if_missing == IfMissing::kSkip)
+      return stored.content;
+    const bool is_outdated = !text || digest_of(*text) == stored.replaces;
+    if (!is_outdated && !is_intact(path, *text)) return *text;
+    if (lock.get() < 0) {
+      HELIUM_ASSIGN(lock, lock_files(dir_));
+      continue;
+    }
+    const std::string& content = is_outdated ? stored.content : *text;
+    if (is_outdated && (!write_file(path, content) || stored.replaces.empty())) return content;
+    (void)store_.put({file_document(path, content)});
+    return content;
+  }
+}
+
+Status StateFiles::store(const std::string& path, const std::string& content,
+                         const std::function<Status(Document)>& commit) {
+  HELIUM_ASSIGN(const Fd lock, lock_files(dir_));
+  const Result<std::string> old_content = read_text_file(dir_ / path);
+  const bool differs = old_content != content;
+  const StoredFile stored{path, content, old_content && differs ? digest_of(*old_content) : ""};
+  const Document document{kFileKind, path, "", encode_columns(stored)};
+  HELIUM_TRY(commit ? commit(document) : store_.put({document}));
+  if (!differs) return {};
+  if (path == kConfigFile) hit_cli_failpoint();
+  HELIUM_TRY(write_file(path, content));
+  return stored.replaces.empty() ? Status() : store_.put({file_document(path, content)});
+}
+
+Result<std::string> load_file(const Cluster& cluster, const std::string& path) {
+  return StateFiles(cluster.dir(), cluster.state()).load(path);
+}
+
+Status store_file(const Cluster& cluster, const std::string& path, const std::string& content) {
+  return StateFiles(cluster.dir(), cluster.state()).store(path, content);
+}
+
+Status sync_state_files(const Cluster& cluster) {
+  // The order of the set puts the CA's certificate before its key.
+  std::set<std::string> paths{kCaCertificateFile, kCaKeyFile};
+  HELIUM_ASSIGN(const std::vector<Document> documents, cluster.state().list_all(kFileKind));
+  for (const Document& document : documents) paths.insert(document.id);
+  paths.erase(kConfigFile);  // Each load of the cluster does this file.
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(cluster.dir() / "keys", error), end; !error && entry != end;
+       entry.increment(error)) {
+    const std::string name = entry->path().filename();
+    if (std::error_code ignored;
+        entry->is_regular_file(ignored) && !name.ends_with(".tmp") && !name.starts_with("cluster"))
+      paths.insert("keys/" + name);
+  }
+  const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };
+  for (const std::string& path : paths) {
+    // Deleting only the certificate is how an operator makes the proxy create a new CA.
+    if (path == kCaCertificateFile && exists(kCaKeyFile) && !exists(path)) continue;
+    HELIUM_ASSIGN(const std::optional<std::string> content, unless_missing(load_file(cluster, path)));
+    // load() ignores a failed write. Repeat it to get the error, because a daemon would replace the missing file.
+    if (content && !exists(path)) HELIUM_TRY(store_file(cluster, path, *content));
+  }
+  return {};
+}
+
+}  // namespace helium::state

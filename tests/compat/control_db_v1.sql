@@ -1,0 +1,13 @@
+CREATE TABLE tenants (number INTEGER PRIMARY KEY, revision, tenant, id, pageserver, moving_to, left_at, name, created_at, updated_at, deleted, is_purging, default_branch, stores_passwords, settings, UNIQUE (tenant, id));
+CREATE INDEX tenants_by_revision ON tenants (revision);
+CREATE TABLE timelines (number INTEGER PRIMARY KEY, revision, tenant, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members, confirmed_by, creation, parent_name, awaits_catalog, branch_id, label, created_at, updated_at, reset_at, expires_at, deleted, is_purging, is_protected, is_closed, annotation, meant_to_replace, UNIQUE (tenant, id));
+CREATE INDEX timelines_by_revision ON timelines (revision);
+CREATE TABLE cluster (revision, removal_revision, default_tenant, deletions);
+CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id));
+CREATE INDEX documents_by_owner ON documents (owner, kind);
+PRAGMA user_version = 1;
+INSERT INTO cluster VALUES (5, 4, '0123456789abcdef0123456789abcdef', '0123456789abcdef0123456789abcdef cc23456789abcdef0123456789abcdef');
+INSERT INTO tenants VALUES (1, 2, '0123456789abcdef0123456789abcdef', '0123456789abcdef0123456789abcdef', 1, '', '2 3', '100% café', 1700000000000, 1700000001000, '', 0, 'br-main', 1, '{"settings":{}}');
+INSERT INTO timelines VALUES (1, 2, '0123456789abcdef0123456789abcdef', 'ff23456789abcdef0123456789abcdef', 'main', '', '0/1500000', 17, '7300000000000000001', 1, '1 2 3', '1 2 3', '', '', 0, 'br-main', '', 1700000000000, 1700000000000, 0, 0, '', 0, 1, 0, '', '');
+INSERT INTO timelines VALUES (2, 5, '0123456789abcdef0123456789abcdef', 'aa23456789abcdef0123456789abcdef', 'br-dev', 'ff23456789abcdef0123456789abcdef', '0/0', 17, '7300000000000000001', 2, '1 2 4', '', '0/2000028 1 ', '', 1, 'br-dev', 'dev', 1700000002000, 1700000003000, 0, 1800000000000, '1700000009000 12', 0, 0, 0, '{"a":"b c"}', '');
+INSERT INTO documents VALUES (7, 'api_key', 'digest', '', '{"name":"key"}');
