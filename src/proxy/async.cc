@@ -1,11 +1,20 @@
 #include "proxy/async.h"
 
 #include <boost/asio/co_spawn.hpp>
+#include <boost/asio/post.hpp>
 
 #include "common/base/log.h"
 
 namespace helium::proxy {
 namespace {
+
+void log_exception(const std::exception_ptr& exception) {
+  try {
+    if (exception) std::rethrow_exception(exception);
+  } catch (const std::exception& error) {
+    log::error("closing a connection after an unexpected exception", {{"error", error.what()}});
+  }
+}
 
 Task<> call(const std::function<void()>& work) {
   work();
@@ -15,13 +24,8 @@ Task<> call(const std::function<void()>& work) {
 }  // namespace
 
 void spawn(asio::io_context& io, Task<> task) {
-  asio::co_spawn(io, std::move(task), [](const std::exception_ptr& exception) {
-    try {
-      if (exception) std::rethrow_exception(exception);
-    } catch (const std::exception& error) {
-      log::error("closing a connection after an unexpected exception", {{"error", error.what()}});
-    }
-  });
+  // co_spawn() alone would run the task at once if this is the thread of `io`.
+  asio::post(io, [&io, task = std::move(task)]() mutable { asio::co_spawn(io, std::move(task), log_exception); });
 }
 
 Task<> sleep_for(Clock::duration duration) {

@@ -28,7 +28,8 @@ using Task = asio::awaitable<T>;
 inline constexpr auto kAwait = asio::as_tuple(asio::use_awaitable);
 inline constexpr Clock::time_point kNever = Clock::time_point::max();
 
-// Starts a task on `io`. Safe from any thread. An exception is logged and ends only that task.
+// Starts a task on `io`, after the caller has suspended or returned. Safe from any thread. An exception is logged and
+// ends only that task.
 void spawn(asio::io_context& io, Task<> task);
 Task<> sleep_for(Clock::duration duration);
 // Calls `work` on the thread of `other`, and resumes when it has returned. An exception is passed on to the caller.

@@ -20,10 +20,13 @@ struct Limits {
   uint32_t max_unauthenticated = 2000;  // connections that are not authenticated yet
   uint32_t sessions_per_endpoint = 10'000;
   uint32_t guesses_per_minute = 10;
-  uint32_t login_seconds = 15;     // timeout for the startup packet, and again for the password exchange
-  uint32_t wait_seconds = 30;      // how long a client waits for an endpoint to start or to have a free connection
-  bool allows_superusers = false;  // roles that are superusers, or members of one, may log in
-  uint32_t http_megabytes = 256;   // memory for the bodies of all HTTP requests and responses
+  uint32_t login_seconds = 15;       // timeout for the startup packet, and again for the password exchange
+  uint32_t wait_seconds = 30;        // how long a client waits for an endpoint to start or to have a free connection
+  bool allows_superusers = false;    // roles that are superusers, or members of one, may log in
+  uint32_t pool_size = 1000;         // server connections of one endpoint's pool, unless max_connections allows fewer
+  uint32_t pool_wait_seconds = 120;  // how long a pooled client waits for a server connection
+  uint32_t sql_seconds = 60;         // how long a request to /sql may wait and run
+  uint32_t http_megabytes = 256;     // memory for the bodies of all HTTP requests and responses
   std::vector<wire::IpRange> load_balancers;  // peers whose connections begin with a PROXY header
 };
 

@@ -71,6 +71,12 @@ int main(int argc, char** argv) {
                     "Timeout for a client's startup packet, and again for its password exchange");
   add_number_option("wait-seconds", options.limits.wait_seconds,
                     "How long a client waits for its endpoint to start or to have a free connection slot");
+  add_number_option("pool-size", options.limits.pool_size,
+                    "Maximum number of server connections in an endpoint's pool. A pool also never takes more than 90 "
+                    "percent of max_connections");
+  add_number_option("pool-wait-seconds", options.limits.pool_wait_seconds,
+                    "How long a pooled client waits for a server connection");
+  add_number_option("sql-seconds", options.limits.sql_seconds, "How long a request to /sql may wait and run");
   add_number_option("http-megabytes", options.limits.http_megabytes,
                     "Memory for the bodies of HTTP requests and responses. One endpoint can use a quarter of it");
   add_number_option("drain-seconds", options.drain_seconds,

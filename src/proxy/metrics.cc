@@ -27,7 +27,17 @@ Metrics::Metrics()
       logins_(family(BuildCounter(), *registry, "logins_total", "Logins that PostgreSQL accepted")),
       ingress_(family(BuildCounter(), *registry, "ingress_bytes_total", "Bytes received from clients after login")),
       egress_(family(BuildCounter(), *registry, "egress_bytes_total", "Bytes sent to clients after login")),
-      refusals_(family(BuildCounter(), *registry, "refusals_total", "Connections refused with an error, by SQLSTATE")) {
+      refusals_(family(BuildCounter(), *registry, "refusals_total", "Connections refused with an error, by SQLSTATE")),
+      pool_connections_(family(BuildGauge(), *registry, "pool_connections", "Server connections of the pool")),
+      pool_waiting_clients_(family(BuildGauge(), *registry, "pool_waiting_clients",
+                                   "Clients that wait for a server connection of the pool")),
+      pool_transactions_(
+          family(BuildCounter(), *registry, "pool_transactions_total", "Times that the pool lent a server connection")),
+      pool_resets_(family(BuildCounter(), *registry, "pool_resets_total",
+                          "Times that the pool removed a client's state from a server connection")),
+      http_responses_(
+          family(BuildCounter(), *registry, "http_responses_total", "Responses to HTTP requests, by status")) {
+  http_responses_.Add({{"status", "200"}});
   for (const char* sqlstate :
        {kProtocolViolation, kNotAuthorized, kWrongPassword, kTooManyConnections, kCannotConnectNow, "other"})
     refusals_.Add({{"sqlstate", sqlstate}});
@@ -39,8 +49,10 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
   if (!usage) {
     const std::map<std::string, std::string> labels{
         {"project", route.project}, {"branch", route.branch}, {"endpoint", id}};
-    usage = std::make_shared<Usage>(
-        Usage{sessions_.Add(labels), logins_.Add(labels), ingress_.Add(labels), egress_.Add(labels)});
+    usage = std::make_shared<Usage>(Usage{sessions_.Add(labels), logins_.Add(labels), ingress_.Add(labels),
+                                          egress_.Add(labels), pool_connections_.Add(labels),
+                                          pool_waiting_clients_.Add(labels), pool_transactions_.Add(labels),
+                                          pool_resets_.Add(labels)});
   }
   return usage;
 }
@@ -54,9 +66,15 @@ void Metrics::remove_deleted_endpoints(const Directory& directory) {
     logins_.Remove(&usage->logins);
     ingress_.Remove(&usage->ingress_bytes);
     egress_.Remove(&usage->egress_bytes);
+    pool_connections_.Remove(&usage->pool_connections);
+    pool_waiting_clients_.Remove(&usage->pool_waiting_clients);
+    pool_transactions_.Remove(&usage->pool_transactions);
+    pool_resets_.Remove(&usage->pool_resets);
     return true;
   });
 }
+
+void Metrics::count_http_response(int status) { http_responses_.Add({{"status", std::to_string(status)}}).Increment(); }
 
 void Metrics::count_refusal(const std::string& sqlstate) {
   refusals_.Add({{"sqlstate", refusals_.Has({{"sqlstate", sqlstate}}) ? sqlstate : "other"}}).Increment();

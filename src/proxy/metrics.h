@@ -22,6 +22,10 @@ struct Usage {
   prometheus::Counter& logins;
   prometheus::Counter& ingress_bytes;
   prometheus::Counter& egress_bytes;
+  prometheus::Gauge& pool_connections;
+  prometheus::Gauge& pool_waiting_clients;
+  prometheus::Counter& pool_transactions;
+  prometheus::Counter& pool_resets;
 };
 
 class Metrics {
@@ -33,6 +37,7 @@ class Metrics {
   // Removes the metrics of endpoints that have neither a route nor a session.
   void remove_deleted_endpoints(const Directory& directory);
   void count_refusal(const std::string& sqlstate);
+  void count_http_response(int status);
 
   const std::shared_ptr<prometheus::Registry> registry = std::make_shared<prometheus::Registry>();
   prometheus::Gauge& connections;
@@ -42,6 +47,8 @@ class Metrics {
  private:
   prometheus::Family<prometheus::Gauge>& sessions_;
   prometheus::Family<prometheus::Counter>&logins_, &ingress_, &egress_, &refusals_;
+  prometheus::Family<prometheus::Gauge>&pool_connections_, &pool_waiting_clients_;
+  prometheus::Family<prometheus::Counter>&pool_transactions_, &pool_resets_, &http_responses_;
   Mutex mutex_;
   std::map<std::string, std::shared_ptr<Usage>> usage_ GUARDED_BY(mutex_);
 };

@@ -109,7 +109,9 @@ class Proxy {
   // and PostgreSQL rolls back their transactions.
   [[noreturn]] void run(const Fd& dir) {
     run_on_detached_thread(hashing_);
-    while (workers_.size() < options_.threads) run_on_detached_thread(workers_.emplace_back(shared_, hashing_).io);
+    run_on_detached_thread(parsing_);
+    while (workers_.size() < options_.threads)
+      run_on_detached_thread(workers_.emplace_back(shared_, workers_, hashing_, parsing_).io);
     send_handover_message(listeners_.predecessor, kTakenMessage);
     notify_ready();
     log::info("proxy started",
@@ -192,7 +194,7 @@ class Proxy {
   Listeners& listeners_;
   const Fd signals_ = open_stop_signal_fd();
   std::optional<http::Server> http_;
-  asio::io_context hashing_{1};
+  asio::io_context hashing_{1}, parsing_{1};
   std::deque<Worker> workers_;
   uint64_t accepted_ = 0;
   AcceptBackoff backoff_;

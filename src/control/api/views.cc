@@ -147,7 +147,7 @@ json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints)
                                          {"autoscaling_limit_min_cu", service.min_units},
                                          {"autoscaling_limit_max_cu", service.max_units},
                                          {"suspend_timeout_seconds", service.suspend_timeout_seconds},
-                                         {"pooler_enabled", false},
+                                         {"pooler_enabled", true},
                                          {"pooler_mode", "transaction"},
                                          {"disabled", service.is_disabled},
                                          {"passwordless_access", false},

@@ -18,8 +18,9 @@ Result<ControlResponse> parse_control_response(const std::string& response) {
     if (field.value().is_string()) fields[field.key()] = field.value().get<std::string>();
   }
   if (response.starts_with("HTTP/1.1 200")) return fields;
-  // 423 means that an operation has locked the endpoint, which is retryable.
-  const bool is_final = response.starts_with("HTTP/1.1 4") && !response.starts_with("HTTP/1.1 423");
+  // 423 means that an operation has locked the endpoint, and 429 that its project is busy. Both are retryable.
+  const bool is_final = response.starts_with("HTTP/1.1 4") && !response.starts_with("HTTP/1.1 423") &&
+                        !response.starts_with("HTTP/1.1 429");
   return fail(is_final ? ErrorCode::kInvalid : ErrorCode::kUnavailable, fields["message"]);
 }
 

@@ -2,10 +2,10 @@
 
 #include <fmt/format.h>
 
-#include <cstring>
-
 #include "common/auth/random.h"
 #include "common/base/threads/backoff.h"
+#include "proxy/pool/pool.h"
+#include "proxy/session/messages.h"
 
 namespace helium::proxy {
 namespace {
@@ -24,14 +24,6 @@ bool is_retryable(const Refusal& refusal) {
                                  refusal.message.contains("max_wal_senders");
   return refusal.sqlstate == kCannotConnectNow || refusal.sqlstate == kShuttingDown ||
          (refusal.sqlstate == kTooManyConnections && !is_specific_limit);
-}
-
-// Returns one field of an ErrorResponse payload, or an empty string if the field is absent.
-std::string error_field(const std::string& payload, char code) {
-  for (size_t at = 0; at < payload.size() && payload[at] != '\0'; at += std::strlen(&payload[at]) + 1) {
-    if (payload[at] == code) return payload.c_str() + at + 1;
-  }
-  return {};
 }
 
 std::unexpected<Refusal> no_response() {
@@ -94,7 +86,9 @@ class Login {
       const ClientResult<Message> message = co_await stream_.read_message(kMaxLoginMessageBytes);
       if (!message) co_return no_response();
       if (message->type == 'E') {
-        Refusal refusal = refuse(error_field(message->payload, 'C'), error_field(message->payload, 'M')).error();
+        Refusal refusal =
+            refuse(std::string(error_field(message->payload, 'C')), std::string(error_field(message->payload, 'M')))
+                .error();
         if (refusal.sqlstate.empty()) break;
         refusal.routine = error_field(message->payload, 'R');
         refusal.response = as_text(backend_.login_messages.begin('E').raw(as_bytes(message->payload)).end().view());
@@ -160,6 +154,7 @@ Task<ClientResult<Backend>> log_in_with_retries(Worker& worker, const Client& cl
       backend.stream->set_deadline(kNever);
       if (outcome) link->record_login();
       if (outcome) co_return std::move(backend);
+      if (outcome.error().sqlstate == kTooManyConnections) close_idle_connections(worker, client.greeting.target.id);
       if (!is_retryable(outcome.error())) break;
     }
     co_await sleep_for(pause);

@@ -1,5 +1,7 @@
 #include "proxy/session/cancel_keys.h"
 
+#include <sys/socket.h>
+
 #include "common/auth/random.h"
 #include "common/base/sha256.h"
 #include "common/base/threads/mutex.h"
@@ -33,11 +35,20 @@ void CancelKeys::remove(const std::string& key) {
 }
 
 Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key) {
-  constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
   const MutexLock lock(mutex_);
   const auto found = backends_.find(key);
   if (found == backends_.end()) return fail(ErrorCode::kNotFound, "unknown cancel key");
   const Backend& backend = found->second;
+  if (!backend.cancel_pooled) return send_cancel_request(directory, backend);
+  int ends[2];
+  if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends) != 0)
+    return fail_errno("create a socket pair", errno);
+  backend.cancel_pooled(Fd(ends[0]));
+  return Fd(ends[1]);
+}
+
+Result<Fd> send_cancel_request(const Directory& directory, const CancelKeys::Backend& backend) {
+  constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
   HELIUM_ASSIGN(const Fd dir, directory.socket_dir(backend.dir));
   HELIUM_ASSIGN(Fd socket, connect_in(dir, wire::postgres_socket(backend.port)));
   wire::MessageWriter head;

@@ -6,6 +6,7 @@
 
 #pragma once
 
+#include <functional>
 #include <map>
 #include <string>
 
@@ -28,6 +29,9 @@ class CancelKeys {
     std::string dir;
     uint16_t port = 0;
     std::string key;  // the backend's own cancel key
+    // For a pooled client, this function replaces `dir` and `port`. It starts the cancellation without blocking, and
+    // closes its argument when that is complete.
+    std::function<void(Fd)> cancel_pooled{};
   };
 
   // Registers a backend and returns the key for the client. remove() takes that key, and cancel() takes its short form.
@@ -41,5 +45,8 @@ class CancelKeys {
   Mutex mutex_;
   std::map<std::string, Backend> backends_ GUARDED_BY(mutex_);
 };
+
+// Sends a cancel request to PostgreSQL, and returns the connection as CancelKeys::cancel() does.
+Result<Fd> send_cancel_request(const Directory& directory, const CancelKeys::Backend& backend);
 
 }  // namespace helium::proxy

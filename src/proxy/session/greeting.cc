@@ -30,7 +30,10 @@ bool is_target_id(std::string_view text) {
 
 ClientResult<void> set_target_id(Target& target, std::string_view id) {
   constexpr std::string_view kPooler = "-pooler";
-  if (id.ends_with(kPooler)) id.remove_suffix(kPooler.size());
+  if (id.ends_with(kPooler)) {
+    id.remove_suffix(kPooler.size());
+    target.is_pooled = true;
+  }
   if (!is_target_id(id))
     return refuse(kNotAuthorized, "invalid endpoint id", "An endpoint id has the form ep-cool-mode-12ab34cd.");
   if (!target.id.empty() && target.id != id) {

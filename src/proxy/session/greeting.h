@@ -2,8 +2,8 @@
 // all their input is untrusted.
 //
 // A client names an endpoint by the first label of the host name, by options=endpoint=ID, by user@ID, or by
-// "endpoint=ID;" before the password. A "-pooler" suffix of the id is ignored. A branch id must come with neon_lsn:LSN
-// or neon_timestamp:TIME in the options.
+// "endpoint=ID;" before the password. A "-pooler" suffix of the id selects the pool. A branch id must come with
+// neon_lsn:LSN or neon_timestamp:TIME in the options.
 
 #pragma once
 
@@ -20,6 +20,7 @@ namespace helium::proxy {
 struct Target {
   std::string id;  // "ep-…" or "br-…", using only a-z, 0-9 and "-". Empty if the password may still name the endpoint.
   std::string lsn, timestamp;  // at most one is set, in canonical form
+  bool is_pooled = false;
   bool is_point_in_time() const { return !lsn.empty() || !timestamp.empty(); }
 };
 

@@ -8,12 +8,15 @@
 namespace helium::proxy {
 
 // SQLSTATEs.
+inline constexpr const char* kConnectionFailure = "08006";
 inline constexpr const char* kProtocolViolation = "08P01";
 inline constexpr const char* kFeatureNotSupported = "0A000";
 inline constexpr const char* kNotAuthorized = "28000";
 inline constexpr const char* kWrongPassword = "28P01";
 inline constexpr const char* kInsufficientPrivilege = "42501";
 inline constexpr const char* kTooManyConnections = "53300";
+inline constexpr const char* kProgramLimitExceeded = "54000";
+inline constexpr const char* kQueryCanceled = "57014";
 inline constexpr const char* kCannotConnectNow = "57P03";
 
 struct Refusal {

@@ -2,12 +2,22 @@
 
 #include <sys/socket.h>
 
+#include <algorithm>
+
+#include "proxy/pool/pooled_session.h"
 #include "proxy/routing/point_in_time.h"
 #include "proxy/session/backend.h"
 #include "proxy/session/traffic.h"
 
 namespace helium::proxy {
 namespace {
+
+// A replication connection and a connection to a point in time always get a backend of their own.
+bool uses_pool(const Greeting& greeting) {
+  const auto is_replication = [](const auto& parameter) { return parameter.first == "replication"; };
+  return greeting.target.is_pooled && !greeting.target.is_point_in_time() &&
+         std::ranges::none_of(greeting.parameters, is_replication);
+}
 
 // A client that has a PostgreSQL backend of its own.
 class Session {
@@ -119,6 +129,10 @@ Task<> serve_postgres(Worker& worker, std::unique_ptr<Connection> connection) {
     co_return;
   }
   connection->stream.set_deadline(kNever);
+  if (uses_pool(client.greeting)) {
+    start_pooled_session(worker, std::move(connection), std::move(client));
+    co_return;
+  }
   const auto session = std::make_shared<Session>(worker, std::move(connection));
   co_await session->begin(session, client);
 }

@@ -56,6 +56,7 @@ void Exchange::add_connection_header(HttpHeaders& headers) const {
 Task<> Exchange::respond(HttpResponse response) {
   constexpr std::chrono::seconds kDiscardTimeout{2};
   Stream& stream = connection->stream;
+  worker.shared.metrics.count_http_response(response.status);
   if (response.status != 204) response.headers.emplace_back("content-length", std::to_string(response.body.size()));
   add_connection_header(response.headers);
   if (request.method == "HEAD") response.body.clear();

@@ -68,6 +68,7 @@ Task<HttpResult<void>> forward_to_control(Exchange& exchange) {
   std::optional<HttpResponse> response = co_await read_response_head(control);
   if (!response) co_return control_is_unavailable();
 
+  exchange.worker.shared.metrics.count_http_response(response->status);
   uint64_t remaining = body_size_of(exchange.request, *response);
   if (remaining == UINT64_MAX) exchange.end_connection();
   std::erase_if(response->headers, [](const auto& header) { return is_hop_by_hop(header.first); });

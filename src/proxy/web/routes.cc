@@ -4,6 +4,7 @@
 
 #include "common/http/target.h"
 #include "proxy/session/session.h"
+#include "proxy/sql/sql_handler.h"
 #include "proxy/web/exchange.h"
 #include "proxy/web/forward.h"
 #include "proxy/web/websocket.h"
@@ -37,6 +38,7 @@ Task<HttpResult<void>> serve_websocket(Exchange& exchange) {
   Connection& connection = *exchange.connection;
   connection.server_name = target && target->query.contains("address") ? target->query.at("address") : request.host();
   connection.restart_login_timeout();
+  exchange.worker.shared.metrics.count_http_response(101);
   co_await connection.stream.write(response);
   connection.stream.begin_websocket();
   spawn(exchange.worker.io, serve_postgres(exchange.worker, std::move(exchange.connection)));
@@ -58,6 +60,7 @@ struct HttpRoute {
 // The first route that matches a request serves it.
 constexpr HttpRoute kHttpRoutes[] = {
     {[](const Exchange& exchange) { return exchange.request.path() == "/v2"; }, serve_websocket},
+    {[](const Exchange& exchange) { return exchange.request.path() == "/sql"; }, serve_sql},
     {is_for_console, forward_to_control},
 };
 

@@ -127,6 +127,9 @@ class Branch:
     def agent_pid(self):
         return int((self.dir / "compute_ctl.pid").read_text())
 
+    def pooled_uri(self):
+        return self.uri.replace(self.endpoint_id, self.endpoint_id + "-pooler")
+
     def connect(self, **options):
         """Connects through the proxy, which wakes the endpoint."""
         return psycopg.connect(self.uri, autocommit=True, **options)
