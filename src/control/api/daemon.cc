@@ -15,6 +15,7 @@
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
 #include "control/api/admission.h"
+#include "control/core/safekeeper_repair.h"
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
 #include "control/api/health_meter.h"
@@ -118,9 +119,15 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(engine, *metrics.registry), [&engine](StorageMeter& meter) {
     if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
   }));
-  tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), [&engine](HealthMeter& meter) {
-    if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
-  }));
+  const auto check_storage = [&engine,
+                              repair = std::make_shared<control::SafekeeperRepair>(engine)](HealthMeter& meter) {
+    const auto cluster = engine.borrow_cluster();
+    if (!cluster) return;
+    const clients::StorageHealth storage = clients::check_storage_health((*cluster)->config);
+    meter.measure(**cluster, storage);
+    repair->observe(**cluster, storage);
+  };
+  tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), check_storage));
   tasks.push_back(
       repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
         if (const auto cluster = engine.borrow_cluster()) import_changed_settings(**cluster, running);

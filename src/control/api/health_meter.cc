@@ -26,9 +26,8 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
       branch_upload_lag_(health_gauges(registry, "branch_upload_lag_seconds",
                                        "Age of the branch's oldest commit that is not in the object store, or 0")) {}
 
-void HealthMeter::measure(const state::Cluster& cluster) {
+void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageHealth& storage) {
   using Kind = clients::HealthFinding::Kind;
-  const clients::StorageHealth storage = clients::check_storage_health(cluster.config);
   const clients::RecoveryPoint recovery_point = clients::fetch_recovery_point(cluster);
   const auto seconds = [](std::chrono::duration<double> lag) { return lag.count(); };
   auto outdated = std::exchange(published_, {});

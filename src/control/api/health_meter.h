@@ -7,6 +7,7 @@
 
 #include <map>
 
+#include "control/clients/health_check.h"
 #include "control/state/cluster.h"
 
 namespace helium::api {
@@ -17,7 +18,7 @@ class HealthMeter {
   explicit HealthMeter(prometheus::Registry& registry);
 
   // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  void measure(const state::Cluster& cluster);
+  void measure(const state::Cluster& cluster, const clients::StorageHealth& storage);
 
  private:
   using Gauges = prometheus::Family<prometheus::Gauge>;

@@ -164,6 +164,7 @@ StorageHealth check_storage_health(const state::ClusterConfig& config) {
                                timeline->branch_name,
                                timeline->has_wal(),
                                std::move(health)});
+    for (const auto& [id, copy] : latest.copies) result.branches.back().copies[id] = copy.state;
   }
   return result;
 }

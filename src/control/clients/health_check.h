@@ -19,6 +19,7 @@ struct BranchHealth {
   // False if no endpoint has written to the branch yet. Such a branch has no WAL of its own, so it has no copies.
   bool has_wal = false;
   TimelineHealth health;
+  std::map<uint64_t, WalCopy::State> copies{};  // The state of each member's copy, by safekeeper id.
 };
 
 struct StorageHealth {

@@ -148,7 +148,10 @@ struct ControlConfig {
   uint32_t recovery_seconds = 7 * 86400;
   // Limits that the API enforces. branches_max and endpoints_max apply per project.
   uint32_t projects_max = 1000, branches_max = 10'000, endpoints_max = 2000;
-  bool allow_plain_http = false;  // Whether the API accepts requests without TLS from other machines.
+  bool allow_plain_http = false;     // Whether the API accepts requests without TLS from other machines.
+  bool replaces_safekeepers = true;  // Whether a safekeeper that has lost WAL is replaced automatically.
+  // The address ranges from which a JWKS may be fetched although they are not public, and without TLS.
+  std::vector<std::string> jwks_networks{};
   friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
 };
 

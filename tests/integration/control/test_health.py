@@ -34,6 +34,9 @@ def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     cluster.branch("sleeping")
     cluster.endpoint("sleeping").stop()
     cluster.branch("never_started")
+    config = json.loads((cluster.repo / "config.json").read_text())
+    config["control"]["replaces_safekeepers"] = False
+    (cluster.repo / "config.json").write_text(json.dumps(config))
     cluster.helium("control", "start")
     wait_until(lambda: not findings(cluster), 60, "a healthy cluster")
     assert "all copies of the WAL are available" in doctor_lines(cluster, "ok", 0)

@@ -61,6 +61,13 @@ Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const 
   return claims.number;
 }
 
+Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const uint64_t latest_start = latest_start_at_safekeepers(cluster.config, id);
+  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
+  HELIUM_ASSIGN(const uint64_t number, keys.next_start_number(latest_start));
+  return FenceToken{number, auth::sign_token(keys.state().signer, {auth::Role::kCompute, number, id})};
+}
+
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name) {
   if (!cluster.config.auth) return auth::ClientToken();
   struct stat dir{};

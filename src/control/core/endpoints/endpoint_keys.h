@@ -14,6 +14,12 @@ namespace helium::control {
 // Returns the start number, which is 0 if authentication is off.
 Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
                                            std::vector<std::string>& argv);
+struct FenceToken {
+  uint64_t start_number = 0;
+  std::string token;
+};
+// Assigns a new start number for a fence (fence.h), and returns a primary's token for it. Authentication must be on.
+Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id);
 // Returns the credentials for requests to the endpoint's agent: the agent's own token, restricted to a process of the
 // user who owns the endpoint's directory.
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name);

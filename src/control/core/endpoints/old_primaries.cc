@@ -16,15 +16,15 @@ namespace {
 // killed locally, so the test can check that the safekeepers' election terms alone stop it from committing.
 bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
 
-std::filesystem::path primary_lock_file(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return cluster.dir() / "primary_locks" / to_string(endpoint.timeline);
+std::filesystem::path primary_lock_file(const state::Cluster& cluster, const TimelineId& timeline) {
+  return cluster.dir() / "primary_locks" / to_string(timeline);
 }
 
 }  // namespace
 
 void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
   if (!endpoint.is_primary() || simulates_separate_machines()) return;
-  const std::filesystem::path file = primary_lock_file(cluster, endpoint);
+  const std::filesystem::path file = primary_lock_file(cluster, endpoint.timeline);
   std::error_code ignored;
   std::filesystem::create_directory(file.parent_path(), ignored);
   // If the lock file cannot be created, for example on a full disk, start without it. kill_postgres_of() still kills a
@@ -36,8 +36,15 @@ void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, s
 }
 
 void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& destroyed) {
-  if (endpoints_on(cluster, {destroyed.tenant, destroyed.timeline}).empty())
-    ::unlink(primary_lock_file(cluster, destroyed).c_str());
+  if (endpoints_on(cluster, {destroyed.tenant, destroyed.timeline}).empty() &&
+      !is_primary_lock_held(cluster, destroyed.timeline))
+    ::unlink(primary_lock_file(cluster, destroyed.timeline).c_str());
+}
+
+bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timeline) {
+  const Result<Fd> file = open_file(primary_lock_file(cluster, timeline), O_RDONLY);
+  struct flock any_term{.l_type = F_WRLCK};
+  return file && ::fcntl(file->get(), F_GETLK, &any_term) == 0 && any_term.l_type != F_UNLCK;
 }
 
 void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint) {

@@ -15,6 +15,9 @@ void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, s
 // Removes the lock file if `destroyed` was the last endpoint of its timeline. Call it under the timeline's WorkLock.
 void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& destroyed);
 
+// Returns true if the PostgreSQL of some primary of the timeline runs on this machine, whatever the state says.
+bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timeline);
+
 // Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped.
 void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint);
 

@@ -8,12 +8,14 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
+#include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/quotas.h"
 #include "control/core/usage.h"
+#include "control/clients/assignment.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
@@ -96,8 +98,14 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   // roles, with which the proxy can reject unauthenticated clients without waking the endpoint.
   if (find_compute(cluster, endpoint))
     (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
-  HELIUM_TRY(force_stop_computes(cluster, {endpoint}));
+  const std::optional<pid_t> agent = find_compute(cluster, endpoint);
+  const Status stopped = force_stop_computes(cluster, {endpoint});
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
+  // A primary that survives SIGKILL must commit nothing more. If it has a successor, that one's election was the fence.
+  if (!stopped && endpoint.is_primary() && agent && find_compute(cluster, endpoint) == agent &&
+      conflicting_primaries(cluster, endpoint).empty())
+    HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
+  HELIUM_TRY(stopped);
   if (!find_compute(cluster, endpoint)) {
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
@@ -207,10 +215,10 @@ Status set_attached(state::Cluster& cluster, const TenantId& id, bool attached) 
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
   HELIUM_TRY(check_not_moving(*tenant));
-  const auto done =
-      clients::call_pageserver(cluster.config, "POST", clients::tenant_path(id) + (attached ? "/attach" : "/detach"),
-                               nullptr, clients::kBulkTimeout);
-  return done || (!attached && done.error().code == ErrorCode::kNotFound) ? Status() : fail(done.error());
+  if (attached) return clients::attach_tenant(cluster, id, tenant->pageserver);
+  const auto done = clients::call_pageserver(cluster.config, "POST", clients::tenant_path(id) + "/detach", nullptr,
+                                             clients::kBulkTimeout);
+  return done || done.error().code == ErrorCode::kNotFound ? Status() : fail(done.error());
 }
 
 Status promote(state::Cluster& cluster, const TenantTimelineId& id) {
@@ -229,9 +237,15 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
       std::erase_if(endpoints,
                     [](const Endpoint& each) { return each.mode == EndpointMode::kStatic && !each.is_point_in_time; });
-      return force_stop_computes(cluster, endpoints);
+      const Status stopped = force_stop_computes(cluster, endpoints);
+      HELIUM_ASSIGN(const bool has_fenced, fence_remaining_primaries(cluster, id));
+      return has_fenced ? Status() : stopped;
     }
-    case StepKind::kRemoveEndpoints: return remove_endpoints(cluster, endpoints_on(cluster, id));
+    case StepKind::kRemoveEndpoints: {
+      const Status removed = remove_endpoints(cluster, endpoints_on(cluster, id));
+      HELIUM_TRY(fence_remaining_primaries(cluster, id));
+      return removed;
+    }
     case StepKind::kPurge: return purge(cluster, id, is_command ? clients::kBulkTimeout : clients::kCreateTimeout);
     case StepKind::kAttach:
     case StepKind::kDetach: return set_attached(cluster, id.tenant, step.kind == StepKind::kAttach);

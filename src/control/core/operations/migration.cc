@@ -6,6 +6,7 @@
 #include "control/state/notice.h"
 #include "common/base/output.h"
 #include "control/core/endpoints/endpoints.h"
+#include "control/clients/assignment.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
@@ -113,10 +114,9 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
   }
   {
     const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
-    const auto attached = clients::call_pageserver(cluster.config, target, "POST", clients::tenant_path(id) + "/attach",
-                                                   nullptr, clients::kBulkTimeout);
-    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_being_created(*tenant)))
-      return fail(attached.error());
+    const bool is_new = is_being_created(*tenant);
+    const Status attached = clients::attach_tenant(cluster, id, target);
+    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_new)) return attached;
   }
   HELIUM_TRY(update_tenant(cluster, id, &state::TenantConfig::finish_move));
   return source_serves ? Status() : notify_computes(cluster, id);
@@ -186,22 +186,22 @@ Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t page
   HELIUM_TRY(cluster.refresh());
   const state::TenantConfig* found = cluster.config.find_tenant(id);
   if (found == nullptr || found->moving_to || !found->left_at.contains(pageserver)) return {};
-  const state::TenantConfig& tenant = *found;
+  const state::TenantConfig tenant = *found;  // A copy, because an attach reloads the cluster.
   const auto drop = [&] {
     return clients::call_pageserver(cluster.config, pageserver, "POST", clients::tenant_path(tenant.id) + "/forget");
   };
   auto dropped = drop();
   // A pageserver refuses to drop a tenant (kExists) if it has data that is not uploaded, or if it owns the tenant in
-  // the object store. If all data is uploaded, it must be the owner: it attached the tenant late, for a canceled
-  // migration. No compute uses it, so attach the tenant at its configured pageserver again, which takes back the
+  // the object store. If all data is uploaded, it must be the owner: it has executed an attach that had no assignment
+  // number. No compute uses it, so attach the tenant at its configured pageserver again, which takes back the
   // ownership, and then retry the drop.
   if (!dropped && dropped.error().code == ErrorCode::kExists &&
       check_fully_uploaded(cluster.config, pageserver, tenant.id)) {
     print_progress(
         "pageserver {} attached tenant {} after that migration was canceled; attaching it to pageserver {} again ...",
         pageserver, to_string(tenant.id), tenant.pageserver);
-    dropped = clients::call_pageserver(cluster.config, "POST", clients::tenant_path(tenant.id) + "/attach");
-    if (dropped) dropped = drop();
+    const Status attached = clients::attach_tenant(cluster, tenant.id, tenant.pageserver);
+    dropped = attached ? drop() : fail(attached.error());
   }
   if (!dropped) {
     print_progress("pageserver {} keeps its files of tenant {} for now: {}", pageserver, to_string(tenant.id),
