@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <functional>
 
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
@@ -31,6 +32,7 @@
 #include "pageserver/server/scraped_metrics.h"
 #include "pageserver/read/verification.h"
 #include "common/object_store/directory_store.h"
+#include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
 
 using namespace helium;
@@ -133,6 +135,10 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
   HELIUM_ASSIGN(options.object_store,
                 // Ignore an unreachable store here, because the periodic maintenance logs that error.
                 open_store(arguments.object_store, [](const Error&) {}));
+  if (arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
+    const Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
+    options.check_marker = std::bind_front(&Marker::check, std::make_shared<Marker>(options.object_store, marker));
+  }
   return {};
 }
 
@@ -256,7 +262,7 @@ int main(int argc, char** argv) {
                  "Id of the cluster. Connections from processes of other "
                  "clusters are refused");
   app.add_option("--cluster-folder", arguments.cluster.dir,
-                 "Directory of the cluster. It is only used in error messages");
+                 "Directory of the cluster. With --cluster-id, its marker must allow claiming tenants");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)

@@ -151,7 +151,8 @@ Status Tenant::run_pending_work() {
   if (is_closed_) return check_active();
   active = stores_.check_attached();
   if (!active) {
-    active = stores_.attach(attach_mode_, assignment_);
+    active = check_may_claim();
+    if (active) active = stores_.attach(attach_mode_, assignment_);
     loaded_at_ = options_.store.clock();
     sync_timelines_with_stores();
     const MutexLock lock(mutex_);
@@ -167,7 +168,28 @@ Status Tenant::run_pending_work() {
   return configured ? promoted : configured;
 }
 
+// An old image of the machine has the owner's name, so the claims alone would let it take the tenant from the original.
+Status Tenant::check_may_claim() {
+  if (!options_.check_marker || attach_mode_ != AttachMode::kOnlyIfOwner || generation() != 0) return {};
+  Status marker = options_.check_marker();
+  if (!marker && marker.error().code != ErrorCode::kFenced) return marker;
+  if (!marker) {
+    HELIUM_ASSIGN(const layer::Claim claim, stores_.remote()->newest_claim());
+    if (claim.generation > 0 && claim.owner != options_.owner) marker = {};  // The attach reports the other owner.
+  }
+  const MutexLock lock(mutex_);
+  marker_refusal_ = marker;
+  // The attach is retried, because `helium tenant attach` for any tenant ends the refusal.
+  if (!marker) marker.error().code = ErrorCode::kUnavailable;
+  return marker;
+}
+
 Status Tenant::check_primary_may_start() const {
+  {
+    const MutexLock lock(mutex_);
+    if (!marker_refusal_)
+      return fail(ErrorCode::kExists, marker_refusal_.error().message, marker_refusal_.error().hint);
+  }
   // Read first_attach_ended_ before is_compared_with_store(). An attach sets them in the opposite order, so a
   // successful attach cannot be mistaken for a failed one.
   const bool has_tried = first_attach_ended_;

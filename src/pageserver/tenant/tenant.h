@@ -37,6 +37,9 @@ struct TenantsOptions {
   std::chrono::seconds gc_period{60};
   TimelineOptions timeline;
   layer::StoreOptions store = layer::StoreOptions::defaults();
+  // If set, it must succeed before a tenant is claimed without an explicit order. It returns kFenced if this is an old
+  // image or a copy of the cluster (common/object_store/marker.h).
+  std::function<Status()> check_marker = nullptr;
 };
 
 // A timeline, or the reason why it could not be loaded.
@@ -169,6 +172,7 @@ class Tenant {
   TreeLock cancel_imports_and_lock_tree();
   Status load();
   Status load_config();
+  Status check_may_claim();
   bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
   void load_offloaded_wal_ends();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
   void close();
@@ -211,6 +215,7 @@ class Tenant {
   mutable Mutex mutex_;  // Only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);
   std::string attach_error_ GUARDED_BY(mutex_);
+  Status marker_refusal_ GUARDED_BY(mutex_);  // An error while the marker keeps the tenant from being claimed.
   Result<TenantConfig> config_ GUARDED_BY(mutex_) =
       fail(ErrorCode::kUnavailable, "the tenant's settings are not loaded yet", "Try again.");
 };

@@ -49,8 +49,8 @@ struct ControlFile {
   Lsn local_start_lsn;         // Earlier WAL is not on the local disk.
   Lsn backup_lsn;              // WAL up to here is in the object store. Invalid if there is none.
   Lsn remote_consistent_lsn;   // The pageserver last reported that it needs no earlier WAL. Invalid if unknown.
-  bool evicted = false;        // All WAL is in the object store only, with the last part in partial_object.
-  std::string partial_object;  // Name of the object that holds the unfinished segment, or empty.
+  bool evicted = false;        // No segment file is on the disk. The last part of the WAL is in partial_object.
+  std::string partial_object;  // Name of the file or object that holds the unfinished segment, or empty.
   bool clean_close = false;    // No WAL was written after flushed_lsn, so recovery need not read the WAL.
 
   friend bool operator==(const ControlFile&, const ControlFile&) = default;
