@@ -20,10 +20,10 @@ SEGMENT = 16 << 20
 
 
 @contextlib.contextmanager
-def new_cluster(*options):
+def new_cluster(*options, safekeepers=1):
     with tempfile.TemporaryDirectory(prefix="helium-bench-") as directory:
         pathlib.Path(directory).chmod(0o755)
-        cluster = Cluster(directory, init_options=["--num-safekeepers", "1", *options], auth=False)
+        cluster = Cluster(directory, init_options=["--num-safekeepers", str(safekeepers), *options], auth=False)
         try:
             yield cluster
         finally:
