@@ -150,8 +150,9 @@ Status run(const Arguments& arguments) {
                                    {"timelines", safekeeper->timelines().size()}});
   const int signal = wait_for_stop(DirWatch(arguments.datadir));
   log::info("safekeeper is shutting down", {{"signal", signal}});
-  safekeeper->observe_timelines();
-  if (safekeeper->backup() != nullptr && !safekeeper->backup()->finish()) (void)write_durable(incomplete_file, {});
+  const bool has_observed_all = safekeeper->observe_timelines();
+  if (safekeeper->backup() != nullptr && !(safekeeper->backup()->finish() && has_observed_all))
+    (void)write_durable(incomplete_file, {});
   if (environment.store) environment.store->cancel();
   http.stop();
   pg.stop();

@@ -518,11 +518,16 @@ void Safekeeper::housekeeping_loop() {
   }
 }
 
-void Safekeeper::observe_timelines() {
+bool Safekeeper::observe_timelines() {
+  bool is_complete = true;
   for (const TimelineListing& listing : timelines()) {
-    if (backup_ && listing.timeline && listing.timeline->recovered())
+    if (!backup_ || !listing.timeline) continue;
+    if (listing.timeline->recovered())
       backup_->observe(listing.timeline, listing.timeline->retention_inputs());
+    else
+      is_complete = false;
   }
+  return is_complete;
 }
 
 void Safekeeper::recovery_loop() {

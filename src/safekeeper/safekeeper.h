@@ -81,7 +81,8 @@ class Safekeeper {
   Metrics& metrics() { return metrics_; }
   WalBackup* backup() const { return backup_.get(); }  // Null without an object store.
   // Reports the current positions of all timelines to backup(). This also happens once a second in the background.
-  void observe_timelines();
+  // Returns false if a timeline was left out because it still needs crash recovery.
+  bool observe_timelines();
 
  private:
   explicit Safekeeper(Options options);

@@ -71,7 +71,7 @@ std::unexpected<Error> not_the_owner(const ObjectStore& store, const std::string
   return fail(
       ErrorCode::kFenced,
       fmt::format("this cluster directory may not write to object store {}, because {}", store.describe(), reason),
-      "New commits here are not backed up. If the other cluster is in use, stop this one. If it is gone for "
+      "Nothing here is backed up. If the other cluster is in use, stop this one. If it is gone for "
       "good, run 'helium tenant attach' to take the object store over.");
 }
 

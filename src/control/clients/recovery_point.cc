@@ -20,7 +20,8 @@ Result<SafekeeperUploads> fetch_uploads(const state::ClusterConfig& config, uint
   HELIUM_ASSIGN(const nlohmann::json object, wire::parse_json_object(response));
   wire::JsonReader fields(object);
   SafekeeperUploads uploads{.interval = std::chrono::milliseconds(fields.get<uint64_t>("interval_ms")),
-                            .fence_reason = fields.get<std::string>("fence_reason")};
+                            .fence_reason = fields.get<std::string>("fence_reason"),
+                            .is_complete = fields.get<bool>("is_complete")};
   fields.read_objects("timelines", [&](wire::JsonReader& entry) {
     const TenantTimelineId id{entry.parsed("tenant_id", parse_tenant_id),
                               entry.parsed("timeline_id", parse_timeline_id)};
@@ -70,7 +71,7 @@ RecoveryPoint combine_uploads(std::span<const SafekeeperUploads> responses) {
     for (const auto& [id, timeline] : response.timelines) members[id].push_back(&timeline);
   }
   RecoveryPoint result;
-  bool is_known = true;
+  bool is_known = std::ranges::any_of(responses, &SafekeeperUploads::is_complete);
   for (const auto& [id, timelines] : members) {
     SafekeeperUploads::Timeline combined = combine_members(timelines);
     max_lag = std::max(max_lag, *combined.point.lag);

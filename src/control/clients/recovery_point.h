@@ -40,6 +40,7 @@ struct SafekeeperUploads {
   };
   std::chrono::milliseconds interval{0};
   std::string fence_reason{};
+  bool is_complete = true;  // False while timelines are missing because they still need crash recovery.
   std::map<TenantTimelineId, Timeline> timelines{};
 };
 // Combines the responses of the safekeepers that are up. The function is pure.

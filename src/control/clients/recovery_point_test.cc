@@ -33,6 +33,10 @@ TEST(RecoveryPoint, IsUnknownWithoutEvidence) {
   EXPECT_FALSE(starting.lag || starting.is_late);
   EXPECT_TRUE(combine_uploads(std::vector{uploads_of(8, 24, 100, false)}).is_late);
 
+  std::vector recovering{uploads_of(24, 24, 0)};
+  recovering[0].is_complete = false;
+  EXPECT_FALSE(combine_uploads(recovering).lag);
+
   std::vector fenced{uploads_of(24, 24, 0)};
   fenced[0].fence_reason = "another cluster owns the store";
   EXPECT_FALSE(combine_uploads(fenced).lag);

@@ -238,7 +238,7 @@ Result<json> upload_wal(Safekeeper& safekeeper, const http::Request& request) {
 Result<json> recovery_point(Safekeeper& safekeeper, const http::Request&) {
   HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
   // Report the current positions, and not those of up to a second ago.
-  safekeeper.observe_timelines();
+  const bool is_complete = safekeeper.observe_timelines();
   json timelines = json::array();
   for (const TimelineRecoveryPoint& point : backup->recovery_points()) {
     timelines.push_back({{"tenant_id", to_string(point.id.tenant)},
@@ -251,6 +251,7 @@ Result<json> recovery_point(Safekeeper& safekeeper, const http::Request&) {
   }
   return json{{"interval_ms", backup->interval().count()},
               {"lag_ms", backup->max_lag().count()},
+              {"is_complete", is_complete},
               {"fence_reason", backup->fence_reason()},
               {"timelines", timelines}};
 }

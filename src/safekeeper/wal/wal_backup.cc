@@ -14,6 +14,9 @@ namespace helium::safekeeper {
 namespace {
 
 constexpr size_t kBackupThreads = 8;
+// After a start, thousands of idle timelines are compared with the store. Only this many may be queued, so that they do
+// not delay the timelines that are in use.
+constexpr size_t kMaxQueuedComparisons = 256;
 constexpr Backoff kBackupBackoff{Age(1000), Age(8000)};
 constexpr Age kMarkerPollInterval{500};
 constexpr Age kMarkerRetryDelay{2000};
@@ -59,6 +62,7 @@ void WalBackup::observe(const std::shared_ptr<Timeline>& timeline, const Retenti
   if (!entry.schedule.has_backlog()) return;
   if (!inputs.has_writers || !entry.is_compared) entry.schedule.make_urgent(now);
   if (entry.is_queued || now < entry.retry_at || is_finishing_) return;
+  if (!entry.is_compared && !inputs.has_writers && queued_uploads_ >= kMaxQueuedComparisons) return;
   const size_t rank = uploader_rank(timeline->constants().safekeeper_id, inputs.peers, timeline->id().timeline);
   if (entry.schedule.is_due(rank, now)) queue_upload(entry);
 }

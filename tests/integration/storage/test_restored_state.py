@@ -52,6 +52,17 @@ def follow_advice(cluster, message, command, **names):
     return cluster.helium(*[names.get(word, word) for word in words])
 
 
+def take_store_over(cluster):
+    """An old machine must leave the store alone, because the original may be running, until the operator decides."""
+    def claims():
+        return sorted((cluster.repo / STORE / "claims").glob("*/*"))
+    before = claims()
+    cluster.restart("pageserver")
+    refusal = cluster.expect_error("endpoint", "start", "main")
+    assert "may not write to object store" in refusal and claims() == before, refusal
+    assert "took the object store over" in cluster.helium("tenant", "attach")
+
+
 def assert_serves(endpoint, days):
     """The endpoint has exactly these rows, and keeps a new one over a crash and a cold start."""
     endpoint.start()
@@ -154,6 +165,8 @@ def test_two_old_safekeepers_catch_up_before_they_can_vote(restored):
 def test_old_safekeepers_are_refused_and_the_advised_repair_keeps_every_commit(restored, parts):
     cluster = restored(*parts)
     main = cluster.endpoints["main"]
+    if parts == MACHINE:
+        take_store_over(cluster)
     before = cluster.safekeeper(1)["term"]
     for command in (["endpoint", "start", "replica"], ["timeline", "branch", "--branch-name", "now"],
                     ["timeline", "restore", "main", "--from", "main"], ["endpoint", "start", "main"]):
@@ -232,6 +245,7 @@ def test_an_old_machine_without_its_store_is_refused_and_forced_endpoints_end_wh
     shutil.rmtree(cluster.repo / STORE)
     shutil.move(cluster.dir / "away", cluster.repo / STORE)
     cluster.start_daemon("pageserver")
+    cluster.helium("tenant", "attach")
     for endpoint, postmaster in postmasters.items():
         wait_until(lambda: not pid_alive(postmaster), 60, f"the end of {endpoint.name}")
         wait_until(lambda: PUT_BACK in json.dumps(endpoint.status()), 60, "the refusal")
@@ -329,8 +343,9 @@ def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(clu
         wait_until(lambda: list((cluster.repo / STORE / "wal").glob("*/*/0000000100*")), 60, "an offloaded segment")
     cluster.stop("immediate")
     restore_copy(cluster, "old", *MACHINE)
-    cluster.expect_log("stopped uploading WAL")
+    cluster.expect_log("may not write to object store")
     cluster.start()
+    take_store_over(cluster)
     refusal = cluster.expect_error("endpoint", "start", "main")
     assert PUT_BACK in refusal and "LOSES the commits after" in refusal, refusal
     follow_advice(cluster, refusal, "timeline restore")
