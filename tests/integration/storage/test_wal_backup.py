@@ -166,7 +166,7 @@ def test_stops_upload_everything_and_neither_a_copy_nor_a_lost_store_does_harm(m
 def test_an_old_image_uploads_nothing_until_it_takes_the_store_over(make_cluster, temp_dir):
     store = temp_dir / "store"
     cluster = make_cluster(init_options=["--object-store", str(store), "--num-safekeepers", "1", *NEVER])
-    cluster.expect_log("stopped uploading WAL")
+    cluster.expect_log("may not write to object store")
     shutil.copytree(cluster.repo / "marker", cluster.dir / "old", ignore=shutil.ignore_patterns("*.*"))
     cluster.helium("safekeeper", "stop", "1")
     shutil.rmtree(cluster.repo / "marker")
