@@ -1654,6 +1654,21 @@ components:
           description: The time until which you can recover the deleted project.
         active_time_seconds: {type: integer, description: The time for which endpoints have run in this month.}
         compute_time_seconds: {type: integer, description: That time multiplied by the smallest compute size.}
+        consumption_period_start: {type: string, format: date-time, description: The start of this month.}
+        consumption_period_end: {type: string, format: date-time, description: The end of this month.}
+        branch_logical_size_limit: {type: integer, description: 'The size quota of a branch in MB, or 0.'}
+        branch_logical_size_limit_bytes: {type: integer, description: The same in bytes.}
+        active_time: {type: integer, description: 'The same as `active_time_seconds`.'}
+        data_storage_bytes_hour: {type: integer, description: Always 0.}
+        cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
+        written_data_bytes: {type: integer, description: Always 0.}
+        data_transfer_bytes: {type: integer, description: Always 0.}
+        creation_source: {type: string, description: 'Always `helium`.'}
+        region_id: {type: string, description: The only region.}
+        provisioner: {type: string, description: 'Always `k8s-pod`, for compatibility.'}
+        platform_id: {type: string, description: 'Always `helium`.'}
+        owner_id: {type: string, description: The account that owns the project.}
+        org_id: {type: string, description: The organization that the project belongs to.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     ProjectSettings:
@@ -1744,6 +1759,13 @@ components:
             deletion_method: {type: string, enum: [user, ttl], description: '`ttl` means that the branch expired.'}
         active_time_seconds: {type: integer, description: The time for which endpoints have run in this month.}
         compute_time_seconds: {type: integer, description: That time multiplied by the smallest compute size.}
+        state_changed_at: {type: string, format: date-time, description: The time of creation or of the last reset.}
+        primary: {type: boolean, description: 'The same as `default`.'}
+        init_source: {type: string, description: 'Always `parent-data`.'}
+        cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
+        written_data_bytes: {type: integer, description: Always 0.}
+        data_transfer_bytes: {type: integer, description: Always 0.}
+        creation_source: {type: string, description: 'Always `helium`.'}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     NewEndpoint:
@@ -1813,6 +1835,14 @@ components:
               type: object
               additionalProperties: {type: string}
               description: PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+        keeps_awake: {type: array, items: {type: string}, description: What keeps a running endpoint from suspending.}
+        proxy_host: {type: string, description: The domain of the host name.}
+        pooler_enabled: {type: boolean, description: A field for compatibility that has no effect.}
+        pooler_mode: {type: string, description: 'Always `transaction`.'}
+        passwordless_access: {type: boolean, description: Always false.}
+        creation_source: {type: string, description: 'Always `helium`.'}
+        region_id: {type: string, description: The only region.}
+        provisioner: {type: string, description: 'Always `k8s-pod`, for compatibility.'}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     Role:
@@ -1822,6 +1852,7 @@ components:
         branch_id: {type: string, description: The branch.}
         authentication_method: {type: string, enum: [password, no_login], description: Whether the role can log in.}
         password: {type: string, description: The password. Only the responses to changes have it.}
+        protected: {type: boolean, description: Always false.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     Database:
@@ -1841,6 +1872,7 @@ components:
           type: object
           properties:
             host: {type: string, description: 'The host name, without a port.'}
+            pooler_host: {type: string, description: The host name for pooled connections.}
             port: {type: integer, description: The proxy's port.}
             database: {type: string, description: The database.}
             role: {type: string, description: The owner of the database.}
@@ -1896,6 +1928,8 @@ components:
       type: object
       properties:
         timestamp: {type: string, format: date-time, description: The time of the record.}
+        source: {type: string, description: The kind of process that wrote the record.}
+        service_name: {type: string, description: 'Always `postgres`.'}
         entity_id: {type: string, description: The endpoint's id.}
         severity_text: {type: string, description: The severity as text.}
         severity_number:
@@ -1923,6 +1957,10 @@ components:
         read_only: {type: boolean, description: Whether the key can only read.}
         project_id: {type: string, description: The project to which the key is limited.}
         expires_at: {type: string, format: date-time, description: The time at which the key stops working.}
+        created_by:
+          oneOf: [{type: string}, {type: object}]
+          description: The id of the account that created the key. In a list, it is an object with that `id`.
+        revoked: {type: boolean, description: True in the response to its revocation.}
         last_used_at: {type: string, format: date-time, description: The time of its last use.}
         last_used_from_addr: {type: string, description: The client address of its last use.}
         created_at: {type: string, format: date-time, description: The time of creation.}

@@ -38,6 +38,8 @@ def operations(description):
 
 
 def type_text(schema):
+    if "oneOf" in schema:
+        return " or ".join(map(type_text, schema["oneOf"]))
     if "$ref" in schema:
         name = schema["$ref"].split("/")[-1]
         return f"[{name}](#{name.lower()})"
