@@ -8,6 +8,7 @@
 #include <functional>
 
 #include "cli/commands/commands.h"
+#include "cli/relative_time.h"
 
 namespace helium::cli {
 
@@ -99,8 +100,11 @@ inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_
                                          "WAL position (LSN) to use, for example 0/16F9A00. It is rounded down to "
                                          "the end of a transaction. Default, unless --at is given: the latest commit.");
   not_empty(command->add_option("--at", moment.time,
-                                "Point in time to use, with a time zone, for example '2026-11-22 "
-                                "06:00:00+00'."))
+                                "Point in time to use, for example '10 minutes ago' or '2026-11-22 06:00:00+00'."))
+      ->transform([](const std::string& text) {
+        const std::optional<Timestamp> time = parse_relative_time(text, current_time());
+        return time ? format_timestamp(*time) : text;
+      })
       ->excludes(not_empty(lsn));
 }
 

@@ -2,6 +2,8 @@
 
 #include "cli/arguments.h"
 #include "cli/colour.h"
+#include "cli/projects/project_commands.h"
+#include "cli/settings/config_commands.h"
 #include "control/state/suggest.h"
 #include "control/core/endpoints/routes.h"
 #include "cli/upgrade.h"
@@ -46,6 +48,7 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
       if (group->get_subcommands([](const CLI::App*) { return true; }).empty()) return std::nullopt;
       continue;
     }
+    if (group->get_require_subcommand_min() == 0) return std::nullopt;  // The word is an argument, as in 'branch NAME'.
     std::string text = fmt::format("unknown command '{}{}'", path, word);
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
@@ -105,7 +108,13 @@ int run(int argc, char** argv) {
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
   add_cluster_commands(line);
+  add_config_commands(line);
   add_front_commands(line);
+  add_branch_subcommands(line);
+  add_project_commands(line);
+  add_role_commands(line);
+  add_database_commands(line);
+  add_context_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);
   add_transfer_commands(line);
@@ -123,14 +132,16 @@ int run(int argc, char** argv) {
   add_auth_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
+  std::vector<std::string> arguments = expand_remote_shortcut(line.app, {argv + 1, argv + argc});
+  split_off_psql_arguments(line.app, arguments);
   try {
-    line.app.parse(argc, argv);
+    line.app.parse(std::vector<std::string>(arguments.rbegin(), arguments.rend()));  // CLI11 takes them in reverse.
   } catch (const CLI::ParseError& error) {
-    return report_usage(line.app, error, std::vector<std::string>(argv + 1, argv + argc));
+    return report_usage(line.app, error, arguments);
   }
-  Status status;
+  Status status = check_command_supports_context(line.app);
   try {
-    status = line.action();
+    if (status) status = line.action();
   } catch (const std::filesystem::filesystem_error& error) {
     status =
         fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));

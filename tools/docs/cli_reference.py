@@ -20,10 +20,13 @@ This page lists all commands and options of `helium`. `helium COMMAND --help` pr
 
 - The command works on the cluster in `.helium` in the current directory, or in `$HELIUM_REPO_DIR` if that is set.
   [Configuration](configuration.md) lists the other environment variables.
+- Commands with the option `--context` also work with a [remote server](../guides/command-line.md#use-a-remote-server).
+  The others work only on the server.
 - In command names, a *tenant* is a project and a *timeline* is a branch.
-- Commands that work on a project take `--tenant-id`, with the project's id or name. Without it, they use the default
-  project.
-- A time includes its time zone, for example `'2026-11-22 06:00:00+00'`. An LSN looks like `0/16F9A00`.
+- Commands that work on a project take `--project` or `--tenant-id`, with the project's id or name. Without it, they
+  use the default project.
+- A time is relative, like `'10 minutes ago'`, or includes its time zone, like `'2026-11-22 06:00:00+00'`. An LSN looks
+  like `0/16F9A00`.
 - Stop a branch's endpoints before you restore, reset, archive or delete it with `helium timeline`.
 - Errors go to stderr. The exit status is 1 after an error, and 2 after wrong usage. `helium doctor` and `helium verify`
   also exit with status 1 if they find a problem, and `helium stop` does after an
@@ -105,7 +108,7 @@ def command_blocks(program, words):
         full_syntax = re.search(r"^Full syntax: (.*)", help_text, re.M)
         yield f"{'#' * (len(words) + 1)} {command}"
         yield markdown(description)
-        if not subcommands:
+        if not subcommands or "Positionals:" in help_text:
             usage = command + usage[usage.index(" [OPTIONS]"):].upper()
             yield f"```text\n{full_syntax[1] if full_syntax else usage}\n```"
         yield table("Argument", argument_rows(help_text))

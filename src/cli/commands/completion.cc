@@ -4,6 +4,7 @@
 #include <sstream>
 
 #include "cli/arguments.h"
+#include "cli/projects/project_commands.h"
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
 
@@ -53,15 +54,19 @@ void print_completions(const CLI::App& app, const std::string& typed) {
   const CLI::App* command = &app;
   std::string group, last;
   std::istringstream words(typed);
+  std::vector<std::string> all_words;
   for (std::string word; words >> word; last = word) {
+    all_words.push_back(word);
     const auto named = command->get_subcommands([&](const CLI::App* each) { return each->get_name() == word; });
     if (named.empty()) continue;
     if (command == &app) group = word;
     command = named.front();
   }
+  const bool has_api_names = complete_api_names(*command, all_words);
+  if (has_api_names && last.starts_with('-') && last != "--json") return;
   if (last.ends_with("-branch-name") || (group == "branch" && last == "--from"))
     return print_name_completions(NameKind::kBranches);
-  if (last == "--tenant-id") return print_name_completions(NameKind::kTenants);
+  if (last == "--tenant-id" || last == "--project") return print_name_completions(NameKind::kTenants);
   if (const CLI::Option* option = command->get_option_no_throw(last);
       last.starts_with('-') && option && option->get_expected_min() > 0)
     return;

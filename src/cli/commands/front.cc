@@ -7,6 +7,7 @@
 #include "common/base/quantity.h"
 #include "common/base/timestamp.h"
 #include "cli/arguments.h"
+#include "cli/settings/config_commands.h"
 #include "cli/text.h"
 #include "control/node/front.h"
 #include "common/base/output.h"
@@ -133,10 +134,10 @@ void add_key_commands(CommandLine& line) {
 
 Status branch_and_start(BranchOptions options, bool should_start) {
   const std::string& name = options.branch_name;
-  if (name == "list" || name == "ls" || name == "create" || name == "delete") {
+  if (name == "ls" || name == "rm") {
     return fail(ErrorCode::kInvalid,
                 fmt::format("'helium branch' creates a branch, and does not accept '{}' as its name", name),
-                "To list or delete branches, run 'helium timeline list' or 'helium timeline delete NAME'.");
+                "To list or delete branches, run 'helium branch list' or 'helium branch delete NAME'.");
   }
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
@@ -155,15 +156,23 @@ Status branch_and_start(BranchOptions options, bool should_start) {
 void add_branch_command(CommandLine& line) {
   static BranchOptions options{.ancestor_branch_name = ""};
   static bool should_start = false;
-  CLI::App* command = add_action(line, line.app, "branch", "Create a branch, and optionally start an endpoint on it.",
-                                 [] { return branch_and_start(options, should_start); });
-  command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.")->required();
+  CLI::App* command = add_command(line.app, "branch",
+                                  "Manage branches. The short form 'helium branch NAME' creates a branch, and "
+                                  "optionally starts an endpoint on it that has a port of its own.");
+  command->callback([&line, command] {
+    const bool is_short_form = command->get_subcommands().empty();
+    if (is_short_form && command->count("name") == 0) throw CLI::RequiredError("a name or a subcommand");
+    if (!is_short_form && !command->parse_order().empty())
+      throw CLI::ValidationError("names and options must come after the subcommand");
+    if (is_short_form) line.action = [] { return branch_and_start(options, should_start); };
+  });
+  command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.");
   not_empty(command->add_option("--from", options.ancestor_branch_name,
                                 "Name of the parent branch. Default: the default branch."));
   command->add_flag("--start", should_start,
                     "Also create and start an endpoint, and wait until it accepts connections.");
   add_point_in_time_options(command, "--lsn", options.moment);
-  add_tenant_id_option(command, options.tenant_id);
+  add_tenant_id_option(command, options.tenant_id, "--project,--tenant-id");
 }
 
 Status back_up_state(const std::filesystem::path& file) {
@@ -207,12 +216,8 @@ void add_front_daemon_commands(CommandLine& line, const std::string& name, const
     not_empty(backup->add_option("file", file, "Path of the backup file. It must not exist yet.")->required());
     return;
   }
-  add("restart", "Restart the proxy without closing any client session.",
-      [](state::Cluster& cluster, const node::Daemon& daemon) -> Status {
-        if (!node::find_daemon(daemon)) return start_front(cluster, daemon.name);
-        HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-        return node::replace_daemon(daemon);
-      });
+  add("restart", "Restart the proxy. Client sessions stay open, unless its address has changed.",
+      [](state::Cluster& cluster, const node::Daemon&) { return restart_proxy(cluster); });
 }
 
 }  // namespace

@@ -59,7 +59,7 @@ def test_psql_and_the_connection_string_start_an_endpoint(service_cluster):
     assert service_cluster.run("psql", "main", "--", "-Xc", "nonsense", check=False).returncode == 1
     tenant = json.loads(service_cluster.helium("status", "--json"))["projects"][0]["id"]
     assert service_cluster.helium("psql", "main", "--tenant-id", tenant, "-XAtc", "TABLE t") == "42\n"
-    assert "timeline list" in service_cluster.expect_error("branch", "list")
+    assert "branch list" in service_cluster.expect_error("branch", "ls") and "start" in service_cluster.helium("branch", "list")
     assert "nosuch" in service_cluster.expect_error("psql", "nosuch") and "empty" in service_cluster.expect_error("psql", "")
 
 

@@ -35,10 +35,13 @@ def test_every_route_to_more_objects_checks_the_limits(api, main):
     more_branches = [*more_endpoints[1:], (f"{main.path}/snapshot", None), (f"{main.path}/restore", restore),
                      (f"{main.project}/snapshots/{snapshot}/restore", {"finalize_restore": True})]
     more_projects = [("/projects", {"project": {}}), (f"{other.project}/recover", None)]
+    commands = {"endpoints": ["endpoint", "create", "more", "--hot-standby", "--tenant-id", main.project_id],
+                "branches": ["branch", "more", "--tenant-id", main.project_id], "projects": ["tenant", "create"]}
     for kind, limit, requests in (("endpoints", 1, more_endpoints), ("branches", 2, more_branches), ("projects", 1, more_projects)):
         api.cluster.configure(**{f"{kind}_max": limit})
         for path, body in requests:
             assert f"limit of {limit} {kind}" in api.expect_error(422, "POST", path, body), path
+        assert f"limit of {limit} {kind}" in api.cluster.expect_error(*commands[kind])
         # A change that adds nothing works even above the limit.
         api.cluster.configure(**{f"{kind}_max": 0})
         api("PATCH", main.endpoint, {"endpoint": {"name": kind}})

@@ -1,0 +1,278 @@
+// Implements the subcommands of `helium branch` that manage branches.
+#include "cli/projects/project_commands.h"
+#include "cli/relative_time.h"
+#include "common/base/output.h"
+#include "common/base/quantity.h"
+
+namespace helium::cli {
+namespace {
+
+struct BranchArguments {
+  std::string name, new_name, source, expiry, backup_name;
+  clients::PointInTime moment;
+  bool is_deleted = false, has_no_endpoint = false, is_protected = false, is_permanent = false, is_read_only = false;
+};
+
+// The work of a command on the branch that its first argument names.
+using BranchAction = Status (*)(const ProjectClient&, const nlohmann::json& branch, const BranchArguments&);
+
+Result<nlohmann::json> api_time(const std::string& text) {
+  HELIUM_ASSIGN(const Timestamp time, parse_time(text, current_time()));
+  return nlohmann::json(format_rfc3339(time));
+}
+
+// Sets PREFIX_lsn or PREFIX_timestamp in a request.
+Status add_moment(nlohmann::json& request, const std::string& prefix, const clients::PointInTime& moment) {
+  if (!moment.lsn.empty()) request[prefix + "_lsn"] = moment.lsn;
+  if (moment.time.empty()) return {};
+  HELIUM_ASSIGN(request[prefix + "_timestamp"], api_time(moment.time));
+  return {};
+}
+
+std::string branch_flags(const nlohmann::json& branch) {
+  std::string text = field_text(branch, "current_state");
+  for (const char* flag : {"default", "protected"}) {
+    if (branch.at(flag) == true) text += fmt::format(", {}", flag);
+  }
+  return text;
+}
+
+Status print_branch_change(const nlohmann::json& response, const std::string& what_happened) {
+  const nlohmann::json& branch = response.at("branch");
+  return print_result(branch, fmt::format("Branch '{}' {}.", field_text(branch, "name"), what_happened));
+}
+
+Status patch_branch(const ProjectClient& project, const nlohmann::json& branch, const char* field,
+                    const nlohmann::json& value, const std::string& what_happened) {
+  HELIUM_ASSIGN(const nlohmann::json response,
+                project.api.change("PATCH", project.path_of(branch), {{"branch", {{field, value}}}}));
+  return print_branch_change(response, what_happened);
+}
+
+Status list_branches(const ProjectClient& project, bool is_deleted) {
+  HELIUM_ASSIGN(const nlohmann::json branches, project.branches(is_deleted ? Listing::kDeleted : Listing::kExisting));
+  std::map<std::string, std::string> names;
+  for (const nlohmann::json& each : branches) names[field_text(each, "id")] = field_text(each, "name");
+  std::vector<std::vector<std::string>> rows;
+  for (const nlohmann::json& each : branches) {
+    std::vector<std::string>& row = rows.emplace_back();
+    row = {field_text(each, "name"), field_text(each, "id")};
+    if (is_deleted) {
+      for (const char* field : {"deleted_at", "recoverable_until"}) row.push_back(field_time(each["recovery"], field));
+    } else {
+      row.insert(row.end(), {names[field_text(each, "parent_id")], branch_flags(each), field_time(each, "created_at"),
+                             field_time(each, "expires_at")});
+    }
+  }
+  if (is_deleted) return print_rows(branches, {"NAME", "ID", "DELETED", "RECOVERABLE UNTIL"}, rows);
+  return print_rows(branches, {"NAME", "ID", "PARENT", "STATE", "CREATED", "EXPIRES"}, rows);
+}
+
+Status create_branch(const ProjectClient& project, const BranchArguments& arguments) {
+  HELIUM_ASSIGN(const nlohmann::json parent, project.find_branch(arguments.source));
+  nlohmann::json branch{
+      {"name", arguments.name}, {"parent_id", parent.at("id")}, {"protected", arguments.is_protected}};
+  HELIUM_TRY(add_moment(branch, "parent", arguments.moment));
+  if (!arguments.expiry.empty()) {
+    HELIUM_ASSIGN(branch["expires_at"], api_time(arguments.expiry));
+  }
+  nlohmann::json request{{"branch", branch}};
+  if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path + "/branches", request));
+  return print_creation(response, "branch");
+}
+
+Status show_branch(const ProjectClient& project, const nlohmann::json& listed, const BranchArguments&) {
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path_of(listed)));
+  nlohmann::json branch = response.at("branch");
+  HELIUM_ASSIGN(branch["endpoints"], project.list_in(listed, "endpoints"));
+  const std::string parent_id = field_text(branch, "parent_id");
+  std::vector<std::pair<std::string, std::string>> fields{
+      {"Name", field_text(branch, "name")},
+      {"ID", field_text(branch, "id")},
+      {"State", branch_flags(branch)},
+      {"Parent", parent_id.empty() ? "" : field_text(project.find_branch(parent_id).value_or(nullptr), "name")},
+      {"Parent LSN", field_text(branch, "parent_lsn")},
+      {"Size", branch.contains("logical_size") ? format_size(branch["logical_size"]) : ""},
+      {"Created", field_time(branch, "created_at")},
+      {"Last restored", field_time(branch, "last_reset_at")},
+      {"Expires", field_time(branch, "expires_at")}};
+  for (const nlohmann::json& each : branch["endpoints"]) {
+    fields.emplace_back("Endpoint", fmt::format("{} ({}, {})", field_text(each, "id"), field_text(each, "type"),
+                                                field_text(each, "current_state")));
+  }
+  return print_fields(branch, fields);
+}
+
+Status delete_branch(const ProjectClient& project, const BranchArguments& arguments) {
+  Result<nlohmann::json> branch = project.find_branch(arguments.name);
+  if (!branch && branch.error().code == ErrorCode::kNotFound && arguments.is_permanent) {
+    HELIUM_ASSIGN(const nlohmann::json deleted, project.branches(Listing::kDeleted));
+    if (auto found = pick_by_name(deleted, "branch", arguments.name);
+        found || found.error().code != ErrorCode::kNotFound)
+      branch = std::move(found);
+  }
+  HELIUM_TRY(branch);
+  HELIUM_ASSIGN(
+      const nlohmann::json response,
+      project.api.change("DELETE", fmt::format("{}?hard_delete={}", project.path_of(*branch), arguments.is_permanent)));
+  const nlohmann::json deleted = response.is_null() ? *branch : response.at("branch");
+  std::string text = fmt::format("Deleted branch '{}'.", field_text(*branch, "name"));
+  if (!arguments.is_permanent && deleted.contains("recovery"))
+    text += fmt::format(" 'helium branch recover' can undo that until {}.",
+                        field_time(deleted["recovery"], "recoverable_until"));
+  return print_result(deleted, text);
+}
+
+Status recover_branch(const ProjectClient& project, const std::string& name) {
+  HELIUM_ASSIGN(const nlohmann::json deleted, project.branches(Listing::kDeleted));
+  HELIUM_ASSIGN(const nlohmann::json branch, pick_by_name(deleted, "deleted branch", name));
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path_of(branch) + "/recover"));
+  return print_branch_change(response, "was recovered");
+}
+
+Status restore_branch_from(const ProjectClient& project, const nlohmann::json& branch, const std::string& source_name,
+                           const BranchArguments& arguments) {
+  HELIUM_ASSIGN(const nlohmann::json source, project.find_branch(source_name));
+  nlohmann::json request{{"source_branch_id", source.at("id")}};
+  HELIUM_TRY(add_moment(request, "source", arguments.moment));
+  std::string backup = arguments.backup_name;
+  if (source.at("id") == branch.at("id")) {
+    if (request.size() == 1) {
+      return fail(ErrorCode::kInvalid, "a restore needs a point in time or another branch",
+                  "Pass --at, --lsn or --from, for example --at '10 minutes ago'.");
+    }
+    // The API requires a backup in this case, because the restored branch descends from it.
+    if (backup.empty())
+      backup = field_text(branch, "name") + "_old_" + format_rfc3339(current_time()).substr(0, 23) + "Z";
+  }
+  if (!backup.empty()) request["preserve_under_name"] = backup;
+  HELIUM_TRY(project.api.change("POST", project.path_of(branch) + "/restore", request));
+  HELIUM_ASSIGN(const nlohmann::json restored, project.api.get(project.path_of(branch)));
+  const std::string previous_state = backup.empty()
+                                         ? fmt::format("the deleted branch '{}_old'", field_text(branch, "name"))
+                                         : fmt::format("branch '{}'", backup);
+  return print_branch_change(restored, fmt::format("was restored from '{}'. Its previous state is in {}",
+                                                   field_text(source, "name"), previous_state));
+}
+
+Status restore_named_branch(const ProjectClient& project, const nlohmann::json& branch,
+                            const BranchArguments& arguments) {
+  return restore_branch_from(project, branch, arguments.source.empty() ? field_text(branch, "id") : arguments.source,
+                             arguments);
+}
+
+Status reset_to_parent(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments& arguments) {
+  if (branch.contains("parent_id"))
+    return restore_branch_from(project, branch, field_text(branch, "parent_id"), arguments);
+  return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has no parent", field_text(branch, "name")),
+              "To return it to an earlier time, use 'helium branch restore'.");
+}
+
+Status rename_named_branch(const ProjectClient& project, const nlohmann::json& branch,
+                           const BranchArguments& arguments) {
+  return patch_branch(project, branch, "name", arguments.new_name,
+                      fmt::format("is the new name of '{}'", field_text(branch, "name")));
+}
+
+Status make_default_branch(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments&) {
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path_of(branch) + "/set_as_default"));
+  return print_branch_change(response, "is now the default branch");
+}
+
+template <bool kIsProtected>
+Status set_branch_protection(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments&) {
+  return patch_branch(project, branch, "protected", kIsProtected, kIsProtected ? "is protected" : "is not protected");
+}
+
+Status set_branch_expiry(const ProjectClient& project, const nlohmann::json& branch, const BranchArguments& arguments) {
+  if (arguments.expiry == "never") return patch_branch(project, branch, "expires_at", nullptr, "does not expire");
+  HELIUM_ASSIGN(const nlohmann::json time, api_time(arguments.expiry));
+  return patch_branch(project, branch, "expires_at", time, "expires at " + field_time({{"time", time}}, "time"));
+}
+
+Status add_branch_endpoint(const ProjectClient& project, const nlohmann::json& branch,
+                           const BranchArguments& arguments) {
+  const nlohmann::json endpoint{{"branch_id", branch.at("id")},
+                                {"type", arguments.is_read_only ? "read_only" : "read_write"}};
+  HELIUM_ASSIGN(const nlohmann::json response,
+                project.api.change("POST", project.path + "/endpoints", {{"endpoint", endpoint}}));
+  return print_result(response.at("endpoint"),
+                      fmt::format("Created endpoint {} on branch '{}'.", field_text(response.at("endpoint"), "id"),
+                                  field_text(branch, "name")));
+}
+
+void add_branch_creation(CommandLine& line, CLI::App& group, BranchArguments& arguments) {
+  CLI::App* command =
+      add_project_command(line, group, "create", "Create a branch with an endpoint, and print its connection string.",
+                          [&arguments](const ProjectClient& project) { return create_branch(project, arguments); });
+  not_empty(command->add_option("name", arguments.name, "Name of the new branch."))->required();
+  not_empty(
+      command->add_option("--from", arguments.source, "Name or ID of the parent branch. Default: the default branch."));
+  add_point_in_time_options(command, "--lsn", arguments.moment);
+  not_empty(command->add_option("--expires", arguments.expiry,
+                                "Time at which the branch is deleted, for example 'in 2 days'."));
+  command->add_flag("--protected", arguments.is_protected, "Protect the branch from being deleted, reset or restored.");
+  command->add_flag("--no-endpoint", arguments.has_no_endpoint, "Do not create an endpoint.");
+  // Accept the option of `helium branch NAME`. It has no effect, because a new endpoint starts by itself.
+  command->add_flag("--start")->group("");
+}
+
+}  // namespace
+
+void add_branch_subcommands(CommandLine& line) {
+  static BranchArguments arguments;
+  CLI::App& group = *line.app.get_subcommand("branch");
+  group.require_subcommand(0, 1);
+  const auto with_name = [](CLI::App* command) {
+    not_empty(command->add_option("branch", arguments.name, "Name or ID of the branch."))->required();
+    return command;
+  };
+  const auto add = [&](const char* name, const char* description, BranchAction action) {
+    return with_name(
+        add_project_command(line, group, name, description, [action](const ProjectClient& project) -> Status {
+          HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(arguments.name));
+          return action(project, branch, arguments);
+        }));
+  };
+  const auto add_backup_option = [](CLI::App* command) {
+    not_empty(command->add_option("--preserve-under-name", arguments.backup_name,
+                                  "Keep the current state as a branch of this name. It is required if the branch has "
+                                  "children and gets the data of another branch."));
+  };
+  add_project_command(line, group, "list", "List the branches of a project.", [](const ProjectClient& project) {
+    return list_branches(project, arguments.is_deleted);
+  })->add_flag("--deleted", arguments.is_deleted, "List the deleted branches that you can still recover.");
+  add_branch_creation(line, group, arguments);
+  add("get", "Show a branch with its size and endpoints.", show_branch);
+  add_branch_connect_commands(line, group);
+  not_empty(add("rename", "Rename a branch.", rename_named_branch)
+                ->add_option("new_name", arguments.new_name, "New name of the branch."))
+      ->required();
+
+  CLI::App* command = add("restore",
+                          "Return a branch to an earlier time, or give it the data of another branch. Its connection "
+                          "strings stay valid, and its sessions end.",
+                          restore_named_branch);
+  not_empty(
+      command->add_option("--from", arguments.source, "Branch to take the data from. Default: the branch itself."));
+  add_point_in_time_options(command, "--lsn", arguments.moment);
+  add_backup_option(command);
+  add_backup_option(add("reset", "Give a branch the current data of its parent.", reset_to_parent));
+
+  with_name(add_project_command(line, group, "delete", "Delete a branch. By default, you can recover it for 7 days.",
+                                [](const ProjectClient& project) { return delete_branch(project, arguments); }))
+      ->add_flag("--permanent", arguments.is_permanent, "Delete the data now, so that it cannot be recovered.");
+  with_name(add_project_command(line, group, "recover", "Recover a deleted branch.",
+                                [](const ProjectClient& project) { return recover_branch(project, arguments.name); }));
+  add("set-default", "Make a branch the project's default branch.", make_default_branch);
+  add("protect", "Protect a branch from being deleted, reset or restored.", set_branch_protection<true>);
+  add("unprotect", "Remove the protection of a branch.", set_branch_protection<false>);
+  add("expire", "Set the time at which a branch is deleted.", set_branch_expiry)
+      ->add_option("time", arguments.expiry, "A time such as 'in 2 days', or 'never'.")
+      ->required();
+  add("add-endpoint", "Add an endpoint to a branch.", add_branch_endpoint)
+      ->add_flag("--read-only", arguments.is_read_only, "Add a read replica instead of a read-write endpoint.");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,32 @@
+// Finds projects, branches, roles and databases by name or id through the API. They are returned as the API's JSON. The
+// error for an unknown name (kNotFound) lists the known names, and that for an ambiguous name (kInvalid) lists the ids.
+#pragma once
+
+#include "cli/remote/api_client.h"
+
+namespace helium::cli {
+
+enum class Listing { kExisting, kDeleted };  // kDeleted selects the objects that can still be recovered.
+
+// Returns the object whose id or name is `name`. `kind` is a word for messages, such as "branch". Does no I/O.
+Result<nlohmann::json> pick_by_name(const nlohmann::json& objects, const std::string& kind, const std::string& name);
+
+Result<nlohmann::json> fetch_projects(const ApiClient& api, Listing listing = Listing::kExisting);
+// An empty `name` selects $HELIUM_PROJECT, or else ApiClient::default_project(), or else the only project.
+Result<nlohmann::json> find_project(const ApiClient& api, std::string name);
+
+// A project, with the client that reaches it. The client must outlive it.
+struct ProjectClient {
+  const ApiClient& api;
+  std::string path;  // "/projects/ID"
+
+  Result<nlohmann::json> branches(Listing listing = Listing::kExisting) const;
+  // An empty `name` selects the default branch.
+  Result<nlohmann::json> find_branch(const std::string& name) const;
+  std::string path_of(const nlohmann::json& branch) const { return path + "/branches/" + field_text(branch, "id"); }
+  // Returns the "roles", "databases" or "endpoints" of a branch.
+  Result<nlohmann::json> list_in(const nlohmann::json& branch, const std::string& collection) const;
+};
+Result<ProjectClient> open_project(const ApiClient& api, const std::string& name);
+
+}  // namespace helium::cli

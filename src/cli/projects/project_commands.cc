@@ -1,0 +1,198 @@
+// Implements `helium project`.
+#include "cli/projects/project_commands.h"
+
+#include <sstream>
+
+#include "common/base/output.h"
+#include "common/base/quantity.h"
+
+namespace helium::cli {
+namespace {
+
+struct ProjectOptions {
+  std::string name, new_name, database, role;
+  std::optional<int> pg_version;
+  std::optional<std::string> retention, allowed_ips, active_time, compute_time, branch_size;
+  bool is_deleted = false;
+};
+
+// Returns the API's `project` object with the settings that the user has given.
+Result<nlohmann::json> project_settings(const ProjectOptions& options) {
+  nlohmann::json project = nlohmann::json::object();
+  const auto add = [&](const char* pointer, const std::optional<std::string>& text, auto parse) -> Status {
+    if (!text) return {};
+    HELIUM_ASSIGN(project[nlohmann::json::json_pointer(pointer)], parse(*text));
+    return {};
+  };
+  HELIUM_TRY(add("/history_retention_seconds", options.retention, parse_duration));
+  HELIUM_TRY(add("/settings/quota/active_time_seconds", options.active_time, parse_duration));
+  HELIUM_TRY(add("/settings/quota/compute_time_seconds", options.compute_time, parse_duration));
+  HELIUM_TRY(add("/settings/quota/logical_size_bytes", options.branch_size, parse_size));
+  if (options.allowed_ips) {
+    nlohmann::json& ips = project["settings"]["allowed_ips"]["ips"] = nlohmann::json::array();
+    std::istringstream list(*options.allowed_ips == "all" ? "" : *options.allowed_ips);
+    for (std::string each; std::getline(list >> std::ws, each, ',');) ips.push_back(each);
+  }
+  return project;
+}
+
+void add_project_settings(CLI::App* command, ProjectOptions& options) {
+  command->add_option("--history-retention", options.retention,
+                      "How far back branches can be restored, for example 7d.");
+  not_empty(command->add_option("--allowed-ips", options.allowed_ips,
+                                "Addresses and networks that may connect, separated by commas, or 'all'."));
+  command->add_option("--active-time-quota", options.active_time,
+                      "Monthly running time of all endpoints together, for example 100h. 0 means no limit.");
+  command->add_option("--compute-time-quota", options.compute_time,
+                      "Monthly running time multiplied by the compute size, for example 100h. 0 means no limit.");
+  command->add_option("--branch-size-quota", options.branch_size,
+                      "Maximum size of each branch, for example 10GB. 0 means no limit.");
+}
+
+// The API allows projects with the same name, but the commands could then not address them by it.
+Status check_project_name_unused(const ApiClient& api, const std::string& name) {
+  HELIUM_ASSIGN(const nlohmann::json projects, fetch_projects(api));
+  if (std::ranges::none_of(projects, [&](const nlohmann::json& each) { return each.at("name") == name; })) return {};
+  return fail(ErrorCode::kExists, fmt::format("project '{}' already exists", name), "Choose another name.");
+}
+
+Status list_projects(const ApiClient& api, bool is_deleted) {
+  HELIUM_ASSIGN(const nlohmann::json projects,
+                fetch_projects(api, is_deleted ? Listing::kDeleted : Listing::kExisting));
+  std::vector<std::vector<std::string>> rows;
+  for (const nlohmann::json& each : projects) {
+    rows.push_back({field_text(each, "name"), field_text(each, "id"), field_text(each, "pg_version"),
+                    field_time(each, is_deleted ? "recoverable_until" : "created_at")});
+  }
+  return print_rows(projects, {"NAME", "ID", "POSTGRES", is_deleted ? "RECOVERABLE UNTIL" : "CREATED"}, rows);
+}
+
+Status create_project(const ApiClient& api, const ProjectOptions& options) {
+  HELIUM_ASSIGN(nlohmann::json project, project_settings(options));
+  HELIUM_TRY(check_project_name_unused(api, options.name));
+  project["name"] = options.name;
+  if (options.pg_version) project["pg_version"] = *options.pg_version;
+  if (!options.database.empty()) project["branch"]["database_name"] = options.database;
+  if (!options.role.empty()) project["branch"]["role_name"] = options.role;
+  HELIUM_ASSIGN(const nlohmann::json response, api.change("POST", "/projects", {{"project", project}}));
+  return print_creation(response, "project");
+}
+
+Status show_project(const ApiClient& api, const std::string& name) {
+  using Pointer = nlohmann::json::json_pointer;
+  HELIUM_ASSIGN(const ProjectClient client, open_project(api, name));
+  HELIUM_ASSIGN(const nlohmann::json response, api.get(client.path));
+  const nlohmann::json& project = response.at("project");
+  const auto quota = [&](const std::string& field, auto format) {
+    const uint64_t limit = project.value(Pointer("/settings/quota/" + field), uint64_t{0});
+    return limit == 0 ? "" : format(limit);
+  };
+  std::string ips;
+  for (const std::string& each : project.value(Pointer("/settings/allowed_ips/ips"), std::vector<std::string>()))
+    ips += (ips.empty() ? "" : ", ") + each;
+  return print_fields(project, {{"Name", field_text(project, "name")},
+                                {"ID", field_text(project, "id")},
+                                {"PostgreSQL", field_text(project, "pg_version")},
+                                {"Created", field_time(project, "created_at")},
+                                {"History retention", format_duration(project.at("history_retention_seconds"))},
+                                {"Allowed IPs", ips.empty() ? "all" : ips},
+                                {"Active this month", format_duration(project.at("active_time_seconds"))},
+                                {"Active time quota", quota("active_time_seconds", format_duration)},
+                                {"Compute time quota", quota("compute_time_seconds", format_duration)},
+                                {"Branch size quota", quota("logical_size_bytes", format_size)}});
+}
+
+Status update_project(const ApiClient& api, const ProjectOptions& options) {
+  HELIUM_ASSIGN(nlohmann::json change, project_settings(options));
+  HELIUM_ASSIGN(const ProjectClient client, open_project(api, options.name));
+  if (!options.new_name.empty()) {
+    HELIUM_TRY(check_project_name_unused(api, options.new_name));
+    change["name"] = options.new_name;
+  }
+  if (change.empty()) return fail(ErrorCode::kInvalid, "no setting was given", "See 'helium project set --help'.");
+  HELIUM_ASSIGN(const nlohmann::json response, api.change("PATCH", client.path, {{"project", change}}));
+  const nlohmann::json& project = response.at("project");
+  return print_result(project, fmt::format("Changed project '{}'.", field_text(project, "name")));
+}
+
+Status delete_project(const ApiClient& api, const std::string& name) {
+  HELIUM_ASSIGN(const ProjectClient client, open_project(api, name));
+  HELIUM_ASSIGN(const nlohmann::json response, api.change("DELETE", client.path));
+  const nlohmann::json& project = response.at("project");
+  return print_result(project, fmt::format("Deleted project '{}'. 'helium project recover' can undo that until {}.",
+                                           field_text(project, "name"), field_time(project, "recoverable_until")));
+}
+
+Status recover_project(const ApiClient& api, const std::string& name) {
+  HELIUM_ASSIGN(const nlohmann::json deleted, fetch_projects(api, Listing::kDeleted));
+  HELIUM_ASSIGN(const nlohmann::json project, pick_by_name(deleted, "deleted project", name));
+  HELIUM_ASSIGN(const nlohmann::json response,
+                api.change("POST", "/projects/" + field_text(project, "id") + "/recover"));
+  return print_result(response.at("project"), fmt::format("Recovered project '{}'.", field_text(project, "name")));
+}
+
+}  // namespace
+
+CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::string& name,
+                              const std::string& description, std::function<Status(const ProjectClient&)> action) {
+  CLI::App* command = add_api_command(line, parent, name, description, [action](const ApiClient& api) -> Status {
+    HELIUM_ASSIGN(const ProjectClient project, open_project(api, api_options().project));
+    return action(project);
+  });
+  not_empty(command->add_option("--project,--tenant-id", api_options().project,
+                                "Name or ID of the project. Default: the default project, or the only one."));
+  return command;
+}
+
+Status print_creation(const nlohmann::json& response, const std::string& kind) {
+  const nlohmann::json& created = response.at(kind);
+  const std::string message =
+      fmt::format("Created {} '{}' ({}).", kind, field_text(created, "name"), field_text(created, "id"));
+  const nlohmann::json connections = response.value("connection_uris", nlohmann::json::array());
+  if (api_options().as_json) return print_result(response, "");
+  print_progress("{}", message);
+  if (!connections.empty()) print_line("{}", field_text(connections[0], "connection_uri"));
+  return {};
+}
+
+void add_project_commands(CommandLine& line) {
+  static ProjectOptions options;
+  CLI::App& group = *add_group(line.app, "project", "Manage projects. A project has branches, roles and databases.");
+  const auto add = [&](const char* name, const char* description, Status (*action)(const ApiClient&)) {
+    return add_api_command(line, group, name, description, action);
+  };
+  const auto required_name = [](CLI::App* command) {
+    not_empty(command->add_option("project", options.name, "Name or ID of the project."))->required();
+    return command;
+  };
+  const auto optional_name = [](CLI::App* command) {
+    not_empty(command->add_option("project", options.name,
+                                  "Name or ID of the project. Default: the default project, or the only one."));
+    return command;
+  };
+  add("list", "List the projects.", [](const ApiClient& api) {
+    return list_projects(api, options.is_deleted);
+  })->add_flag("--deleted", options.is_deleted, "List the deleted projects that you can still recover.");
+
+  CLI::App* command = add("create", "Create a project with the branch 'main', and print its connection string.",
+                          [](const ApiClient& api) { return create_project(api, options); });
+  not_empty(command->add_option("name", options.name, "Name of the new project."))->required();
+  command->add_option("--pg-version", options.pg_version,
+                      "Major version of PostgreSQL. Default: the server's default.");
+  not_empty(command->add_option("--database", options.database, "Name of the first database. Default: neondb."));
+  not_empty(command->add_option("--role", options.role, "Name of the database's owner. Default: DATABASE_owner."));
+  add_project_settings(command, options);
+
+  optional_name(add("get", "Show a project and its settings.",
+                    [](const ApiClient& api) { return show_project(api, options.name); }));
+  const auto update = [](const ApiClient& api) { return update_project(api, options); };
+  add_project_settings(optional_name(add("set", "Change the settings and quotas of a project.", update)), options);
+  command = required_name(add("rename", "Rename a project.", update));
+  not_empty(command->add_option("new_name", options.new_name, "New name of the project."))->required();
+  required_name(add("delete", "Delete a project. By default, you can recover it for 7 days.",
+                    [](const ApiClient& api) { return delete_project(api, options.name); }));
+  required_name(add("recover", "Recover a deleted project.",
+                    [](const ApiClient& api) { return recover_project(api, options.name); }));
+}
+
+}  // namespace helium::cli

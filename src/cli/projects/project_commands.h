@@ -1,0 +1,31 @@
+// Declares `helium project`, `branch`, `role` and `database`, and the helpers that these commands share.
+#pragma once
+
+#include "cli/projects/lookup.h"
+#include "cli/remote/api_command.h"
+
+namespace helium::cli {
+
+void add_project_commands(CommandLine& line);
+// Adds subcommands to `helium branch`, which must already exist.
+void add_branch_subcommands(CommandLine& line);
+void add_branch_connect_commands(CommandLine& line, CLI::App& group);
+void add_role_commands(CommandLine& line);
+void add_database_commands(CommandLine& line);
+
+// If `arguments` are those of `helium branch psql`, removes the first option that helium does not know and everything
+// after it, and saves them for psql. Call it before parsing.
+void split_off_psql_arguments(const CLI::App& app, std::vector<std::string>& arguments);
+
+// Adds an API command with the option --project.
+CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::string& name,
+                              const std::string& description, std::function<Status(const ProjectClient&)> action);
+
+// Prints the result of creating a project or a branch. Only the connection string goes to stdout, for use in scripts.
+Status print_creation(const nlohmann::json& response, const std::string& kind);
+
+// Prints the names that can follow `words`, which is the command line so far. Returns false if the
+// next word is not the name of a context, project, branch, role, database or setting. Ignores errors.
+bool complete_api_names(const CLI::App& command, const std::vector<std::string>& words);
+
+}  // namespace helium::cli

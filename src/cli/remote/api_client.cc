@@ -1,0 +1,115 @@
+#include "cli/remote/api_client.h"
+
+#include <thread>
+
+#include "common/base/output.h"
+#include "common/base/threads/backoff.h"
+#include "control/api/operator_client.h"
+#include "control/core/documents.h"
+#include "control/state/cluster.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr Timeout kApiResponseTimeout = std::chrono::minutes(3), kApiBusyTimeout = std::chrono::minutes(1);
+constexpr Backoff kApiBackoff{Timeout(50), Timeout(1000)};
+
+Error api_error(int status, const nlohmann::json& body) {
+  const std::string message = field_text(body, "message");
+  if (message.empty()) {
+    return {.code = ErrorCode::kInvalid,
+            .message = fmt::format("the server responded with status {}, but not as Helium's API does", status),
+            .hint = "Check the URL with 'helium context list'."};
+  }
+  return {.code = status == 404 ? ErrorCode::kNotFound : ErrorCode::kInvalid, .message = message};
+}
+
+}  // namespace
+
+std::string field_text(const nlohmann::json& object, const std::string& field) {
+  if (!object.contains(field) || object[field].is_null()) return "";
+  return object[field].is_string() ? object[field].get<std::string>() : object[field].dump();
+}
+
+Result<ApiClient> ApiClient::for_context(const std::string& name) {
+  if (name != kLocalContext) {
+    HELIUM_ASSIGN(const Contexts contexts, load_contexts());
+    HELIUM_ASSIGN(const Context context, find_context(contexts, name));
+    return for_server(context);
+  }
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  ApiClient client;
+  if (cluster.config.default_tenant) client.default_project_ = to_string(*cluster.config.default_tenant);
+  return client;
+}
+
+Result<ApiClient> ApiClient::for_server(const Context& context) {
+  HELIUM_ASSIGN(const ServerUrl url, parse_server_url(context.url));
+  ApiClient client;
+  client.remote_ = {url.address, nullptr, context.api_key};
+  client.base_path_ = url.base_path;
+  client.default_project_ = context.project;
+  if (url.is_tls) {
+    HELIUM_ASSIGN(client.remote_->tls, http::client_tls(context.ca));
+  }
+  return client;
+}
+
+Result<http::Response> ApiClient::send(const std::string& method, const std::string& path,
+                                       const std::string& body) const {
+  if (!remote_) return api::request_as_operator(method, base_path_ + path, body);
+  Result<http::Response> response =
+      http::request_remote(*remote_, method, base_path_ + path, body, kApiResponseTimeout);
+  if (response) return response;
+  const Error& error = response.error();
+  std::string hint = "Check the URL, and that the server is running and listens for other machines.";
+  if (error.message.contains("certificate")) {
+    hint = "The URL must have a host name of the certificate, such as api.DOMAIN. If the server uses its own CA, pass "
+           "a copy of its file proxy/ca.crt to 'helium context add' with --ca-file.";
+  } else if (error.code == ErrorCode::kTimeout && method != "GET") {
+    hint = "The server may have made the change. Check that before you repeat the command.";
+  }
+  return fail(error.code, fmt::format("the request to {} failed: {}", to_string(remote_->address), error.message),
+              hint);
+}
+
+Result<nlohmann::json> ApiClient::request(const std::string& method, const std::string& path,
+                                          const nlohmann::json& body) const {
+  const auto deadline = std::chrono::steady_clock::now() + kApiBusyTimeout;
+  for (uint64_t attempt = 0;; ++attempt) {
+    HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : control::json_text(body)));
+    if (response.status == 204) return nlohmann::json();
+    nlohmann::json content = nlohmann::json::parse(response.body, nullptr, false);
+    if (response.status / 100 == 2 && !content.is_discarded()) return content;
+    const bool is_busy = response.status == 423 || response.status == 429;
+    if (!is_busy || std::chrono::steady_clock::now() >= deadline) return fail(api_error(response.status, content));
+    if (attempt == 4) print_progress("Waiting for other operations of the project ...");
+    std::this_thread::sleep_for(kApiBackoff.at(attempt));
+  }
+}
+
+Status ApiClient::wait_for(nlohmann::json& operation) const {
+  const std::string id = field_text(operation, "id");
+  const std::string path = fmt::format("/projects/{}/operations/{}", field_text(operation, "project_id"), id);
+  std::string reported;
+  for (uint64_t attempt = 0; field_text(operation, "status") == "running"; ++attempt) {
+    if (const std::string error = field_text(operation, "error"); attempt == 0 || (!error.empty() && error != reported))
+      print_progress("Waiting for operation {}{} ...", id,
+                     (reported = error).empty() ? "" : ", which retries: " + error);
+    std::this_thread::sleep_for(kApiBackoff.at(attempt));
+    HELIUM_ASSIGN(const nlohmann::json current, get(path));
+    operation = current.at("operation");
+  }
+  if (field_text(operation, "status") != "failed") return {};
+  return fail(ErrorCode::kInvalid, field_text(operation, "error"));
+}
+
+Result<nlohmann::json> ApiClient::change(const std::string& method, const std::string& path,
+                                         const nlohmann::json& body) const {
+  HELIUM_ASSIGN(nlohmann::json response, request(method, path, body));
+  if (!response.contains("operations")) return response;
+  for (nlohmann::json& operation : response["operations"]) HELIUM_TRY(wait_for(operation));
+  return response;
+}
+
+}  // namespace helium::cli

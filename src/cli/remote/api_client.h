@@ -1,0 +1,44 @@
+// ApiClient sends requests to the public API, either of the cluster on this machine or of a context's server. Commands
+// that use it therefore behave the same in both cases. The functions block. Not thread safe.
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+
+#include "cli/remote/contexts.h"
+#include "common/http/remote_client.h"
+
+namespace helium::cli {
+
+class ApiClient {
+ public:
+  // `name` is that of a stored context, or kLocalContext.
+  static Result<ApiClient> for_context(const std::string& name);
+  static Result<ApiClient> for_server(const Context& context);
+
+  // Returns the JSON of a successful response, which is null if it has no body. `path` is relative to /api/v2. A
+  // request that is refused with 423 or 429 is repeated for up to a minute. Errors have the server's message.
+  Result<nlohmann::json> request(const std::string& method, const std::string& path,
+                                 const nlohmann::json& body = nullptr) const;
+  Result<nlohmann::json> get(const std::string& path) const { return request("GET", path); }
+  // Like request(), but also waits until the operations in the response have finished. Fails if one of them does.
+  Result<nlohmann::json> change(const std::string& method, const std::string& path,
+                                const nlohmann::json& body = nullptr) const;
+
+  // Returns the id of the context's default project or of the local cluster's default tenant, or an empty string.
+  const std::string& default_project() const { return default_project_; }
+
+ private:
+  Result<http::Response> send(const std::string& method, const std::string& path, const std::string& body) const;
+  Status wait_for(nlohmann::json& operation) const;
+
+  std::optional<http::RemoteServer> remote_;  // Unset for the cluster on this machine.
+  std::string base_path_ = "/api/v2";
+  std::string default_project_;
+};
+
+// Returns a field as text. Returns an empty string if it is missing or null.
+std::string field_text(const nlohmann::json& object, const std::string& field);
+
+}  // namespace helium::cli

@@ -1,0 +1,96 @@
+#include "cli/remote/api_command.h"
+
+#include "cli/text.h"
+#include "common/base/output.h"
+
+namespace helium::cli {
+
+ApiOptions& api_options() {
+  static ApiOptions options;
+  return options;
+}
+
+CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string& name, const std::string& description,
+                          std::function<Status(const ApiClient&)> action) {
+  CLI::App* command = add_action(line, parent, name, description, [action]() -> Status {
+    HELIUM_ASSIGN(const std::string context, selected_context(api_options().context));
+    HELIUM_ASSIGN(const ApiClient api, ApiClient::for_context(context));
+    try {
+      return action(api);
+    } catch (const nlohmann::json::exception& error) {
+      return fail(ErrorCode::kCorrupt, fmt::format("the server's response has an unexpected form: {}", error.what()));
+    }
+  });
+  not_empty(command->add_option("--context", api_options().context, "Server to use. Default: the current context."));
+  command->add_flag("--json", api_options().as_json, "Print the output as JSON.");
+  return command;
+}
+
+Status check_command_supports_context(const CLI::App& app) {
+  std::string path = app.get_name();
+  const CLI::App* command = &app;
+  while (!command->get_subcommands().empty()) {
+    command = command->get_subcommands().front();
+    path += " " + command->get_name();
+  }
+  if (command->get_option_no_throw("--context") || path.starts_with("helium context") || path == "helium completion")
+    return {};
+  HELIUM_ASSIGN(const std::string context, selected_context(api_options().context));
+  if (context == kLocalContext) return {};
+  return fail(
+      ErrorCode::kInvalid,
+      fmt::format("'{}' works only on the server itself, but the remote context '{}' is selected", path, context),
+      "Run it on the server. For a cluster on this machine, run 'helium context use local', or put "
+      "'--context local' before the command.");
+}
+
+std::vector<std::string> expand_remote_shortcut(const CLI::App& app, std::vector<std::string> arguments) {
+  std::string option;
+  auto word = arguments.begin();
+  if (arguments.size() >= 2 && *word == "--context") {
+    option = word[1];
+    word += 2;
+  } else if (!arguments.empty() && word->starts_with("--context=")) {
+    option = word++->substr(std::string_view("--context=").size());
+  }
+  if (word == arguments.end() || (*word != "branch" && *word != "psql" && *word != "connection-string") ||
+      selected_context(option).value_or(kLocalContext) == kLocalContext)
+    return arguments;
+  const auto is_next_word = [&](const CLI::App* each) { return each->check_name(word[1]); };
+  if (*word != "branch") {
+    arguments.insert(word, "branch");
+  } else if (word + 1 != arguments.end() && word[1] != "-h" && word[1] != "--help" &&
+             app.get_subcommand("branch")->get_subcommands(is_next_word).empty()) {
+    arguments.insert(word + 1, "create");
+  }
+  return arguments;
+}
+
+Status print_result(const nlohmann::json& value, const std::string& text) {
+  print_line("{}", api_options().as_json ? value.dump(2) : text);
+  return {};
+}
+
+Status print_rows(const nlohmann::json& value, const std::vector<std::string>& header,
+                  const std::vector<std::vector<std::string>>& rows) {
+  std::string table = format_table(header, rows);
+  table.pop_back();
+  return print_result(value, table);
+}
+
+Status print_fields(const nlohmann::json& value, const std::vector<std::pair<std::string, std::string>>& fields) {
+  size_t width = 0;
+  for (const auto& [name, content] : fields) width = std::max(width, name.size() + 2);
+  std::string text;
+  for (const auto& [name, content] : fields) {
+    if (!content.empty()) text += fmt::format("{}{:{}}{}", text.empty() ? "" : "\n", name + ":", width, content);
+  }
+  return print_result(value, text);
+}
+
+std::string field_time(const nlohmann::json& object, const std::string& field) {
+  const Result<Timestamp> time = parse_timestamp(field_text(object, field));
+  return time ? format_timestamp(*time).substr(0, 19) + "+00" : "";
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,247 @@
+#include "cli/settings/config_commands.h"
+
+#include <set>
+#include <sstream>
+
+#include "cli/remote/api_command.h"
+#include "cli/settings/settings.h"
+#include "common/base/output.h"
+#include "common/http/tls.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_distribution.h"
+#include "common/object_store/open_store.h"
+#include "common/process/ports.h"
+#include "control/core/error_codes.h"
+#include "control/node/front.h"
+#include "control/state/work_lock.h"
+
+namespace helium::cli {
+namespace {
+
+using Assignments = std::vector<std::pair<const Setting*, std::string>>;
+
+node::Daemon front_daemon_named(const state::Cluster& cluster, const std::string& name) {
+  const std::vector<node::Daemon> daemons = node::front_daemons(cluster);
+  return *std::ranges::find(daemons, name, &node::Daemon::name);
+}
+
+// Returns those of a daemon's options that say where it listens, with their values.
+std::vector<std::string> listen_options(const std::vector<std::string>& arguments) {
+  std::vector<std::string> options;
+  for (size_t i = 0; i + 1 < arguments.size(); ++i) {
+    const std::string& name = arguments[i];
+    if (name.starts_with("--listen") || (name.starts_with("--") && name.ends_with("-port")))
+      options.push_back(name + " " + arguments[i + 1]);
+  }
+  return options;
+}
+
+bool listens_as_configured(const node::Daemon& daemon, pid_t pid) {
+  std::istringstream command_line(read_text_file(fmt::format("/proc/{}/cmdline", pid)).value_or(""));
+  std::vector<std::string> arguments;
+  for (std::string word; std::getline(command_line, word, '\0');) arguments.push_back(word);
+  return arguments.empty() || listen_options(arguments) == listen_options(daemon.arguments);
+}
+
+// Accepts both "NAME VALUE" and "NAME=VALUE".
+Result<Assignments> parse_assignments(const std::vector<std::string>& words) {
+  Assignments assignments;
+  for (auto word = words.begin(); word != words.end(); ++word) {
+    const size_t equals = word->find('=');
+    HELIUM_ASSIGN(const Setting* setting, find_setting(word->substr(0, equals)));
+    if (equals == word->npos && word + 1 == words.end()) {
+      return fail(ErrorCode::kInvalid, fmt::format("setting '{}' needs a value", *word),
+                  fmt::format("To return to the default, run 'helium config unset {}'.", *word));
+    }
+    assignments.emplace_back(setting, equals == word->npos ? *++word : word->substr(equals + 1));
+  }
+  return assignments;
+}
+
+Status assign_settings(state::ClusterConfig& config, const Assignments& assignments) {
+  for (const auto& [setting, value] : assignments) {
+    if (Status set = setting->set(config, value); !set)
+      return fail(std::move(set).error().context(fmt::format("invalid value for '{}'", setting->name)));
+  }
+  return {};
+}
+
+Status check_new_address(const state::ClusterConfig& config, const state::FrontPorts& before,
+                         const state::FrontPorts& after, const state::FrontPorts& other_daemon) {
+  if (after.host != before.host && !tcp_listen({after.host, 0})) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address of this machine", after.host),
+                "Use 0.0.0.0 for all addresses, or 127.0.0.1 for clients on this machine only.");
+  }
+  for (const uint16_t port : {after.port, after.http_port}) {
+    if (port == before.port || port == before.http_port) continue;
+    std::optional<std::string> owner = state::port_owner(config, port);
+    if (port == other_daemon.port || port == other_daemon.http_port) owner = "the API or the proxy";
+    if (!owner && !process::is_port_free({after.host, port})) owner = process::describe(process::find_port_user(port));
+    if (owner) {
+      return fail(ErrorCode::kInvalid, fmt::format("port {} is not available, because it is used by {}", port, *owner),
+                  "Choose another port. The next one must be free too, for status and metrics.");
+    }
+  }
+  return {};
+}
+
+Status check_new_certificate(const state::ProxyConfig& proxy) {
+  HELIUM_TRY(auth::check_domain(proxy.domain));
+  if (proxy.tls_cert.empty() != proxy.tls_key.empty())
+    return fail(ErrorCode::kInvalid, "tls-cert and tls-key belong together", "Set or unset both in one command.");
+  if (proxy.tls_cert.empty()) return {};
+  HELIUM_ASSIGN(const http::TlsContext context, http::server_tls(proxy.tls_cert, proxy.tls_key));
+  // This is only a warning, because clients can name an endpoint without its host name.
+  if (const Status valid = http::check_server_certificate(context, "ep-example." + proxy.domain); !valid)
+    print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
+  return {};
+}
+
+// Checks the changed settings against this machine and against each other.
+Status check_new_settings(const state::ClusterConfig& before, const state::ClusterConfig& after, bool affects_proxy) {
+  HELIUM_TRY(check_new_address(after, before.control.listen, after.control.listen, after.proxy.listen));
+  HELIUM_TRY(check_new_address(after, before.proxy.listen, after.proxy.listen, after.control.listen));
+  HELIUM_TRY(state::check_ports_differ(after));
+  if (affects_proxy) HELIUM_TRY(check_new_certificate(after.proxy));
+  if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
+    return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");
+  if (after.s3 != before.s3) HELIUM_TRY(open_store({after.object_store, after.s3}));
+  if (after.pg_distrib_dir == before.pg_distrib_dir) return {};
+  std::set<int> versions;
+  for (const state::TenantConfig& tenant : after.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
+  }
+  if (installed_pg_versions(after.pg_distrib_dir).empty()) versions.insert(state::kDefaultPgVersion);
+  for (const int version : versions) HELIUM_TRY(find_pg_bin_dir(after.pg_distrib_dir, version));
+  return {};
+}
+
+// Restarts those of the API and the proxy that `effects` names. `running` holds the names of the daemons that were
+// running before the change.
+Status restart_for(state::Cluster& cluster, const std::set<Effect>& effects, const std::set<std::string>& running) {
+  // Stop the API first and start it last, because the two daemons may be exchanging their ports.
+  const bool restarts_api = effects.contains(Effect::kApiRestart) && running.contains("control");
+  if (restarts_api) HELIUM_TRY(node::stop_daemons({front_daemon_named(cluster, "control")}, node::StopMode::kFast));
+  if (effects.contains(Effect::kProxyRestart) && running.contains("proxy")) HELIUM_TRY(restart_proxy(cluster));
+  return restarts_api ? start_front(cluster, "control") : Status();
+}
+
+void print_pending_restart(const std::set<Effect>& effects, bool has_restarted) {
+  const auto needs = [&](Effect effect) { return effects.contains(effect); };
+  if (needs(Effect::kClusterRestart) || (!has_restarted && needs(Effect::kApiRestart)))
+    return print_line("Run 'helium restart' to apply the change. That ends all sessions.");
+  if (!has_restarted && needs(Effect::kProxyRestart)) print_line("Run 'helium proxy restart' to apply the change.");
+  if (needs(Effect::kPageserverRestart)) print_line("Run 'helium pageserver restart' to apply the change.");
+  if (needs(Effect::kEndpointRestart)) print_line("The change applies to each endpoint from its next start.");
+}
+
+Status change_settings(const Assignments& assignments, bool may_restart) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  state::ClusterConfig planned = cluster.config;
+  HELIUM_TRY(assign_settings(planned, assignments));
+  // An unchanged value counts too. That reloads a renewed certificate, and completes an interrupted command.
+  std::set<Effect> effects;
+  Assignments previous;
+  for (const auto& [setting, value] : assignments) {
+    effects.insert(setting->effect);
+    previous.emplace_back(setting, setting->get(cluster.config));
+  }
+  HELIUM_TRY(check_new_settings(cluster.config, planned, effects.contains(Effect::kProxyRestart)));
+  std::set<std::string> running;
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) {
+    if (node::find_daemon(daemon)) running.insert(daemon.name);
+  }
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) { return assign_settings(config, assignments); }));
+  if (Status applied = may_restart ? restart_for(cluster, effects, running) : Status(); !applied) {
+    print_progress("Returning to the previous settings ...");
+    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) { return assign_settings(config, previous); }));
+    keep_first_error(applied, restart_for(cluster, effects, running));
+    return applied;
+  }
+  for (const auto& [setting, value] : assignments) {
+    const std::string stored = setting->get(cluster.config);
+    print_line("{} is {}.", setting->name, stored.empty() ? "unset" : "'" + stored + "'");
+  }
+  if (!running.empty()) print_pending_restart(effects, may_restart);
+  return {};
+}
+
+Status print_settings(const std::string& name) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  if (!name.empty()) {
+    HELIUM_ASSIGN(const Setting* setting, find_setting(name));
+    return print_result({{name, setting->get(cluster.config)}}, setting->get(cluster.config));
+  }
+  nlohmann::json values;
+  std::vector<std::vector<std::string>> rows;
+  for (const Setting& setting : all_settings()) {
+    const std::string value = setting.get(cluster.config);
+    values[setting.name] = value;
+    rows.push_back({setting.name, value.empty() ? "(default)" : value});
+  }
+  return print_rows(values, {"SETTING", "VALUE"}, rows);
+}
+
+Status restart_cluster(node::StopMode mode) {
+  Status status = stop_cluster(mode);
+  // After an unclean stop everything has stopped, so start the cluster again and report that error at the end.
+  if (!status && status.error().code != control::kUncleanStop) return status;
+  keep_first_error(status, start_cluster(/*with_endpoints=*/true));
+  return status;
+}
+
+}  // namespace
+
+Status restart_proxy(state::Cluster& cluster) {
+  const node::Daemon proxy = front_daemon_named(cluster, "proxy");
+  const std::optional<pid_t> pid = node::find_daemon(proxy);
+  if (pid && listens_as_configured(proxy, *pid)) {
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+    return node::replace_daemon(proxy);
+  }
+  if (pid) {
+    print_line("The proxy's address has changed, so its sessions end.");
+    HELIUM_TRY(node::stop_daemons({proxy}, node::StopMode::kFast));
+  }
+  return start_front(cluster, proxy.name);
+}
+
+void add_config_commands(CommandLine& line) {
+  static node::StopMode mode = node::StopMode::kFast;
+  add_stop_mode_option(add_action(line, line.app, "restart", "Stop the cluster and start it again. All sessions end.",
+                                  [] { return restart_cluster(mode); }),
+                       mode);
+
+  static std::string name;
+  static std::vector<std::string> words;
+  static bool has_no_restart = false;
+  CLI::App& group =
+      *add_group(line.app, "config", "Show and change the cluster's settings. See docs/reference/configuration.md.");
+  CLI::App* command =
+      add_action(line, group, "get", "Show one setting or all of them.", [] { return print_settings(name); });
+  not_empty(command->add_option("name", name, "Name of the setting. Default: all settings."));
+  command->add_flag("--json", api_options().as_json, "Print the output as JSON.");
+  const auto add_arguments = [](CLI::App* each, const char* argument, const char* description) {
+    each->add_option(argument, words, description)->required();
+    each->add_flag("--no-restart", has_no_restart, "Only store the change, and do not restart the API or the proxy.");
+  };
+  command = add_action(line, group, "set",
+                       "Check and change settings. Restarts the API or the proxy if necessary, and "
+                       "says if another restart is needed.",
+                       []() -> Status {
+                         HELIUM_ASSIGN(const Assignments assignments, parse_assignments(words));
+                         return change_settings(assignments, !has_no_restart);
+                       });
+  add_arguments(command, "settings", "One or more settings, each as 'NAME VALUE' or 'NAME=VALUE'.");
+  command = add_action(line, group, "unset", "Return settings to their defaults.", []() -> Status {
+    Assignments assignments;
+    for (const std::string& word : words) {
+      HELIUM_ASSIGN(const Setting* setting, find_setting(word));
+      assignments.emplace_back(setting, setting->get(state::ClusterConfig()));
+    }
+    return change_settings(assignments, !has_no_restart);
+  });
+  add_arguments(command, "names", "Names of the settings.");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,13 @@
+// Declares `helium config` and `helium restart`.
+#pragma once
+
+#include "cli/arguments.h"
+
+namespace helium::cli {
+
+void add_config_commands(CommandLine& line);
+
+// Restarts the proxy with the stored settings, or starts it. Sessions stay open unless its address has changed.
+Status restart_proxy(state::Cluster& cluster);
+
+}  // namespace helium::cli

@@ -1,0 +1,200 @@
+#include "cli/settings/settings.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <charconv>
+#include <filesystem>
+#include <map>
+#include <sstream>
+
+#include "common/base/quantity.h"
+#include "common/wire/route.h"
+#include "control/state/suggest.h"
+
+namespace helium::cli {
+namespace {
+
+// Converts between the text of a setting and its stored value.
+template <typename T>
+struct Codec {
+  std::function<Result<T>(const std::string&)> parse;
+  std::function<std::string(const T&)> format;
+};
+
+template <typename T>
+Codec<T> number_codec(T min, T max) {
+  return {[min, max](const std::string& text) -> Result<T> {
+            T value = 0;
+            const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+            if (error == std::errc() && end == text.data() + text.size() && value >= min && value <= max) return value;
+            return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a number from {} to {}", text, min, max));
+          },
+          [](const T& value) { return std::to_string(value); }};
+}
+
+// An empty text stands for no value.
+template <typename T>
+Codec<std::optional<T>> optional_codec(Codec<T> codec) {
+  return {[codec](const std::string& text) -> Result<std::optional<T>> {
+            if (text.empty()) return std::optional<T>();
+            HELIUM_ASSIGN(const T value, codec.parse(text));
+            return std::optional(value);
+          },
+          [codec](const std::optional<T>& value) { return value ? codec.format(*value) : ""; }};
+}
+
+Codec<std::string> text_codec(std::function<Result<std::string>(const std::string&)> parse) {
+  return {std::move(parse), [](const std::string& value) { return value; }};
+}
+
+Result<bool> parse_switch(const std::string& text) {
+  if (text == "true" || text == "on") return true;
+  if (text == "false" || text == "off") return false;
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is neither 'true' nor 'false'", text));
+}
+
+Result<std::string> parse_required_text(const std::string& text) {
+  if (text.empty()) return fail(ErrorCode::kInvalid, "the value must not be empty");
+  return text;
+}
+
+// Daemons run in another working directory, so paths are stored in absolute form.
+Result<std::string> parse_path(const std::string& text) {
+  return text.empty() ? "" : std::filesystem::absolute(text).lexically_normal().string();
+}
+
+Result<std::string> parse_budget(const std::string& text) {
+  if (!text.empty()) HELIUM_TRY(parse_size(text));
+  return text;
+}
+
+Result<uint32_t> parse_period(const std::string& text) {
+  HELIUM_ASSIGN(const uint64_t seconds, parse_duration(text));
+  if (seconds > UINT32_MAX) return fail(ErrorCode::kInvalid, fmt::format("'{}' is too long", text));
+  return static_cast<uint32_t>(seconds);
+}
+
+Result<std::vector<std::string>> parse_networks(const std::string& text) {
+  std::vector<std::string> networks;
+  std::istringstream list(text);
+  for (std::string each; std::getline(list >> std::ws, each, ',');) {
+    if (!wire::parse_ip_range(each))
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an IP address, a network or a range", each));
+    networks.push_back(each);
+  }
+  return networks;
+}
+
+// Unlike format_size(), this function does not round.
+std::string format_exact_size(uint64_t bytes) {
+  const char* const kUnits[] = {"B", "kB", "MB", "GB", "TB"};
+  size_t unit = 0;
+  for (; bytes != 0 && bytes % 1024 == 0 && unit + 1 < std::size(kUnits); ++unit) bytes /= 1024;
+  return fmt::format("{}{}", bytes, kUnits[unit]);
+}
+
+// `field` returns a reference to the setting's member of a ClusterConfig, which may be const.
+template <typename T>
+Setting make_setting(const char* name, Effect effect, Codec<T> codec, auto field) {
+  return {name, effect, [=](const state::ClusterConfig& config) { return codec.format(field(config)); },
+          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+            HELIUM_ASSIGN(field(config), codec.parse(text));
+            return {};
+          }};
+}
+
+// As in `helium init`, the next port serves the daemon's status and metrics.
+Setting port_setting(const char* name, Effect effect, auto front) {
+  return {name, effect, [=](const state::ClusterConfig& config) { return std::to_string(front(config).port); },
+          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+            HELIUM_ASSIGN(const uint16_t port, number_codec<uint16_t>(1, 65534).parse(text));
+            state::FrontPorts& ports = front(config);
+            if (port != ports.port) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
+            return {};
+          }};
+}
+
+// Shows the budget of the most recently added pageserver, and sets that of all pageservers.
+Setting budget_setting(const char* name, std::string state::PageserverConfig::* budget) {
+  return {name, Effect::kPageserverRestart,
+          [=](const state::ClusterConfig& config) { return config.pageservers.back().*budget; },
+          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+            HELIUM_TRY(parse_budget(text));
+            for (state::PageserverConfig& pageserver : config.pageservers) pageserver.*budget = text;
+            return {};
+          }};
+}
+
+std::vector<Setting> make_settings() {
+  using enum Effect;
+  const Codec<std::string> text = text_codec(parse_required_text), path = text_codec(parse_path);
+  const Codec<bool> flag{parse_switch, [](bool value) { return value ? "true" : "false"; }};
+  const Codec<uint32_t> limit = number_codec<uint32_t>(0, UINT32_MAX), period{parse_period, format_duration};
+  const auto size = optional_codec(Codec<uint64_t>{parse_size, format_exact_size});
+  const auto count = optional_codec(number_codec<uint64_t>(0, UINT32_MAX));
+  const Codec<std::vector<std::string>> networks{
+      parse_networks, [](const std::vector<std::string>& list) { return fmt::format("{}", fmt::join(list, ",")); }};
+#define FIELD(member) [](auto& config) -> auto& { return config.member; }
+  return {
+      make_setting("api-host", kApiRestart, text, FIELD(control.listen.host)),
+      port_setting("api-port", kApiRestart, FIELD(control.listen)),
+      make_setting("api-allow-plain-http", kImmediate, flag, FIELD(control.allow_plain_http)),
+      make_setting("proxy-host", kProxyRestart, text, FIELD(proxy.listen.host)),
+      port_setting("proxy-port", kProxyRestart, FIELD(proxy.listen)),
+      make_setting("https-port", kProxyRestart, number_codec<uint16_t>(0, 65535), FIELD(proxy.https_port)),
+      make_setting("load-balancers", kProxyRestart, networks, FIELD(proxy.load_balancers)),
+      make_setting("domain", kProxyRestart, text, FIELD(proxy.domain)),
+      make_setting("tls-cert", kProxyRestart, path, FIELD(proxy.tls_cert)),
+      make_setting("tls-key", kProxyRestart, path, FIELD(proxy.tls_key)),
+      make_setting("allow-superusers", kProxyRestart, flag, FIELD(proxy.allow_superusers)),
+      make_setting("projects-max", kImmediate, limit, FIELD(control.projects_max)),
+      make_setting("branches-max", kImmediate, limit, FIELD(control.branches_max)),
+      make_setting("endpoints-max", kImmediate, limit, FIELD(control.endpoints_max)),
+      make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds)),
+      make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port)),
+      make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass)),
+      make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),
+      budget_setting("disk-budget", &state::PageserverConfig::disk_budget),
+      budget_setting("memory-budget", &state::PageserverConfig::memory_budget),
+      budget_setting("job-budget", &state::PageserverConfig::job_budget),
+      make_setting("check-redo", kPageserverRestart, flag, FIELD(check_redo)),
+      make_setting("pg-distrib-dir", kClusterRestart, path, FIELD(pg_distrib_dir)),
+      make_setting("disk-reserve", kClusterRestart, size, FIELD(disk_reserve_bytes)),
+      make_setting("wal-upload-interval", kClusterRestart, optional_codec(number_codec<uint64_t>(1, 86400)),
+                   FIELD(wal_upload_interval)),
+      make_setting("keep-wal-mb", kClusterRestart, count, FIELD(keep_wal_mb)),
+      make_setting("evict-idle-after", kClusterRestart, count, FIELD(evict_idle_after)),
+      make_setting("s3-keys-file", kClusterRestart, path, FIELD(s3.keys_file)),
+      make_setting("s3-ca-file", kClusterRestart, path, FIELD(s3.ca_file)),
+  };
+#undef FIELD
+}
+
+}  // namespace
+
+const std::vector<Setting>& all_settings() {
+  static const std::vector<Setting> settings = make_settings();
+  return settings;
+}
+
+Result<const Setting*> find_setting(const std::string& name) {
+  std::vector<std::string> names;
+  for (const Setting& setting : all_settings()) {
+    if (setting.name == name) return &setting;
+    names.push_back(setting.name);
+  }
+  const std::map<std::string, std::string> fixed_settings = {
+      {"auth", "Run 'helium auth enable' to turn authentication on."},
+      {"num-safekeepers", "Use 'helium safekeeper add' and 'helium safekeeper replace'."},
+      {"num-pageservers", "Use 'helium pageserver add' and 'helium pageserver remove'."},
+      {"object-store", "Changing it would not move the data. See docs/reference/configuration.md."}};
+  if (fixed_settings.contains(name))
+    return fail(ErrorCode::kNotFound, fmt::format("'helium config' cannot change '{}'", name), fixed_settings.at(name));
+  const std::vector<std::string> similar = state::similar_words(name, names);
+  const std::string guess = similar.empty() ? "" : "; did you mean " + state::join_alternatives(similar) + "?";
+  return fail(ErrorCode::kNotFound, fmt::format("unknown setting '{}'{}", name, guess),
+              "Run 'helium config get' to list the settings.");
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,220 @@
+"""Goal: the commands for projects work by name, on the server and from another machine, and settings can be changed.
+Method: the "other machine" is an empty directory with a home directory of its own, which reaches the API over TLS.
+"""
+
+import http.client
+import json
+import os
+import socket
+import ssl
+import subprocess
+
+import psycopg
+import pytest
+
+from harness.cluster import BIN, wait_until
+
+
+class Workstation:
+    """Runs helium without access to the cluster's directory."""
+
+    def __init__(self, home):
+        self.home = home
+
+    def run(self, *arguments, stdin=""):
+        return subprocess.run([BIN / "helium", *arguments], cwd=self.home, env={"HOME": self.home, "PATH": os.environ["PATH"]},
+                              input=stdin, capture_output=True, text=True, timeout=180)
+
+    def __call__(self, *arguments, stdin=""):
+        result = self.run(*arguments, stdin=stdin)
+        assert result.returncode == 0, (arguments, result.stderr)
+        return result.stdout.strip()
+
+    def json(self, *arguments):
+        return json.loads(self(*arguments, "--json"))
+
+    def error(self, *arguments, stdin=""):
+        result = self.run(*arguments, stdin=stdin)
+        assert result.returncode == 1 and "error: " in result.stderr, (arguments, result)
+        return result.stderr
+
+    def names(self, *arguments):
+        return [each["name"] for each in self.json(*arguments)]
+
+
+def ca_file(api):
+    return str(api.cluster.repo / "proxy" / "ca.crt")
+
+
+@pytest.fixture(scope="module")
+def remote(api, tmp_path_factory):
+    helium = Workstation(tmp_path_factory.mktemp("home"))
+    helium("context", "add", "prod", f"https://api.helium.localhost:{api.cluster.api_port}", "--ca-file", ca_file(api), stdin=api.key)
+    assert "project create" in helium.error("branch", "list")
+    helium.uri = helium("project", "create", "shop")
+    return helium
+
+
+def sql(uri, query):
+    with psycopg.connect(uri, autocommit=True) as connection:
+        cursor = connection.execute(query)
+        return cursor.fetchone()[0] if cursor.description else None
+
+
+def test_a_context_is_verified_and_private(api, remote):
+    url, file = f"https://127.0.0.1:{api.cluster.api_port}", remote.home / ".config" / "helium" / "contexts.json"
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert "could not verify" in remote.error("context", "add", "x", url, stdin=api.key)
+    assert "API key is unknown" in remote.error("context", "add", "x", url, "--ca-file", ca_file(api), stdin="wrong")
+    assert "without encryption" in remote.error("context", "add", "x", "http://192.0.2.1", stdin=api.key)
+    assert remote.names("context", "list") == ["local", "prod"] and api.key not in remote("context", "list", "--json")
+    assert "local, prod" in remote.error("project", "list", "--context", "x")
+    assert "works only on the server" in remote.error("stop")
+    assert "no cluster" in remote.error("--context", "local", "project", "list")
+    remote("context", "add", "x", url, "--ca-file", ca_file(api), stdin=api.cluster.key("reader", "--read-only").key)
+    assert remote.names("project", "list") == ["shop"] and "read-only" in remote.error("project", "delete", "shop")
+    remote("context", "remove", "x")
+    assert "no cluster" in remote.error("project", "list")
+    remote("context", "use", "prod")
+
+
+def test_branches_are_managed_by_name(remote):
+    sql(remote.uri, "CREATE TABLE t AS SELECT 1 n")
+    before = sql(remote.uri, "SELECT now()::text")
+    dev = remote("branch", "dev", "--start")  # the short form
+    assert dev == remote("connection-string", "dev")
+    sql(remote.uri, "UPDATE t SET n = 2")
+    assert remote("psql", "dev", "-XAtc", "TABLE t") == "1"
+    remote("branch", "reset", "dev")
+    assert sql(dev, "TABLE t") == 2
+    assert "main_old_" in remote("branch", "restore", "main", "--at", before)
+    assert sql(remote.uri, "TABLE t") == 1
+    remote("branch", "create", "past", "--at", "0 seconds ago", "--no-endpoint", "--expires", "in 2 days")
+    assert "Expires" in remote("branch", "get", "past") and "add-endpoint past" in remote.error("branch", "psql", "past")
+    assert remote.error("branch", "create", "early", "--at", "10 minutes ago")  # the project did not exist then
+    assert "expires_at" not in remote.json("branch", "expire", "past", "never")
+    remote("branch", "add-endpoint", "past")
+    remote("branch", "rename", "past", "list")
+    remote("branch", "protect", "list")
+    assert "protected" in remote.error("branch", "delete", "list")
+    remote("branch", "unprotect", "list")
+    assert remote.json("branch", "set-default", "list")["default"]
+    remote("branch", "set-default", "main")
+    remote("branch", "delete", "list")
+    assert "list" in remote.names("branch", "list", "--deleted") and "list" not in remote.names("branch", "list")
+    remote("branch", "recover", "list")
+    assert remote("branch", "psql", "list", "-d", "neondb", "--", "-XAtc", "TABLE t") == "1"
+    remote("branch", "delete", "list", "--permanent")
+    assert "list" not in remote.names("branch", "list", "--deleted")
+    error = remote.error("branch", "get", "mian")
+    assert "did you mean 'main'" in error and "dev" in error
+    assert "dev" in remote("completion", "bash", "--after", "helium branch delete").split()
+
+
+def test_roles_and_databases_are_managed_by_name(remote):
+    first = remote("role", "create", "the app")
+    password = remote("role", "reset-password", "the app")
+    assert first != password == remote("role", "password", "the app")
+    remote("database", "create", "a/b")
+    assert remote.json("database", "get", "a/b")["owner_name"] == "neondb_owner"
+    remote("database", "rename", "a/b", "app")
+    remote("database", "set-owner", "app", "the app")
+    assert "app, neondb" in remote.error("branch", "connection-string")
+    assert sql(remote("branch", "connection-string", "-d", "app"), "SELECT user") == "the app"
+    assert remote.names("role", "list", "--branch", "main") == ["neondb_owner", "the app"]
+    remote("database", "delete", "app")
+    remote("role", "delete", "the app")
+    assert "neondb_owner" in remote.error("role", "delete", "the app")
+
+
+def test_the_commands_work_on_the_server_with_and_without_the_daemon(api, remote):
+    cluster = api.cluster
+    cluster.helium("project", "create", "second", "--database", "app", "--history-retention", "1d")
+    assert "shop, second" in cluster.expect_error("branch", "list")
+    assert "already exists" in cluster.expect_error("project", "rename", "second", "shop")
+    cluster.helium("project", "set", "second", "--allowed-ips", "127.0.0.1, 10.0.0.0/8", "--branch-size-quota", "1GB")
+    project = remote.json("project", "get", "second")
+    assert (project["history_retention_seconds"], project["settings"]["quota"]) == (86400, {"logical_size_bytes": 1 << 30})
+    assert "127.0.0.1, 10.0.0.0/8" in remote("project", "get", "second")
+    cluster.helium("control", "stop")
+    try:
+        assert "server is running" in remote.error("project", "list")
+        cluster.helium("branch", "create", "offline", "--project", "second", "--no-endpoint")
+        cluster.helium("branch", "short", "--tenant-id", "second", "--at", "now")
+    finally:
+        cluster.helium("control", "start")
+    remote("context", "use", "prod", "--project", "second")
+    assert remote.names("branch", "list") == ["main", "offline", "short"]
+    remote("project", "delete", "second")
+    assert "--project" in remote.error("branch", "list")
+    remote("project", "recover", "second")
+    remote("context", "use", "prod", "--project", "shop")
+
+
+def test_a_wrong_setting_changes_nothing(api):
+    cluster = api.cluster
+    before = cluster.helium("config", "get", "--json")
+    for words, message in ((["proxy-host", "192.0.2.1"], "not an address"), (["proxy-port", str(cluster.api_port)], "not available"),
+                           (["branches-max=5", "domain=A B"], "invalid domain"), (["branches-max", "many"], "not a number"),
+                           (["tls-cert", ca_file(api)], "belong together"), (["domian", "x"], "did you mean 'domain'"),
+                           (["tls-cert", ca_file(api), "tls-key", ca_file(api)], "private key"), (["domain"], "needs a value"),
+                           (["pg-distrib-dir", "/nonexistent"], "PostgreSQL"), (["auth", "off"], "cannot change")):
+        assert message in cluster.expect_error("config", "set", *words)
+    assert cluster.helium("config", "get", "--json") == before
+
+
+def test_a_new_certificate_and_limit_apply_without_ending_sessions(api, remote, tmp_path):
+    cluster, certificate, key = api.cluster, str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=test",
+                    "-addext", "subjectAltName=DNS:*.db.localhost", "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    with psycopg.connect(remote.uri) as session:
+        cluster.helium("config", "set", "domain", "db.localhost", f"tls-cert={certificate}", f"tls-key={key}", "branches-max=1")
+        wait_until(lambda: remote.run("project", "list").returncode != 0, what="the API's new certificate")
+        remote("context", "add", "new", f"https://api.db.localhost:{cluster.api_port}", "--ca-file", certificate, "--project", "shop",
+               stdin=api.key)
+        assert sql(remote("connection-string") + f"&sslmode=verify-full&sslrootcert={certificate}", "SELECT 1") == 1
+        assert "limit of 1 branches" in remote.error("branch", "create", "more")
+        cluster.helium("config", "unset", "domain", "tls-cert", "tls-key", "branches-max")
+        session.execute("SELECT 1")
+    remote("context", "use", "prod")
+    wait_until(lambda: remote.run("project", "list").returncode == 0, what="the API's previous certificate")
+
+
+def is_listening(host, port):
+    with socket.socket() as probe:
+        return probe.connect_ex((host, port)) == 0
+
+
+def test_a_new_address_applies_at_once_or_at_the_restart(api, remote):
+    cluster = api.cluster
+    assert "helium proxy restart" in cluster.helium("config", "set", "proxy-host", "127.0.0.2", "--no-restart")
+    assert not is_listening("127.0.0.2", cluster.proxy_port)
+    cluster.helium("proxy", "restart")
+    assert is_listening("127.0.0.2", cluster.proxy_port) and not is_listening("127.0.0.1", cluster.proxy_port)
+    cluster.helium("config", "set", "proxy-host", "127.0.0.1", "api-host", "127.0.0.2")
+    assert is_listening("127.0.0.1", cluster.proxy_port) and is_listening("127.0.0.2", cluster.api_port)
+    remote("context", "add", "moved", f"https://127.0.0.2:{cluster.api_port}", "--ca-file", ca_file(api), stdin=api.key)
+    assert "helium restart" in cluster.helium("config", "set", "api-host", "127.0.0.1", "keep-wal-mb", "77")
+    cluster.helium("restart")
+    with open(f"/proc/{cluster.pid('sk1')}/cmdline") as arguments:
+        assert "--keep-wal-mb\x0077\x00" in arguments.read()
+    assert sql(remote.uri, "SELECT 1") == 1
+
+
+def test_another_machine_needs_tls(api):
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        if probe.connect_ex(("192.0.2.1", 9)) != 0:  # nothing is sent
+            pytest.skip("this machine has no address but its loopback")
+        own = probe.getsockname()[0]
+
+    def status(connection):
+        connection.request("GET", "/api/v2/auth", headers={"Authorization": f"Bearer {api.key}"})
+        with connection.getresponse() as response:
+            return response.status
+
+    address = {"host": "127.0.0.1", "port": api.cluster.api_port, "source_address": (own, 0)}
+    assert status(http.client.HTTPConnection(**address)) == 403
+    secure = http.client.HTTPSConnection(**address, context=ssl.create_default_context(cafile=ca_file(api)))
+    assert [status(secure), status(secure)] == [200, 200]
+    api.cluster.helium("config", "set", "api-allow-plain-http", "true")
+    wait_until(lambda: status(http.client.HTTPConnection(**address)) == 200, what="the new setting")
