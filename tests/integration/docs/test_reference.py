@@ -92,7 +92,7 @@ def test_the_configuration_page_has_every_key_that_init_writes(api):
     def keys(node, path):
         if isinstance(node, dict):
             return {key for name, child in node.items() for key in keys(child, f"{path}.{name}".lstrip("."))}
-        return keys(node[0], path + "[]") if isinstance(node, list) else {path}
+        return keys(node[0], path + "[]") if isinstance(node, list) and node else {path}
 
     page = (DOCS / "reference/configuration.md").read_text()
     config = json.loads((api.cluster.repo / "config.json").read_text())
