@@ -58,6 +58,8 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
     if (suggestions.empty() && group != &app) {
       paths.clear();
       collect_paths(app, "", paths);
+      // If the word names a group, suggest the group but not each of its subcommands.
+      std::erase_if(paths, [&](const std::string& each) { return each.starts_with(word + " "); });
       suggestions = state::similar_commands(word, paths);
       path.clear();
     }
