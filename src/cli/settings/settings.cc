@@ -152,6 +152,8 @@ std::vector<Setting> make_settings() {
       make_setting("branches-max", kImmediate, limit, FIELD(control.branches_max)),
       make_setting("endpoints-max", kImmediate, limit, FIELD(control.endpoints_max)),
       make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds)),
+      make_setting("replaces-safekeepers", kImmediate, flag, FIELD(control.replaces_safekeepers)),
+      make_setting("jwks-networks", kImmediate, networks, FIELD(control.jwks_networks)),
       make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port)),
       make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass)),
       make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),
