@@ -1,8 +1,11 @@
 // The management API routes for history retention, disk space and the tenant lifecycle
 // (docs/reference/pageserver-api.md).
 
+#include <charconv>
+
 #include "pageserver/server/api_support.h"
 #include "pageserver/read/lsn_at_time.h"
+#include "pageserver/read/write_history.h"
 #include "pageserver/recovery/stored_wal_ingest.h"
 #include "common/pg/wal/wal_position.h"
 
@@ -87,6 +90,40 @@ Result<json> lsn_by_timestamp(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(request.query.at("timestamp")));
   HELIUM_ASSIGN(const Lsn lsn, lsn_at_time(*timeline, time));
   return json{{"lsn", to_string(lsn)}};
+}
+
+Result<int64_t> query_number(const http::Request& request, const char* name, int64_t min, int64_t max) {
+  const std::string text = request.query.contains(name) ? request.query.at(name) : "";
+  int64_t number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  if (error == std::errc() && end == text.data() + text.size() && number >= min && number <= max) return number;
+  return fail(ErrorCode::kInvalid,
+              fmt::format("the query parameter '{}' must be a number from {} to {}", name, min, max));
+}
+
+Result<json> show_write_history(Tenants& tenants, const http::Request& request) {
+  constexpr int64_t kMillisMax = int64_t{1} << 46;
+  HELIUM_ASSIGN(const auto timeline, find_request_timeline(tenants, request));
+  HELIUM_ASSIGN(const int64_t to_ms, query_number(request, "to_ms", 1, kMillisMax));
+  HELIUM_ASSIGN(const int64_t from_ms, query_number(request, "from_ms", 0, to_ms));
+  HELIUM_ASSIGN(const int64_t count, query_number(request, "buckets", 1, 1000));
+  const LsnAtMillis lsn_at = [&](int64_t ms) {
+    return lsn_at_time(*timeline, Timestamp(std::chrono::milliseconds(ms)));
+  };
+  const int64_t now_ms = timeline->now().time_since_epoch() / std::chrono::milliseconds(1);
+  HELIUM_ASSIGN(const int64_t retained_ms, first_retained_millis(lsn_at, now_ms));
+  const HistoryRange range{from_ms != 0 ? from_ms : std::min(retained_ms, to_ms), to_ms, retained_ms,
+                           static_cast<size_t>(count)};
+  HELIUM_ASSIGN(const std::vector<WriteBucket> buckets, write_history(lsn_at, range));
+  json response{{"retained_from_ms", retained_ms},
+                {"oldest_lsn", to_string(timeline->oldest_lsn())},
+                {"last_lsn", to_string(timeline->readable_lsn())}};
+  for (const WriteBucket& each : buckets) {
+    response["buckets"].push_back({{"time_ms", each.start_ms},
+                                   {"lsn", each.end_lsn ? json(to_string(*each.end_lsn)) : json()},
+                                   {"wal_bytes", each.wal_bytes}});
+  }
+  return response;
 }
 
 // Returns an LSN at or before `requested_lsn` at which a compute can start even after a pageserver restart, because the
@@ -273,6 +310,7 @@ void add_engine_routes(http::Server& server, Tenants& tenants) {
   route("PUT", "/config", tenant_config<true>);
   route("DELETE", "/timeline/:timeline_id", delete_timeline);
   route("GET", "/timeline/:timeline_id/get_lsn_by_timestamp", lsn_by_timestamp);
+  route("GET", "/timeline/:timeline_id/write_history", show_write_history);
   route("POST", "/timeline/:timeline_id/lsn_lease", lease, auth::Action::kLease);
   route("GET", "/timeline/:timeline_id/size", timeline_size);
   route("GET", "/timeline/:timeline_id/wal", show_retained_wal);
