@@ -46,6 +46,17 @@ constexpr const char* kReadRoles = R"(
         AND length(rolpassword) < 512 {}
   LIMIT {})";
 
+// Lists the grants of the operation "grant_tables". The role must not be able to make a superuser run its code. So it
+// gets no right to create triggers or objects in existing schemas, and no right on the tables of extensions.
+constexpr const char* kListGrants = R"(
+  WITH schemas AS (SELECT oid FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema$)')
+  SELECT 'USAGE ON SCHEMA ' || oid::regnamespace FROM schemas
+  UNION ALL
+  SELECT CASE relkind WHEN 'S' THEN 'USAGE, SELECT' ELSE 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE' END
+         || ' ON ' || oid::regclass
+  FROM pg_class c WHERE relkind IN ('r', 'p', 'v', 'm', 'S') AND relnamespace IN (TABLE schemas)
+    AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e'))";
+
 std::string sql_quoted(std::string_view text, char quote) {
   std::string out(1, quote);
   for (const char c : text) out.append(c == quote ? 2 : 1, c);
@@ -72,6 +83,9 @@ class CatalogChange {
     if (op == "put_database") return put_database();
     if (op == "rename_database") return rename_database();
     if (op == "drop_database") return drop_database();
+    if (op == "grant_tables") return grant_tables();
+    if (op == "create_pg_stat_statements")
+      return run("CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA public");
     return fail(ErrorCode::kInvalid, fmt::format("unknown catalog operation '{}'", op));
   }
 
@@ -137,6 +151,23 @@ class CatalogChange {
     HELIUM_ASSIGN(const SqlName database, database_name("name"));
     HELIUM_ASSIGN(const uint32_t oid, find_oid("pg_database", "datname", database));
     return oid != 0 ? drop_database_in_use(postgres_, oid) : Status();
+  }
+
+  Status grant_tables() {
+    HELIUM_ASSIGN(const SqlName database, name("name"));
+    HELIUM_ASSIGN(const SqlName role, role_name("owner"));
+    HELIUM_ASSIGN(const bool exists, has_database(database));
+    if (!exists) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", database.identifier()));
+    HELIUM_ASSIGN(PgConnection connection, connect_without_logging(postgres_, database.text));
+    HELIUM_ASSIGN(const auto grants, run_api_statement(connection, kListGrants));
+    // The role creates its objects in the schema of its own name, which only its own search_path includes.
+    std::string sql = fmt::format("GRANT CONNECT, TEMPORARY ON DATABASE {1} TO {0}; "
+                                  "CREATE SCHEMA IF NOT EXISTS AUTHORIZATION {0};",
+                                  role.identifier(), database.identifier());
+    for (const std::vector<std::string>& grant : grants)
+      sql += fmt::format("GRANT {} TO {};", grant[0], role.identifier());
+    HELIUM_TRY(run_api_statement(connection, sql));
+    return {};
   }
 
   // Returns the oid of the object that the change refers to, or 0 if it no longer exists. A change may be retried hours

@@ -10,6 +10,7 @@
 
 #include "common/auth/identity.h"
 #include "compute/agent/server/catalog.h"
+#include "compute/agent/server/statistics.h"
 #include "compute/agent/standby/replica_wal.h"
 #include "compute/agent/standby/static_wal.h"
 #include "compute/agent/pages/verify.h"
@@ -374,6 +375,39 @@ void add_catalog_routes(http::Server& server, const Compute& compute, AgentSessi
   server.route("POST", "/v1/catalog", [respond](const http::Request& request) { return respond(request.body); });
 }
 
+// Returns PostgreSQL's counters, with those of the local cache, and the lag of a standby or of the pageserver's ingest.
+Result<std::string> read_all_counters(const Compute& compute, PgConnection& connection) {
+  HELIUM_ASSIGN(const std::string text, read_counters(connection));
+  json counters = json::parse(text, nullptr, false);
+  const std::shared_ptr<ComputeRun> compute_run = compute.current_run();
+  if (!counters.is_object() || !compute_run || compute_run->cache() == nullptr) return text;
+  const vfs::CacheMetrics cache = compute_run->cache()->metrics();
+  counters.update({{"cache_hits", cache.hits}, {"cache_misses", cache.misses}});
+  if (const auto* replica = dynamic_cast<const ReplicaWal*>(&compute_run->role())) {
+    const ReplicaWal::Progress progress = replica->progress();
+    counters["lag_bytes"] = lag_in_bytes(progress.replayed_lsn, progress.commit_lsn);
+  } else if (const PrimaryWal* primary = compute_run->primary(); primary != nullptr && primary->throttle() != nullptr) {
+    const Backpressure pressure = primary->throttle()->pressure();
+    if (pressure.positions[kReceivedLag].is_valid()) counters["lag_bytes"] = pressure.lag_bytes[kReceivedLag];
+  }
+  return counters.dump();
+}
+
+void add_statistics_routes(http::Server& server, const Compute& compute, AgentSession& session) {
+  const auto add = [&](const std::string& topic, std::function<Result<std::string>(PgConnection&)> read) {
+    server.route("GET", "/v1/statistics/" + topic, [&compute, &session, read](const http::Request&) {
+      if (compute.state().status != ComputeStatus::kRunning)
+        return http::error_response({ErrorCode::kUnavailable, "the compute is not running"});
+      const Result<std::string> body = session.run(read);
+      // Report a failed query as retryable, because the endpoint may be suspending.
+      return body ? http::Response{200, *body} : http::error_response({ErrorCode::kUnavailable, body.error().message});
+    });
+  };
+  add("counters", [&compute](PgConnection& connection) { return read_all_counters(compute, connection); });
+  add("sessions", read_sessions);
+  add("queries", read_slow_queries);
+}
+
 void add_suspend_routes(http::Server& server, SuspendController& suspend_controller) {
   server.route("PUT", "/v1/suspend_timeout", [&suspend_controller](const http::Request& request) {
     const Result<double> seconds = parse_suspend_timeout(request.body);
@@ -402,6 +436,7 @@ void add_routes(http::Server& server, Compute& compute, SuspendController& suspe
   server.set_status([&compute] { return status_json(compute); });
   server.route("POST", "/v1/stop", [&compute](const http::Request& request) { return stop(compute, request); });
   add_catalog_routes(server, compute, suspend_controller.session());
+  add_statistics_routes(server, compute, suspend_controller.session());
   add_suspend_routes(server, suspend_controller);
   server.route("PUT", "/v1/pageserver", [&compute](const http::Request& request) {
     Result<std::vector<HostPort>> pageservers = parse_pageservers(request.body);

@@ -1,0 +1,64 @@
+#include "compute/agent/server/statistics.h"
+
+#include <fmt/format.h>
+
+namespace helium::agent {
+namespace {
+
+constexpr const char* kCountersQuery = R"(
+  SELECT row_to_json(c) FROM (
+    SELECT floor(extract(epoch FROM pg_postmaster_start_time()) * 1000) AS started_at, a.*, d.*
+    FROM (SELECT count(*) AS connections, count(*) FILTER (WHERE state = 'active') AS active_connections
+          FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()) a,
+         (SELECT sum(xact_commit) AS commits, sum(xact_rollback) AS rollbacks,
+                 sum(tup_inserted + tup_updated + tup_deleted) AS rows_written,
+                 sum(blks_hit) AS buffer_hits, sum(blks_read) AS buffer_misses FROM pg_stat_database) d) c)";
+
+constexpr const char* kSessionsQuery = R"(
+  SELECT json_build_object(
+    'sessions', ARRAY(
+      SELECT json_build_object('pid', pid, 'role', usename, 'database', datname, 'application', application_name,
+               'state', state, 'wait_event', wait_event, 'query', CASE WHEN NOT rolsuper THEN query END,
+               'connected_at', backend_start, 'transaction_started_at', xact_start, 'query_started_at', query_start,
+               'blocked_by', CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END)
+      FROM pg_stat_activity LEFT JOIN pg_authid r ON r.oid = usesysid
+      WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() ORDER BY xact_start, pid LIMIT 500),
+    'locks', ARRAY(
+      SELECT json_build_object('pid', pid, 'type', locktype, 'mode', mode, 'granted', granted, 'database', datname,
+                               'relation_oid', relation::int8)
+      FROM pg_locks LEFT JOIN pg_database d ON d.oid = database
+      WHERE pid IS DISTINCT FROM pg_backend_pid() AND NOT (locktype = 'virtualxid' AND granted)
+      ORDER BY granted, pid LIMIT 500)))";
+
+// Only a superuser can create this extension, so its function is not a tenant's code.
+constexpr const char* kStatementsSchemaQuery = R"(
+  SELECT extnamespace::regnamespace FROM pg_extension
+  WHERE extname = 'pg_stat_statements' AND current_setting('shared_preload_libraries') ~ 'pg_stat_statements')";
+
+constexpr const char* kSlowQueriesQuery = R"(
+  SELECT json_build_object('queries', ARRAY(
+    SELECT json_build_object('query_id', queryid::text, 'role', rolname, 'database', datname, 'query', query::varchar(4000),
+             'calls', calls, 'total_ms', total_exec_time, 'mean_ms', mean_exec_time, 'max_ms', max_exec_time,
+             'rows', rows, 'blocks_hit', shared_blks_hit, 'blocks_read', shared_blks_read)
+    FROM {}.pg_stat_statements(true) JOIN pg_authid r ON r.oid = userid JOIN pg_database d ON d.oid = dbid
+    WHERE NOT rolsuper ORDER BY total_exec_time DESC LIMIT 100)))";
+
+Result<std::string> read_json_value(PgConnection& connection, const std::string& query) {
+  HELIUM_ASSIGN(const PgConnection::Rows rows, connection.query(query));
+  if (rows.size() != 1 || rows[0].size() != 1) return fail(ErrorCode::kInternal, "the query returned no single value");
+  return rows[0][0];
+}
+
+}  // namespace
+
+Result<std::string> read_counters(PgConnection& connection) { return read_json_value(connection, kCountersQuery); }
+
+Result<std::string> read_sessions(PgConnection& connection) { return read_json_value(connection, kSessionsQuery); }
+
+Result<std::string> read_slow_queries(PgConnection& connection) {
+  HELIUM_ASSIGN(const PgConnection::Rows schema, connection.query(kStatementsSchemaQuery));
+  if (schema.empty()) return R"({"state":"disabled"})";
+  return read_json_value(connection, fmt::format(kSlowQueriesQuery, schema[0].at(0)));
+}
+
+}  // namespace helium::agent
