@@ -61,17 +61,18 @@ target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURC
 
 enable_testing()
 include(cmake/component.cmake)
+include(cmake/console.cmake)
 
 # Components are listed in dependency order. A component may use only those listed before it.
 foreach(component
     common/base common/io common/auth common/pg common/wire common/http common/process common/object_store common/redo
-    common/walclient common/broker_client
+    common/walclient common/broker_client common/jwt
     broker
     safekeeper safekeeper/sim
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
-    control/state control/node control/clients control/core control/api
+    control/state control/node control/clients control/core control/people control/api
     cli)
   add_subdirectory(src/${component})
 endforeach()

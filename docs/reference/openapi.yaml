@@ -2,7 +2,7 @@
 # tests/integration/docs/test_reference.py compares it with the server.
 #
 # `x-key` says which API keys may use a route, where the method alone does not: `owner` needs a key that may change all
-# projects, and `writer` needs a key that is not read-only.
+# projects, and `writer` needs a key that is not read-only. tools/docs/api_reference.py explains the other values.
 openapi: 3.0.3
 info:
   title: Helium API
@@ -26,7 +26,11 @@ tags:
   - name: JWKS
     description: Helium only stores this list for your own gateway. It never fetches the URLs or accepts a JWT.
   - name: Account
-    description: A cluster appears as one user in one organization and one region. Neon's clients request these routes.
+    description: Neon's clients request these routes. A cluster has one region.
+  - {name: People}
+  - name: Sign-in
+    description: The console uses these routes. Those that need no key are served only at the console's address.
+  - {name: Console}
 
 paths:
   /projects:
@@ -39,6 +43,7 @@ paths:
           in: query
           description: Lists only projects whose name or id contains this text.
           schema: {type: string}
+        - {name: org_id, in: query, description: Lists only this organization's projects., schema: {type: string}}
         - name: recoverable
           in: query
           description: Lists the deleted projects that you can still recover, instead of the others.
@@ -67,7 +72,7 @@ paths:
       description: >-
         The project gets one branch, with a role, a database and a read-write endpoint. The body must have the object
         `project`, which may be empty.
-      x-key: owner
+      x-key: member
       requestBody:
         content:
           application/json:
@@ -78,6 +83,9 @@ paths:
                   type: object
                   properties:
                     name: {type: string, description: The project's name.}
+                    org_id:
+                      type: string
+                      description: The organization. The default is the first in which you may create projects.
                     history_retention_seconds:
                       type: integer
                       minimum: 0
@@ -125,7 +133,7 @@ paths:
     get:
       tags: [Projects]
       summary: List shared projects
-      description: The list is always empty, because Helium has no user accounts to share projects between.
+      description: The list is always empty, because only the members of a project's organization can use it.
       responses:
         '200':
           description: Success.
@@ -1381,7 +1389,8 @@ paths:
     get:
       tags: [API keys]
       summary: List API keys
-      x-key: owner
+      description: A user sees the user's personal keys. Any other key sees the keys within its own scope.
+      x-key: account
       responses:
         '200':
           description: Success.
@@ -1390,8 +1399,8 @@ paths:
     post:
       tags: [API keys]
       summary: Create an API key
-      description: Only this response contains the key itself.
-      x-key: owner
+      description: Only this response contains the key itself. If a user creates it, it is a personal key.
+      x-key: account
       requestBody:
         required: true
         content:
@@ -1421,7 +1430,7 @@ paths:
     delete:
       tags: [API keys]
       summary: Revoke an API key
-      x-key: owner
+      x-key: account
       responses:
         '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
         default: {$ref: '#/components/responses/Error'}
@@ -1431,7 +1440,6 @@ paths:
     get:
       tags: [API keys]
       summary: List the organization's API keys
-      description: This is the same as `GET /api_keys`.
       x-key: owner
       responses:
         '200':
@@ -1441,7 +1449,7 @@ paths:
     post:
       tags: [API keys]
       summary: Create an API key for the organization
-      description: This is the same as `POST /api_keys`.
+      description: The key has the rights of an admin of this organization, and belongs to no user.
       x-key: owner
       requestBody:
         required: true
@@ -1472,7 +1480,6 @@ paths:
     delete:
       tags: [API keys]
       summary: Revoke an API key of the organization
-      description: This is the same as `DELETE /api_keys/{key_id}`.
       x-key: owner
       responses:
         '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
@@ -1543,7 +1550,7 @@ paths:
     get:
       tags: [Account]
       summary: Get the current user
-      description: The user's name is the name of the API key.
+      description: For a key without a user, the name is that of the key.
       responses:
         '200':
           description: Success.
@@ -1559,6 +1566,25 @@ paths:
                   plan: {type: string}
                   projects_limit: {type: integer}
                   branches_limit: {type: integer}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Sign-in]
+      summary: Change your name or password
+      description: A new password ends your other sessions.
+      x-key: session
+      security: [{session: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                name: {type: string, description: The new name.}
+                password: {type: string, description: The new password.}
+                current_password: {type: string, description: It is not needed for an hour after a sign-in by link.}
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/User'}}}}
         default: {$ref: '#/components/responses/Error'}
 
   /users/me/organizations:
@@ -1585,6 +1611,31 @@ paths:
           description: Success.
           content: {application/json: {schema: {$ref: '#/components/schemas/Organization'}}}
         default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [People]
+      summary: Rename an organization
+      x-key: people
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {name: {type: string, description: The organization's name.}}
+              required: [name]
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Organization'}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [People]
+      summary: Delete an organization
+      description: It must have no projects.
+      x-key: operator
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
 
   /regions:
     get:
@@ -1597,8 +1648,915 @@ paths:
             application/json: {schema: {type: object, properties: {regions: {type: array, items: {type: object}}}}}
         default: {$ref: '#/components/responses/Error'}
 
+  /console/config:
+    get:
+      tags: [Sign-in]
+      summary: Get the ways to sign in
+      x-key: none
+      security: []
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  sso:
+                    type: object
+                    nullable: true
+                    description: Null if single sign-on is off.
+                    properties: {label: {type: string, description: The provider's name.}}
+                  version: {type: string, description: Helium's version.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/sign_in:
+    post:
+      tags: [Sign-in]
+      summary: Sign in
+      description: Send either `link`, or `email` and `password`. Too many wrong passwords give status 429.
+      x-key: none
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                link: {type: string, description: The secret in a link from `helium console`.}
+                email: {type: string, description: The email address.}
+                password: {type: string, description: The password.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  token:
+                    type: string
+                    description: >-
+                      Send it in the header `X-Helium-Token`, together with the cookie that this response sets.
+                  user: {$ref: '#/components/schemas/User'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/sso/start:
+    post:
+      tags: [Sign-in]
+      summary: Begin single sign-on
+      x-key: none
+      security: []
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {url: {type: string, description: 'The provider''s page, to which the browser must go.'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/sso/finish:
+    post:
+      tags: [Sign-in]
+      summary: Finish single sign-on
+      x-key: none
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                code: {type: string, description: The parameter of the provider's redirect.}
+                state: {type: string, description: The parameter of the provider's redirect.}
+              required: [code, state]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  token:
+                    type: string
+                    description: >-
+                      Send it in the header `X-Helium-Token`, together with the cookie that this response sets.
+                  user: {$ref: '#/components/schemas/User'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/invitation:
+    post:
+      tags: [Sign-in]
+      summary: Read an invitation
+      x-key: none
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {token: {type: string, description: The secret in the invitation link.}}
+              required: [token]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  email: {type: string, description: The invited address.}
+                  role: {type: string, enum: [viewer, member, admin], description: The role.}
+                  organization:
+                    type: object
+                    properties: {id: {type: string, description: The id.}, name: {type: string, description: The name.}}
+                  has_account: {type: boolean, description: Whether a user with a password has this address.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/invitation/accept:
+    post:
+      tags: [Sign-in]
+      summary: Accept an invitation and sign in
+      x-key: none
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                token: {type: string, description: The secret in the invitation link.}
+                name: {type: string, description: A new user's name.}
+                password:
+                  type: string
+                  description: A new password of at least 10 characters, or the existing user's password.
+              required: [token, password]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  token:
+                    type: string
+                    description: >-
+                      Send it in the header `X-Helium-Token`, together with the cookie that this response sets.
+                  user: {$ref: '#/components/schemas/User'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/me:
+    get:
+      tags: [Sign-in]
+      summary: Get the signed-in user
+      x-key: session
+      security: [{session: []}]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/User'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /console/sign_out:
+    post:
+      tags: [Sign-in]
+      summary: Sign out
+      x-key: session
+      security: [{session: []}]
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /users/me/invitations:
+    post:
+      tags: [Sign-in]
+      summary: Accept an invitation as the signed-in user
+      x-key: session
+      security: [{session: []}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {token: {type: string, description: The secret in the invitation link.}}
+              required: [token]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/User'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /sso:
+    get:
+      tags: [Sign-in]
+      summary: Get the settings of single sign-on
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/SsoSettings'}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      tags: [Sign-in]
+      summary: Set up single sign-on
+      description: A change of the issuer or the mappings ends the sessions of single sign-on users.
+      x-key: operator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                issuer: {type: string, description: The issuer URL. It is empty if single sign-on is off.}
+                client_id: {type: string, description: The client id.}
+                label: {type: string, description: The provider's name on the sign-in page.}
+                scopes: {type: string, description: 'The scopes to request, separated by spaces.'}
+                groups_claim: {type: string, description: The claim that lists a user's groups.}
+                mappings:
+                  type: array
+                  description: The roles that groups give.
+                  items:
+                    type: object
+                    properties:
+                      group: {type: string, description: 'The group, or `*` for everyone.'}
+                      org_id: {type: string, description: The organization.}
+                      role: {type: string, enum: [viewer, member, admin], description: The role.}
+                client_secret:
+                  type: string
+                  description: If you omit it and the issuer is unchanged, the stored secret stays.
+              required: [issuer, client_id]
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/SsoSettings'}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Sign-in]
+      summary: Turn single sign-on off
+      x-key: operator
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations:
+    post:
+      tags: [People]
+      summary: Create an organization
+      x-key: operator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {name: {type: string, description: The organization's name.}}
+              required: [name]
+      responses:
+        '201':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Organization'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/members:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [People]
+      summary: List members
+      x-key: account
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  members:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        member: {$ref: '#/components/schemas/Member'}
+                        user:
+                          type: object
+                          properties:
+                            email: {type: string, description: The email address.}
+                            name: {type: string, description: The name.}
+                            last_sign_in_at:
+                              type: string
+                              format: date-time
+                              description: The time of the last sign-in.
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/members/{member_id}:
+    parameters: [{$ref: '#/components/parameters/org_id'}, {$ref: '#/components/parameters/member_id'}]
+    patch:
+      tags: [People]
+      summary: Change a member's role
+      x-key: people
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {role: {type: string, enum: [viewer, member, admin], description: The role.}}
+              required: [role]
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/Member'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [People]
+      summary: Remove a member
+      description: Only the operator can remove an organization's last admin.
+      x-key: people
+      responses:
+        '200': {description: Success., content: {application/json: {schema: {type: object}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/invitations:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [People]
+      summary: List invitations
+      x-key: people
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {invitations: {type: array, items: {$ref: '#/components/schemas/Invitation'}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [People]
+      summary: Invite people
+      description: Helium sends no mail. Only this response contains the links.
+      x-key: people
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                invitations:
+                  type: array
+                  description: Up to 20 invitations.
+                  items:
+                    type: object
+                    properties:
+                      email: {type: string, description: The email address.}
+                      role: {type: string, enum: [viewer, member, admin], description: The role.}
+                    required: [email, role]
+              required: [invitations]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {invitations: {type: array, items: {$ref: '#/components/schemas/Invitation'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/invitations/{invitation_id}:
+    parameters: [{$ref: '#/components/parameters/org_id'}, {$ref: '#/components/parameters/invitation_id'}]
+    delete:
+      tags: [People]
+      summary: Withdraw an invitation
+      x-key: people
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /users:
+    get:
+      tags: [People]
+      summary: List all users
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {users: {type: array, items: {$ref: '#/components/schemas/User'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /users/{user_id}:
+    parameters: [{$ref: '#/components/parameters/user_id'}]
+    delete:
+      tags: [People]
+      summary: Remove a user
+      description: This ends the user's sessions and revokes the user's personal keys.
+      x-key: operator
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /organizations/{org_id}/audit_log:
+    parameters: [{$ref: '#/components/parameters/org_id'}]
+    get:
+      tags: [People]
+      summary: Read an organization's audit log
+      description: The newest entry comes first. A page can be short although there is another.
+      x-key: people
+      parameters:
+        - {name: project_id, in: query, description: Lists only the entries of this project., schema: {type: string}}
+        - {name: kind, in: query, description: Lists only the entries of this kind., schema: {type: string}}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
+                  pagination:
+                    type: object
+                    properties: {cursor: {type: string, description: It is present if there is another page.}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /audit_log:
+    get:
+      tags: [People]
+      summary: Read the whole audit log
+      description: The newest entry comes first. A page can be short although there is another.
+      x-key: operator
+      parameters:
+        - {name: project_id, in: query, description: Lists only the entries of this project., schema: {type: string}}
+        - {name: kind, in: query, description: Lists only the entries of this kind., schema: {type: string}}
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}}
+                  pagination:
+                    type: object
+                    properties: {cursor: {type: string, description: It is present if there is another page.}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/sql_access:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Console]
+      summary: Get the roles and databases for SQL sessions
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  access: {type: string, enum: [none, read_only, read_write], description: What the caller may do.}
+                  roles:
+                    type: array
+                    description: The roles that can log in.
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, description: The name.}
+                        has_stored_password: {type: boolean, description: Whether a ticket needs no password.}
+                  databases:
+                    type: array
+                    description: The databases.
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, description: The name.}
+                        owner_name: {type: string, description: The owner.}
+                  default_role: {type: string, nullable: true, description: Null if no role can log in.}
+                  default_database: {type: string, description: The oldest database.}
+                  can_create_editor_role: {type: boolean, description: Whether the caller may create the role `editor`.}
+                  connection:
+                    type: object
+                    nullable: true
+                    description: Null if the branch has no primary.
+                    properties:
+                      endpoint_id: {type: string, description: The primary's id.}
+                      host: {type: string, description: The host name.}
+                      pooler_host: {type: string, description: The host name for pooled connections.}
+                      port: {type: integer, description: The proxy's port.}
+                      hostaddr: {type: string, description: 'The address, if the host name does not resolve.'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/sql_tickets:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Console]
+      summary: Issue a ticket for an SQL session
+      description: >-
+        The proxy accepts `ticket=TICKET` as the password of one WebSocket session, within 30 seconds. On a protected
+        branch, members and project keys get a read-only compute. The status is 412 if the role's password is neither
+        stored nor sent.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                role_name: {type: string, description: The role.}
+                database_name: {type: string, description: The database.}
+                endpoint_id: {type: string, description: The endpoint. The default is the primary.}
+                lsn: {type: string, description: The LSN to read at.}
+                timestamp: {type: string, format: date-time, description: The time to read at.}
+                password: {type: string, description: 'The role''s password, if it is not stored.'}
+              required: [role_name, database_name]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  ticket: {type: string, description: The ticket.}
+                  expires_at: {type: string, format: date-time, description: The time at which it expires.}
+                  read_only: {type: boolean, description: Whether the compute is read-only.}
+                  endpoint_id: {type: string, description: The endpoint. The default is the primary.}
+                  lsn: {type: string, description: The LSN to read at.}
+                  timestamp: {type: string, format: date-time, description: The time to read at.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/editor_role:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Console]
+      summary: Create the role `editor`
+      description: >-
+        The role may read and write the database's existing tables, and create objects in the schema `editor`. Repeat
+        the request to include newer tables.
+      x-key: operator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties: {database_name: {type: string, default: postgres, description: The database.}}
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  role: {$ref: '#/components/schemas/Role'}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/history:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Console]
+      summary: Get a branch's write activity
+      parameters:
+        - name: from
+          in: query
+          description: The start of the range. The default is the start of the retained history.
+          schema: {type: string, format: date-time}
+        - name: to
+          in: query
+          description: The end of the range. The default is now.
+          schema: {type: string, format: date-time}
+        - name: buckets
+          in: query
+          description: The number of buckets.
+          schema: {type: integer, minimum: 1, maximum: 240, default: 120}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  from: {type: string, format: date-time, description: The start of the range.}
+                  to: {type: string, format: date-time, description: The end of the range.}
+                  now: {type: string, format: date-time, description: The server's time.}
+                  retained_from:
+                    type: string
+                    format: date-time
+                    description: The earliest time that you can read or restore.
+                  oldest_lsn: {type: string, description: The start of the retained history.}
+                  last_lsn: {type: string, description: Its end.}
+                  buckets:
+                    type: array
+                    description: The buckets.
+                    items:
+                      type: object
+                      properties:
+                        time: {type: string, format: date-time, description: The start of the bucket.}
+                        lsn:
+                          type: string
+                          nullable: true
+                          description: The last commit at its end. Null before the retained history.
+                        wal_bytes: {type: integer, description: The WAL that was committed in it.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/storage:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Console]
+      summary: Get the storage of each branch
+      parameters:
+        - name: limit
+          in: query
+          description: The page size.
+          schema: {type: integer, minimum: 1, maximum: 100, default: 50}
+        - {name: cursor, in: query, description: The `pagination.cursor` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branches:
+                    type: array
+                    description: The branches, the oldest first.
+                    items:
+                      type: object
+                      properties:
+                        branch_id: {type: string, description: The id.}
+                        name: {type: string, description: The name.}
+                        kind: {type: string, enum: [branch, snapshot, deleted], description: What it is.}
+                        logical_bytes:
+                          type: integer
+                          nullable: true
+                          description: The size of its relations. Null if it is unknown.
+                        physical_bytes:
+                          type: integer
+                          nullable: true
+                          description: The size of its own layer files. Null if it is unknown.
+                        history_bytes:
+                          type: integer
+                          nullable: true
+                          description: The part of them that is history. Null if it is unknown.
+                        is_archived: {type: boolean, description: Whether it is archived.}
+                  pagination:
+                    type: object
+                    properties: {cursor: {type: string, description: It is present if there is another page.}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/metrics:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    get:
+      tags: [Console]
+      summary: Get an endpoint's time series
+      description: >-
+        Each series is as long as `time`. A value is null while the endpoint is suspended. The samples are lost when the
+        control plane restarts.
+      parameters:
+        - {name: since, in: query, description: A duration of at most 24 hours., schema: {type: string, default: 1h}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  interval_seconds: {type: integer, description: The time between two samples of the last hour.}
+                  time: {type: array, description: 'The times, in Unix seconds.', items: {type: integer}}
+                  series:
+                    type: object
+                    properties:
+                      connections: {type: array, description: Client sessions., items: {type: number, nullable: true}}
+                      active_connections:
+                        type: array
+                        description: Sessions that run a statement.
+                        items: {type: number, nullable: true}
+                      commits_per_second: {type: array, description: Commits., items: {type: number, nullable: true}}
+                      rollbacks_per_second:
+                        type: array
+                        description: Rollbacks.
+                        items: {type: number, nullable: true}
+                      rows_written_per_second:
+                        type: array
+                        description: Inserted, updated and deleted rows.
+                        items: {type: number, nullable: true}
+                      buffer_hit_ratio:
+                        type: array
+                        description: The share of block reads that shared buffers served.
+                        items: {type: number, nullable: true}
+                      cache_hit_ratio:
+                        type: array
+                        description: The share of the other reads that the local cache served.
+                        items: {type: number, nullable: true}
+                      lag_bytes:
+                        type: array
+                        description: >-
+                          The WAL that a standby has not replayed, or that a primary's pageserver has not received.
+                        items: {type: number, nullable: true}
+                      logical_bytes:
+                        type: array
+                        description: The size of the relations.
+                        items: {type: number, nullable: true}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/sessions:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    get:
+      tags: [Console]
+      summary: List an endpoint's sessions and locks
+      description: The request does not wake the endpoint.
+      x-key: writer
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  state: {type: string, enum: [ok, asleep], description: Whether the endpoint runs.}
+                  sessions:
+                    type: array
+                    description: Up to 500 sessions.
+                    items:
+                      type: object
+                      properties:
+                        pid: {type: integer, description: The process id.}
+                        role: {type: string, nullable: true, description: The role.}
+                        database: {type: string, nullable: true, description: The database.}
+                        application: {type: string, nullable: true, description: The application's name.}
+                        state: {type: string, nullable: true, description: The state.}
+                        wait_event: {type: string, nullable: true, description: What it waits for.}
+                        query: {type: string, nullable: true, description: The last query. Null for a superuser.}
+                        connected_at:
+                          type: string
+                          format: date-time
+                          nullable: true
+                          description: The start of the session.
+                        transaction_started_at:
+                          type: string
+                          format: date-time
+                          nullable: true
+                          description: The start of the transaction.
+                        query_started_at:
+                          type: string
+                          format: date-time
+                          nullable: true
+                          description: The start of the query.
+                        blocked_by: {type: array, description: The sessions that block it., items: {type: integer}}
+                  locks:
+                    type: array
+                    description: Up to 500 locks.
+                    items:
+                      type: object
+                      properties:
+                        pid: {type: integer, nullable: true, description: The process id.}
+                        type: {type: string, description: The type of lock.}
+                        mode: {type: string, description: The mode.}
+                        granted: {type: boolean, description: Whether it is held.}
+                        database: {type: string, nullable: true, description: The database.}
+                        relation_oid: {type: integer, nullable: true, description: The relation.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/slow_queries:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    get:
+      tags: [Console]
+      summary: List an endpoint's slowest statements
+      description: The request does not wake the endpoint. The statements of superusers are left out.
+      x-key: writer
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  state: {type: string, enum: [ok, asleep, disabled], description: Whether there are statistics.}
+                  queries:
+                    type: array
+                    description: The 100 statements with the highest total time.
+                    items:
+                      type: object
+                      properties:
+                        query_id: {type: string, nullable: true, description: PostgreSQL's id of the statement.}
+                        role: {type: string, description: The role.}
+                        database: {type: string, description: The database.}
+                        query: {type: string, nullable: true, description: The text.}
+                        calls: {type: integer, description: The number of executions.}
+                        total_ms: {type: number, description: Their total time.}
+                        mean_ms: {type: number, description: Their mean time.}
+                        max_ms: {type: number, description: The longest time.}
+                        rows: {type: integer, description: The rows returned or changed.}
+                        blocks_hit: {type: integer, description: Blocks found in shared buffers.}
+                        blocks_read: {type: integer, description: Blocks read.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/endpoints/{endpoint_id}/slow_queries/enable:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/endpoint_id'}]
+    post:
+      tags: [Console]
+      summary: Turn on statement statistics
+      description: This loads `pg_stat_statements` and restarts the endpoint, which ends its sessions.
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /cluster:
+    get:
+      tags: [Console]
+      summary: Get the state of the cluster
+      x-key: operator
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  id: {type: string, description: The cluster's id.}
+                  version: {type: string, description: Helium's version.}
+                  daemons:
+                    type: array
+                    description: The daemons.
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, description: The name.}
+                        is_up: {type: boolean, description: Whether it runs.}
+                        address: {type: string, description: The address of its status port.}
+                  redundancy:
+                    type: object
+                    properties:
+                      target_copies:
+                        type: integer
+                        description: The number of copies of WAL that a branch should have.
+                      branches: {type: integer, description: The number of branches.}
+                      branches_with_wal: {type: integer, description: The number of branches that were written to.}
+                      findings:
+                        type: array
+                        description: Up to 200 findings.
+                        items:
+                          type: object
+                          properties:
+                            project_id: {type: string, description: The project.}
+                            branch_id: {type: string, description: The branch.}
+                            branch_name: {type: string, description: Its name.}
+                            wal_copies: {type: integer, description: Its copies of WAL.}
+                            kind: {type: string, description: A short label.}
+                            is_problem: {type: boolean, description: False for a warning.}
+                            text: {type: string, description: 'What is wrong, and what to do.'}
+                  recovery_point:
+                    type: object
+                    properties:
+                      has_object_store: {type: boolean, description: Whether the cluster has an object store.}
+                      wal_lag_seconds:
+                        type: number
+                        nullable: true
+                        description: The age of the oldest commit that the object store lacks. Null if it is unknown.
+                      state_lag_seconds:
+                        type: number
+                        nullable: true
+                        description: >-
+                          The age of the oldest change of the state that the object store lacks. Null if it is unknown.
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
 components:
-  securitySchemes: {apiKey: {type: http, scheme: bearer}}
+  securitySchemes:
+    apiKey: {type: http, scheme: bearer}
+    session: {type: apiKey, in: header, name: X-Helium-Token}
   parameters:
     project_id: {name: project_id, in: path, required: true, description: The project's id., schema: {type: string}}
     branch_id: {name: branch_id, in: path, required: true, description: The branch's id., schema: {type: string}}
@@ -1628,7 +2586,25 @@ components:
       name: org_id
       in: path
       required: true
-      description: Any value, because there is only one organization.
+      description: The organization's id.
+      schema: {type: string}
+    member_id:
+      name: member_id
+      in: path
+      required: true
+      description: The member's id.
+      schema: {type: string}
+    invitation_id:
+      name: invitation_id
+      in: path
+      required: true
+      description: The invitation's id.
+      schema: {type: string}
+    user_id:
+      name: user_id
+      in: path
+      required: true
+      description: The user's id.
       schema: {type: string}
     jwks_id: {name: jwks_id, in: path, required: true, description: The id of the JWKS entry., schema: {type: string}}
   responses:
@@ -1641,6 +2617,7 @@ components:
       properties:
         id: {type: string, description: 'The id, which is also the tenant id.'}
         name: {type: string, description: The name.}
+        org_id: {type: string, description: The organization that owns the project.}
         pg_version: {type: integer, description: The PostgreSQL major version of the default branch.}
         proxy_host: {type: string, description: The domain of the endpoints' host names.}
         store_passwords: {type: boolean, description: Whether Helium stores the passwords of roles.}
@@ -1734,6 +2711,7 @@ components:
         name: {type: string, description: The name.}
         parent_id: {type: string, description: 'The parent, if there is one.'}
         parent_lsn: {type: string, description: The LSN at which the branch starts.}
+        parent_timestamp: {type: string, format: date-time, description: 'The time of that point, if it is known.'}
         current_state:
           type: string
           enum: [init, ready, resetting, archived]
@@ -1975,11 +2953,90 @@ components:
         jwt_audience: {type: string, description: The audience that tokens must have.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
+    User:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        email: {type: string, description: The email address. It is empty for the built-in operator.}
+        name: {type: string, description: The name.}
+        is_operator: {type: boolean, description: Whether the user manages the cluster.}
+        is_sso: {type: boolean, description: Whether the user signs in through single sign-on.}
+        has_password: {type: boolean, description: Whether the user has a password.}
+        needs_current_password:
+          type: boolean
+          description: Whether this session needs the current password to set a new one.
+        organizations:
+          type: array
+          description: The user's organizations.
+          items:
+            type: object
+            properties:
+              id: {type: string, description: The id.}
+              name: {type: string, description: The name.}
+              role: {type: string, enum: [viewer, member, admin], description: The role.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        last_sign_in_at: {type: string, format: date-time, description: The time of the last sign-in.}
+    Member:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which is the user''s id.'}
+        user_id: {type: string, description: The user's id.}
+        org_id: {type: string, description: The organization's id.}
+        role: {type: string, enum: [viewer, member, admin], description: The role.}
+        from_sso: {type: boolean, description: Whether a group of the identity provider gives the user a role here.}
+        joined_at: {type: string, format: date-time, description: The time at which the user was created.}
+    Invitation:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        email: {type: string, description: The invited address.}
+        org_id: {type: string, description: The organization's id.}
+        role: {type: string, enum: [viewer, member, admin], description: The role.}
+        link: {type: string, description: The link. Only the response to its creation has it.}
+        invited_by: {type: string, description: The id of the inviting user.}
+        invited_at: {type: string, format: date-time, description: The time of creation.}
+        expires_at: {type: string, format: date-time, description: The time at which the link stops working.}
+    AuditEntry:
+      type: object
+      properties:
+        id: {type: integer, description: The id. Later entries have higher ids.}
+        time: {type: string, format: date-time, description: The time.}
+        kind: {type: string, enum: [change, sign_in, refusal, password_reveal, sql_ticket], description: What happened.}
+        action: {type: string, description: The route or the command.}
+        actor:
+          type: object
+          properties:
+            name: {type: string, description: 'The user''s email address, or the key''s name.'}
+            user_id: {type: string, description: The user's id.}
+            key_id: {type: integer, description: The API key's id.}
+        address: {type: string, description: The client's address.}
+        org_id: {type: string, description: The organization.}
+        project_id: {type: string, description: The project.}
+        details: {type: object, description: 'Further strings, such as the branch and the role.'}
+    SsoSettings:
+      type: object
+      properties:
+        issuer: {type: string, description: The issuer URL. It is empty if single sign-on is off.}
+        client_id: {type: string, description: The client id.}
+        label: {type: string, description: The provider's name on the sign-in page.}
+        scopes: {type: string, description: 'The scopes to request, separated by spaces.'}
+        groups_claim: {type: string, description: The claim that lists a user's groups.}
+        mappings:
+          type: array
+          description: The roles that groups give.
+          items:
+            type: object
+            properties:
+              group: {type: string, description: 'The group, or `*` for everyone.'}
+              org_id: {type: string, description: The organization.}
+              role: {type: string, enum: [viewer, member, admin], description: The role.}
+        has_client_secret: {type: boolean, description: Whether a client secret is stored.}
+        redirect_uri: {type: string, description: The URI to register with the provider.}
     Organization:
       type: object
       properties:
-        id: {type: string, description: 'The id, which is the same in every cluster.'}
-        name: {type: string, description: Always `Helium`.}
+        id: {type: string, description: The id.}
+        name: {type: string, description: The name.}
         plan: {type: string, description: Always `self_hosted`.}
     Error:
       type: object

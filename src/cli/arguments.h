@@ -136,6 +136,7 @@ void add_doctor_command(CommandLine& line);
 void add_service_commands(CommandLine& line);
 void add_completion_command(CommandLine& line);
 void add_auth_commands(CommandLine& line);
+void add_people_commands(CommandLine& line);
 void add_verify_command(CommandLine& line);
 void add_endpoint_commands(CommandLine& line);
 void add_cluster_commands(CommandLine& line);

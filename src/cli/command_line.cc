@@ -132,6 +132,7 @@ int run(int argc, char** argv) {
   add_service_commands(line);
   add_completion_command(line);
   add_auth_commands(line);
+  add_people_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
   std::vector<std::string> arguments = expand_remote_shortcut(line.app, {argv + 1, argv + argc});

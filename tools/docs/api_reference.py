@@ -24,7 +24,14 @@ retries and status codes, read [the guide to the API](../guides/api.md).
 - Responses have some more fields than are listed here, because Neon's clients require them.
 - A failed request returns an [Error](#error).
 """
-KEYS = {"owner": "This request needs an owner key.", "writer": "A read-only key cannot make this request."}
+KEYS = {"owner": "This request needs an owner key or an admin.",
+        "writer": "A viewer or a read-only key cannot make this request.",
+        "member": "This request needs an owner key or a member.",
+        "people": "This request needs an owner key or an admin.",
+        "operator": "Only the operator can make this request.",
+        "account": "This request needs an owner key or any user.",
+        "session": "This request needs a console session.",
+        "none": "This request needs no key."}
 
 
 def load():

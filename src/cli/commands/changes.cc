@@ -2,6 +2,8 @@
 
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
+#include "control/people/audit_log.h"
+#include "control/people/users.h"
 
 namespace helium::cli {
 
@@ -14,11 +16,25 @@ Result<TenantId> prepare_tenant(state::Cluster& cluster, const std::string& text
   return id;
 }
 
+void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant, const control::Operation& operation) {
+  std::vector<std::string_view> steps;
+  for (const control::Step& step : operation.steps) steps.push_back(control::step_name(step.kind));
+  people::AuditEntry entry =
+      people::command_entry("helium command", {{"operation", operation.id},
+                                               {"branch", operation.branch_id},
+                                               {"steps", fmt::format("{}", fmt::join(steps, " "))}});
+  entry.project = to_string(tenant.id);
+  entry.organizations = {people::organization_of(tenant.project)};
+  cluster.stage(people::audit_document(std::move(entry)));
+}
+
 Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan) {
   return control::run_command_operation(
       cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
         HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(cluster.config, to_string(id)));
-        return plan(*tenant, operation, now);
+        HELIUM_TRY(plan(*tenant, operation, now));
+        audit_operation(cluster, *tenant, operation);
+        return {};
       });
 }
 

@@ -18,6 +18,9 @@ Result<TenantId> prepare_tenant(state::Cluster& cluster, const std::string& text
 
 // Fills in an operation under the cluster lock. It must not wait for anything, and may be called several times.
 using TenantPlanner = std::function<Status(state::TenantConfig&, control::Operation&, state::Instant now)>;
+// Adds the audit entry of a planned operation to the next commit.
+void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant, const control::Operation& operation);
+
 // Plans an operation on an existing tenant, and waits until it has ended. See control::run_command_operation().
 Result<control::RanIn> change_tenant(state::Cluster& cluster, TenantId id, const TenantPlanner& plan);
 

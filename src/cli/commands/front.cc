@@ -14,6 +14,7 @@
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/core/endpoints/routes.h"
+#include "control/people/audit_log.h"
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
@@ -34,6 +35,9 @@ void log_key_command(const state::Cluster& cluster, std::string_view event, cons
   const Fd terminal(::dup(STDERR_FILENO));
   ::dup2(log->get(), STDERR_FILENO);
   control::log_key_event(event, key, fmt::format("user {}", ::getuid()), "the command line");
+  (void)people::append_audit_entry(
+      cluster, people::command_entry(event == "created" ? "helium api-key create" : "helium api-key revoke",
+                                     {{"key", std::to_string(key.id)}, {"name", key.name}}));
   ::dup2(terminal.get(), STDERR_FILENO);
 }
 

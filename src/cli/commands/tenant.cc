@@ -107,6 +107,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
     control::plan_creation(operation,
                            tenant.timelines.emplace_back(new_root_timeline(id.timeline, "main", options.cluster)));
     if (options.set_default) default_before = std::exchange(cluster.config.default_tenant, id.tenant);
+    audit_operation(cluster, tenant, operation);
     return {};
   };
   const Result<control::RanIn> done = control::run_command_operation(cluster, {.tenant = id.tenant}, plan);

@@ -17,6 +17,8 @@ namespace helium::wire {
 inline constexpr const char* kRoutesDir = "run/routes";
 // The Unix socket in kRoutesDir on which the control plane receives the proxy's requests to start (wake) an endpoint.
 inline constexpr const char* kWakeSocket = "wake.sock";
+// The Unix socket in kRoutesDir to which the proxy forwards the requests for the console.
+inline constexpr const char* kConsoleSocket = "console.sock";
 
 using IpAddress = std::array<uint8_t, 16>;  // IPv4 as ::ffff:a.b.c.d
 struct IpRange {

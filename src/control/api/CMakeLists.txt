@@ -1,4 +1,4 @@
-add_component(api DEPS core http)
+add_component(api DEPS core people http)
 
 # Compiles the OpenAPI description into the program (openapi.h). The relative URL stands for the server that sends it.
 set(description_file ${PROJECT_SOURCE_DIR}/docs/reference/openapi.yaml)
@@ -12,4 +12,6 @@ const char helium::api::kOpenApiDescription[] = R"yaml(@description@)yaml";
 target_sources(api PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/openapi.cc)
 
 target_compile_options(api PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+target_compile_definitions(api PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
 add_daemon(helium_control main.cc DEPS api)
+embed_console(helium_control_bin)

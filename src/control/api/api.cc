@@ -1,7 +1,5 @@
 #include "control/api/api.h"
 
-#include <strings.h>
-
 #include "common/base/log.h"
 #include "common/http/target.h"
 #include "control/core/endpoints/wake.h"
@@ -9,8 +7,11 @@
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
+#include "control/api/access/access.h"
+#include "control/api/access/audit.h"
 #include "control/api/admission.h"
 #include "control/api/call.h"
+#include "control/api/console/sql_access.h"
 #include "control/api/openapi.h"
 #include "control/api/handlers/protection.h"
 
@@ -64,8 +65,10 @@ http::Response serve_or_report_error(const std::string& peer,
 
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   std::vector<std::pair<std::vector<std::string>, Route>> all;
-  for (const auto part : {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes,
-                          snapshot_routes, schedule_routes, consumption_routes, jwks_routes, log_routes}) {
+  for (const auto part :
+       {account_routes, project_routes, branch_routes, endpoint_routes, catalog_routes, snapshot_routes,
+        schedule_routes, consumption_routes, jwks_routes, log_routes, sign_in_routes, sso_routes, organization_routes,
+        sql_access_routes, monitoring_routes, storage_routes, cluster_routes}) {
     for (const Route& route : part()) {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
@@ -76,7 +79,8 @@ std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   return all;
 }
 
-const Route& find_route(const http::Request& request, Call& call) {
+// Returns the route of the request, or null. Sets the path parameters of the call.
+const Route* find_route(const http::Request& request, Call& call) {
   static const auto routes = all_routes();
   const auto matches = [](const std::string& pattern_segment, const std::string& segment) {
     return pattern_segment[0] == ':' || pattern_segment == segment;
@@ -86,33 +90,9 @@ const Route& find_route(const http::Request& request, Call& call) {
     for (size_t i = 0; i < segments.size(); ++i) {
       if (segments[i][0] == ':') call.path[segments[i].substr(1)] = request.path[i];
     }
-    return route;
+    return &route;
   }
-  // Do not reword this message. API clients match its text to detect an unsupported feature.
-  reject_request(control::kObjectNotFound,
-                 "this route does not exist on this server: docs/guides/api.md lists those that do");
-}
-
-// Authenticates the request. The key is accepted only in the Authorization header, which a cross-origin page cannot
-// make a browser send.
-control::ApiKey authenticate_request(const state::Cluster& cluster, const http::Request& request) {
-  const std::string header = request.header("authorization");
-  const bool is_bearer = strncasecmp(header.c_str(), "Bearer ", 7) == 0;
-  Result<control::ApiKey> key = control::authenticate(cluster, is_bearer ? header.substr(7) : "", request.peer);
-  if (key || key.error().code != ErrorCode::kNotFound) return or_throw(std::move(key));
-  if (is_bearer)
-    reject_request(control::kUnauthenticated, "this API key is unknown or was revoked",
-                   "Ask the server's operator for a new key.");
-  reject_request(control::kUnauthenticated, "the request has no API key",
-                 "Send one in the header 'Authorization: Bearer KEY'.");
-}
-
-void check_scope(const control::ApiKey& key, const Route& route) {
-  if (key.is_read_only && (route.method != "GET" || route.permission != Permission::kNone))
-    reject_request(control::kPermissionDenied, "this API key is read-only", "Use a key that is not read-only.");
-  if (!key.project.empty() && route.permission == Permission::kAllProjects)
-    reject_request(control::kPermissionDenied, "this API key is limited to one project",
-                   "Use a key that is valid for all projects.");
+  return nullptr;
 }
 
 // Submits the route's operation. Returns false for a DELETE of an object that does not exist.
@@ -137,8 +117,9 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   if (!idempotency_key.empty()) {
     digest = control::uuid_from_seed(
         control::json_text({request.method, request.path, request.query, parse_body(request.body)}));
-    call.operation = {.id = control::uuid_from_seed(fmt::format("{} {}", call.key.id, idempotency_key)),
-                      .request_digest = digest};
+    call.operation = {
+        .id = control::uuid_from_seed(fmt::format("{}{} {}", call.key.id, call.key.user, idempotency_key)),
+        .request_digest = digest};
   }
   if (Result<control::Operation> existing = control::load_operation(call.cluster, call.operation.id))
     call.operation = std::move(*existing);
@@ -158,39 +139,71 @@ bool run_operation(Call& call, const Route& route, const http::Request& request)
   return true;
 }
 
+// Sets the key and the caller of the call. Requests for the routes that need no authentication stay anonymous.
+void identify_caller(Call& call, const Route* route, const http::Request& request, RequestLogFields& log_fields) {
+  if (route != nullptr && route->permission == Permission::kPublic && !call.caller.console_origin.empty()) return;
+  call.key = authenticate_request(call.cluster, request, call.caller);
+  log_fields.key_id = call.key.id;
+  if (call.key.has_expired(state::unix_millis()))
+    reject_request(control::kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
+}
+
+http::Response run_route(Call& call, const Route& route, const http::Request& request) {
+  check_access(call, route);
+  const control::RequestShares::Slot slot = admit_request(call);
+  call.check_permissions = [&] { check_protected_target(call, route); };
+  call.check_permissions();
+  call.cookies = request.header("cookie");
+  call.hides_passwords = call.caller.session && route.method != "GET" && !call.query["show_password"].flag();
+  if (route.submit != nullptr && !run_operation(call, route, request)) return {204, ""};
+  const json response = route.respond(call);
+  audit_change(call, route);
+  return {.status = response.is_null() ? 204 : route.status,
+          .body = response.is_null() ? "" : control::json_text(response),
+          .headers = call.response_headers};
+}
+
 // With `is_operator`, the request needs no key and may do everything.
-http::Response serve_api_request(control::Engine& engine, const http::Request& request, bool is_operator) {
+http::Response serve_api_request(control::Engine& engine, const http::Request& request,
+                                 const std::string& console_origin, bool is_operator = false) {
   if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "openapi.yaml"})
     return {200, std::string(kOpenApiDescription), "application/yaml"};
   return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
-    const control::ApiKey key =
-        is_operator ? control::ApiKey{.name = "operator"} : authenticate_request(*cluster, request);
-    log_fields.key_id = key.id;
-    if (key.has_expired(state::unix_millis()))
-      reject_request(control::kUnauthenticated, "this API key has expired", "Ask the server's operator for a new key.");
-    // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
-    const json query = json::parse(control::json_text(request.query)), body = parse_body(request.body);
-    Call call{engine, *cluster, key, {}, {&query, ""}, {&body, ""}};
-    const Route& route = find_route(request, call);
-    log_fields.route = fmt::format("{} {}", route.method, route.pattern);
+    json query, body;
+    Call call{engine, *cluster, anonymous_key(), {}, {&query, ""}, {&body, ""}};
+    call.caller.console_origin = console_origin;
+    const Route* route = find_route(request, call);
+    if (route != nullptr) log_fields.route = fmt::format("{} {}", route->method, route->pattern);
     if (call.path.contains("project") && parse_tenant_id(call.path["project"]))
       log_fields.project = call.path["project"];
-    call.request = log_fields;
-    check_scope(key, route);
-    const control::RequestShares::Slot slot = admit_request(call);
-    call.check_permissions = [&] { check_protected_target(call, route); };
-    call.check_permissions();
-    if (route.submit != nullptr && !run_operation(call, route, request)) return {204, ""};
-    const json response = route.respond(call);
-    return response.is_null() ? http::Response{204, ""} : http::Response{route.status, control::json_text(response)};
+    try {
+      call.request = log_fields;
+      if (is_operator) call.key = {.name = "operator"};
+      if (!is_operator) identify_caller(call, route, request, log_fields);
+      call.request = log_fields;
+      // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
+      query = json::parse(control::json_text(request.query));
+      body = parse_body(request.body);
+      if (route != nullptr) return run_route(call, *route, request);
+    } catch (const Error& error) {
+      audit_refusal(call, error);
+      throw;
+    }
+    // Do not reword this message. API clients match its text to detect an unsupported feature.
+    reject_request(control::kObjectNotFound,
+                   "this route does not exist on this server: docs/guides/api.md lists those that do");
   });
 }
 
 }  // namespace
 
 http::Response serve_api(control::Engine& engine, const http::Request& request) {
-  return serve_api_request(engine, request, /*is_operator=*/false);
+  return serve_api_request(engine, request, "");
+}
+
+http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin) {
+  return serve_api_request(engine, request, origin);
 }
 
 http::Response serve_admin(control::Engine& engine, const http::Request& request) {
@@ -198,7 +211,7 @@ http::Response serve_admin(control::Engine& engine, const http::Request& request
   http::Request named = request;
   named.peer = "the command line";
   if (request.method != "POST" || request.path.size() != 2 || request.path[0] != "operations")
-    return serve_api_request(engine, named, /*is_operator=*/true);
+    return serve_api_request(engine, named, "", /*is_operator=*/true);
   return serve_or_report_error(named.peer, [&](RequestLogFields& log_fields) -> http::Response {
     log_fields.route = "POST operations/:operation";
     const control::Operation stored =
@@ -209,9 +222,11 @@ http::Response serve_admin(control::Engine& engine, const http::Request& request
 
 http::Response serve_proxy(control::Engine& engine, const http::Request& request) {
   return serve_or_report_error("the proxy", [&](RequestLogFields& log_fields) -> http::Response {
-    if (request.method != "POST" || request.path != std::vector<std::string>{"wake"})
-      reject_request(control::kObjectNotFound, "this socket accepts only POST /wake");
+    const bool is_redeem = request.path == std::vector<std::string>{"redeem"};
+    if (request.method != "POST" || (request.path != std::vector<std::string>{"wake"} && !is_redeem))
+      reject_request(control::kObjectNotFound, "this socket accepts only POST /wake and POST /redeem");
     const json body = parse_body(request.body);
+    if (is_redeem) return {200, control::json_text(redeem_sql_ticket({&body, ""}))};
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const Input input(&body, "");
     const std::string id = input["id"].text();

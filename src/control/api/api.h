@@ -11,7 +11,10 @@ http::Response serve_api(control::Engine& engine, const http::Request& request);
 // Serves the admin socket (docs/protocols/admin.md): the API with the operator's rights and without a key, and the
 // operations of commands.
 http::Response serve_admin(control::Engine& engine, const http::Request& request);
-// Serves the proxy's POST /wake, and responds when the endpoint accepts connections (docs/protocols/proxy.md).
+// Like serve_api(), but also accepts console sessions and sign-ins. `origin` is the console's scheme, host and port.
+http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin);
+// Serves the proxy's POST /redeem and POST /wake (docs/protocols/proxy.md). It responds to the latter when the endpoint
+// accepts connections.
 http::Response serve_proxy(control::Engine& engine, const http::Request& request);
 
 }  // namespace helium::api

@@ -1,5 +1,7 @@
 #include "control/api/call.h"
 
+#include "control/api/access/audit.h"
+
 namespace helium::api {
 
 state::TenantConfig& Call::project(bool include_deleted) {
@@ -51,6 +53,7 @@ void Call::submit(const std::function<void(control::Operation&, state::Instant)>
   const auto checked_plan = [&](control::Operation& new_operation, state::Instant now) {
     if (check_permissions) check_permissions();
     plan(new_operation, now);
+    stage_audit_entry(*this, new_operation);
     return Status();
   };
   while (true) {

@@ -9,6 +9,7 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/engine.h"
+#include "control/api/access/caller.h"
 #include "control/api/input.h"
 
 namespace helium::api {
@@ -38,6 +39,12 @@ struct Call {
   // branch may have become protected since the first check.
   std::function<void()> check_permissions{};
   std::vector<control::Endpoint> accepted_settings{};  // The endpoints whose settings PostgreSQL has accepted.
+  Caller caller{};
+  std::map<std::string, std::string> audit_details{};  // What a handler adds to the request's audit entry. No secrets.
+  std::string cookies{};                               // The request's Cookie header.
+  std::vector<std::pair<std::string, std::string>> response_headers{};
+  // Set for a console session that has not asked to see a password. reveal_stored_password() then fails.
+  bool hides_passwords = false;
 
   // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
   // deleted, or outside the key's project.
@@ -52,7 +59,9 @@ struct Call {
   // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.
   control::Endpoint primary_of(const state::TimelineConfig& timeline);
   bool can_access(const state::TenantConfig& tenant) const {
-    return key.project.empty() || key.project == to_string(tenant.id);
+    if (!key.project.empty() && key.project != to_string(tenant.id)) return false;
+    return (key.user.empty() && key.organization.empty()) ||
+           role_in(key, caller, people::organization_of(tenant.project));
   }
 
   // Submits an operation. `plan` fills it in under the cluster lock, and may be called more than once.
@@ -65,13 +74,20 @@ struct SlowCheckNeeded {
   std::function<void()> run;
 };
 
-// The permission that a route requires of the API key. Every method except GET also requires a key that is not
-// read-only. On a protected branch, changes and password reads require an owner key (one that is neither read-only nor
-// limited to a project).
-// - kPasswords: The route reveals passwords.
-// - kAllProjects: The key must not be limited to one project.
-// - kAnyWriter: The route does not require an owner key on a protected branch.
-enum class Permission { kNone, kPasswords, kAllProjects, kAnyWriter };
+// The permission that a route requires. access/access.h checks it. A read-only key may only use GET routes with kNone.
+// A key that is limited to a project may only use routes with the first three values.
+enum class Permission {
+  kNone,         // A viewer for GET, and otherwise a member. Changes of a protected branch need an admin.
+  kPasswords,    // A member, or an admin on a protected branch. The route reveals passwords or data.
+  kAnyWriter,    // A member, also on a protected branch.
+  kNewProject,   // A member of the organization that the handler chooses.
+  kAllProjects,  // An admin.
+  kPeople,       // An admin. Changes need a key that does not expire.
+  kOperator,     // The operator. Changes need a key that does not expire.
+  kAccount,      // Any role. The handler limits the request to the caller's own objects.
+  kSession,      // Any console session, but no API key.
+  kPublic,       // Anyone at the console's address, without authentication.
+};
 
 struct Route {
   std::string_view method;
@@ -94,14 +110,22 @@ Routes schedule_routes();
 Routes consumption_routes();
 Routes jwks_routes();
 Routes log_routes();
+Routes sign_in_routes();
+Routes sso_routes();
+Routes organization_routes();
+Routes sql_access_routes();
+Routes monitoring_routes();
+Routes storage_routes();
+Routes cluster_routes();
 
 // The branch point of a new timeline, and the roles and databases (the catalog) that it inherits. choose_source() picks
 // the given LSN or time, or else the current end of the branch. It sends requests to storage, so call it before
 // submit().
 struct BranchSource {
   control::BranchSpec spec;
-  control::Catalog stored;   // The ancestor's catalog as stored in control.db.
-  control::Catalog catalog;  // `stored`, updated with PostgreSQL's current state.
+  control::Catalog stored;     // The ancestor's catalog as stored in control.db.
+  control::Catalog catalog;    // `stored`, updated with PostgreSQL's current state.
+  state::UnixMillis time = 0;  // The requested time, or 0.
 };
 BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, const Input& lsn, const Input& time);
 // Stages the roles and databases of the timeline that was just added. In a restore,
@@ -124,6 +148,11 @@ void read_endpoint_options(const Input& input, const Input& pg_settings, control
 // These functions return the name, or the default if it is absent. They throw if it is malformed or reserved.
 std::string read_role_name(const Input& name, const std::string& default_value = "");
 std::string read_database_name(const Input& name, const std::string& default_value = "");
+// Wakes the primary of the path's branch, and submits the changes that `plan` derives from PostgreSQL's current
+// catalog. `add_steps` may extend the operation.
+void submit_catalog_changes(Call& call,
+                            const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan,
+                            const std::function<void(control::Operation&)>& add_steps = {});
 // Returns the full description of the branch that the operation created, and starts its endpoints in the background.
 json new_branch_response(Call& call);
 

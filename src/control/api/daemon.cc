@@ -18,6 +18,8 @@
 #include "control/core/safekeeper_repair.h"
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
+#include "control/api/console/background.h"
+#include "control/api/console/site.h"
 #include "control/api/health_meter.h"
 #include "control/api/input.h"
 #include "control/api/handlers/schedules.h"
@@ -25,6 +27,7 @@
 #include "common/http/basic_server.h"
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
+#include "common/wire/route.h"
 #include "control/core/admin_socket.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/running_endpoints.h"
@@ -132,6 +135,14 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
         if (const auto cluster = engine.borrow_cluster()) import_changed_settings(**cluster, running);
       }));
+  tasks.push_back(repeat(kSampleInterval, std::make_shared<control::RunningEndpoints>(),
+                         [&engine](control::RunningEndpoints& running) {
+                           if (const auto cluster = engine.borrow_cluster())
+                             sample_running_endpoints(**cluster, running);
+                         }));
+  tasks.emplace_back(60s, PeriodicTask::FirstRun::kImmediately, [&engine] {
+    if (const auto cluster = engine.borrow_cluster()) upload_audit_log(**cluster);
+  });
   return tasks;
 }
 
@@ -145,7 +156,8 @@ Status serve_cluster() {
   if (::fcntl(instance_lock.get(), F_SETLK, &whole_file) != 0)
     return fail(ErrorCode::kExists, "another helium_control is already running for this cluster");
   HELIUM_ASSIGN(Fd api_listener, tcp_listen({ports.host, ports.port}));
-  HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_wakes(cluster));
+  HELIUM_ASSIGN(Fd proxy_listener, control::listen_for_proxy(cluster, wire::kWakeSocket));
+  HELIUM_ASSIGN(Fd console_listener, control::listen_for_proxy(cluster, wire::kConsoleSocket));
   HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
   http::Server status(metrics.registry);
@@ -188,6 +200,9 @@ Status serve_cluster() {
   HELIUM_ASSIGN(
       const auto admin_server,
       http::BasicServer::start(std::move(admin_listener), {handler("admin", serve_admin), make_error, {}, {}, limits}));
+  HELIUM_ASSIGN(const auto console_server,
+                http::BasicServer::start(std::move(console_listener),
+                                         {handler("console", serve_console), make_error, {}, {}, limits}));
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 

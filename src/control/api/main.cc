@@ -6,7 +6,10 @@
 #include <cstdlib>
 
 #include "common/base/daemon.h"
+#include "control/api/console/site.h"
 #include "control/api/daemon.h"
+
+extern "C" const char helium_console_begin[], helium_console_end[];  // See cmake/console.cmake.
 
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";
@@ -22,6 +25,7 @@ int main(int argc, char** argv) {
   const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);
   ::setenv("HELIUM_REPO_DIR", argv[2], 1);
+  helium::api::set_console_archive({helium_console_begin, helium_console_end});
   std::fprintf(stderr, "helium_control: %s\n", helium::api::run_daemon().full_text().c_str());
   return 1;
 }

@@ -4,6 +4,7 @@
 #include "control/node/front.h"
 #include "control/core/log_limiter.h"
 #include "control/core/catalog/password_encryption.h"
+#include "control/api/access/audit.h"
 #include "control/api/handlers/protection.h"
 #include "common/base/text/percent_encoding.h"
 
@@ -40,7 +41,8 @@ std::string port_suffix(const state::ProxyConfig& proxy) {
 void log_password_reveal(Call& call, const std::string& role) {
   static control::LogLimiter reveals(60);
   const std::string branch = call.operation.branch_id.empty() ? call.path["branch"] : call.operation.branch_id;
-  const std::optional<uint64_t> dropped_lines = reveals.admit(fmt::format("{} {} {}", call.key.id, branch, role));
+  const std::optional<uint64_t> dropped_lines =
+      reveals.admit(fmt::format("{}{} {} {}", call.key.id, call.key.user, branch, role));
   if (!dropped_lines) return;
   log::info("a password was revealed", {{"request", call.request.id},
                                         {"route", call.request.route},
@@ -50,6 +52,10 @@ void log_password_reveal(Call& call, const std::string& role) {
                                         {"key", call.key.id},
                                         {"from", call.request.peer},
                                         {"lines_left_out", *dropped_lines}});
+  people::AuditEntry entry = audit_entry(call, "password_reveal");
+  entry.details["branch"] = branch;
+  entry.details["role"] = role;
+  (void)people::append_audit_entry(call.cluster, entry);
 }
 
 }  // namespace
@@ -74,7 +80,7 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
                {"consumption_period_start", rfc3339(month_begin)},
                {"consumption_period_end", rfc3339(month_end)},
                {"owner_id", account_id(call)},
-               {"org_id", kOrganization},
+               {"org_id", people::organization_of(project)},
                {"data_storage_bytes_hour", 0}});
   add_times(view, project.created_at, project.updated_at);
   add_counters(view, control::total_usage(
@@ -108,6 +114,7 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
     if (const state::TimelineConfig* parent = control::parent_of(tenant, *timeline)) {
       view["parent_id"] = parent->branch.id;
       view["parent_lsn"] = to_string(timeline->creation ? timeline->creation->ancestor_lsn : timeline->start_lsn);
+      if (timeline->forked_at != 0) view["parent_timestamp"] = rfc3339(timeline->forked_at);
     }
     if (branch.expires_at != 0) view["expires_at"] = rfc3339(branch.expires_at);
     if (branch.reset_at != 0) view["last_reset_at"] = rfc3339(branch.reset_at);
@@ -220,6 +227,7 @@ std::vector<control::Endpoint> planned_endpoints(const Call& call) {
 }
 
 Result<std::string> reveal_stored_password(Call& call, const std::string& name, const control::Role& role) {
+  if (call.hides_passwords) return fail(control::kPermissionDenied, "the console did not ask for the password");
   if (call.new_password.empty() && role.sealed_password.empty())
     return fail(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
                 "Reset the password to get a new one.");

@@ -7,7 +7,6 @@
 namespace helium::api {
 
 inline constexpr const char* kRegion = "local";
-inline constexpr const char* kOrganization = "org-helium-local-00000000";
 
 inline std::string account_id(const Call& call) { return control::uuid_from_seed(call.cluster.config.cluster_id); }
 // Returns Project::settings as parsed JSON.

@@ -14,6 +14,8 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   out = {
       {"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
   if (key.expires_at != 0) out["expires_at"] = key.expires_at;
+  if (!key.user.empty()) out["user"] = key.user;
+  if (!key.organization.empty()) out["organization"] = key.organization;
 }
 
 void from_json(const nlohmann::json& in, ApiKey& key) {
@@ -22,6 +24,8 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   in.at("project").get_to(key.project);
   in.at("created_at").get_to(key.created_at);
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
+  key.user = in.value("user", "");
+  key.organization = in.value("organization", "");
 }
 
 namespace {

@@ -14,6 +14,9 @@ struct ApiKey {
   state::UnixMillis created_at = 0, used_at = 0;
   std::string used_from;
   state::UnixMillis expires_at = 0;  // 0 if the key never expires.
+  // At most one of these is set. A key without either has the operator's rights.
+  std::string user{};          // The id of the user whose roles a personal key has.
+  std::string organization{};  // The id of the only organization that the key can access, as an admin.
 
   bool has_expired(state::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }
 };

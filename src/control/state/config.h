@@ -98,6 +98,7 @@ struct TimelineConfig {
   Branch branch{};
   // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
   bool awaits_catalog = false;
+  UnixMillis forked_at = 0;  // The time of the branch point in the ancestor's history. 0 if it is unknown.
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "common/wire/route.h"
+
 namespace helium::proxy {
 namespace {
 
@@ -59,7 +61,7 @@ Task<HttpResult<void>> forward_to_control(Exchange& exchange) {
   const std::string owner = "console";
   HELIUM_CO_ASSIGN(std::string request, co_await exchange.read_body(owner));
   request.insert(0, encode_forwarded_head(exchange.request, *exchange.connection, request.size()));
-  Result<Fd> socket = exchange.worker.shared.directory.connect_to_control("console.sock");
+  Result<Fd> socket = exchange.worker.shared.directory.connect_to_control(wire::kConsoleSocket);
   if (!socket) co_return control_is_unavailable();
   Stream control(exchange.worker.io, std::move(*socket));
   Stream& client = exchange.connection->stream;

@@ -32,6 +32,10 @@ def test_the_api_reference_is_up_to_date():
     assert API_REFERENCE["PAGE"].read_text() == API_REFERENCE["render"](), OUT_OF_DATE
 
 
+X_KEYS = {"kAllProjects": "owner", "kPasswords": "writer", "kNewProject": "member", "kPeople": "people",
+          "kOperator": "operator", "kAccount": "account", "kSession": "session", "kPublic": "none"}
+
+
 def served_routes():
     """Returns {(method, path): (success status, x-key)} from the route tables. Path parameters are written as {}."""
     routes = {}
@@ -40,7 +44,7 @@ def served_routes():
             method, pattern = re.match(r'"(\w+)",\s*"(.*?)"', entry).groups()
             path = re.sub(r":\w+", "{}", re.sub("^P", "/projects/{}", re.sub("^B", "P/branches/{}", pattern)))
             status = re.search(r",\s*(20\d)\b", entry)
-            key = "owner" if "kAllProjects" in entry else "writer" if "kPasswords" in entry else None
+            key = next((value for permission, value in X_KEYS.items() if permission in entry), None)
             routes[method, "/" + path.lstrip("/")] = (status[1] if status else "200", key)
     return routes
 
@@ -77,14 +81,15 @@ def test_responses_have_the_types_of_the_openapi_file(api):
         jsonschema.Draft4Validator(schema).validate(response)
         return response
 
-    ids = {"org_id": "any", "role_name": "neondb_owner", "database_name": "neondb", "field_name": "source"}
+    ids = {"org_id": "org-helium-local-00000000", "role_name": "neondb_owner", "database_name": "neondb", "field_name": "source"}
     created = request("POST", "/projects", {"project": {}})
     api.finish(created)
     ids |= {"project_id": created["project"]["id"], "branch_id": created["branch"]["id"],
             "endpoint_id": created["endpoints"][0]["id"], "operation_id": created["operations"][0]["id"]}
     api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
     for method, template, operation in API_REFERENCE["operations"](description):
-        if method == "GET" and not any(each.get("required") for each in operation.get("parameters", ())):
+        needs_console = operation.get("x-key") in ("none", "session")  # control/test_people.py covers these
+        if method == "GET" and not needs_console and not any(each.get("required") for each in operation.get("parameters", ())):
             request(method, template)
 
 

@@ -1,4 +1,5 @@
-// Handlers for the account and for API keys. A cluster appears as one user, in one organization and one region.
+// Handlers for the account and for API keys. All keys without a user appear as one user, in one region.
+#include "control/api/access/access.h"
 #include "control/api/views.h"
 
 namespace helium::api {
@@ -6,11 +7,12 @@ namespace {
 
 json user_response(Call& call) {
   const state::ControlConfig& limits = call.cluster.config.control;
-  return {{"id", account_id(call)},
-          {"login", call.key.name},
-          {"name", call.key.name},
+  const std::optional<people::User>& user = call.caller.user;
+  return {{"id", user ? user->id : account_id(call)},
+          {"login", user ? user->label() : call.key.name},
+          {"name", user ? user->name : call.key.name},
           {"last_name", ""},
-          {"email", "admin@" + call.cluster.config.proxy.domain},
+          {"email", user && !user->email.empty() ? user->email : "admin@" + call.cluster.config.proxy.domain},
           {"image", ""},
           {"auth_accounts", json::array()},
           {"projects_limit", limits.projects_max},
@@ -20,22 +22,21 @@ json user_response(Call& call) {
           {"plan", "self_hosted"}};
 }
 
-json organization_response(Call&) {
-  return {{"id", kOrganization},     {"name", "Helium"},         {"handle", "helium"},      {"plan", "self_hosted"},
-          {"managed_by", "console"}, {"created_at", rfc3339(0)}, {"updated_at", rfc3339(0)}};
-}
-
 json regions_response(Call&) {
   const json region{
       {"region_id", kRegion}, {"name", "This cluster"}, {"default", true}, {"geo_lat", ""}, {"geo_long", ""}};
   return {{"regions", json::array({region})}};
 }
 
+std::string actor_in_log(const Call& call) {
+  return call.caller.session ? "user " + call.key.user : fmt::format("key {}", call.key.id);
+}
+
 json key_view(const Call& call, const control::ApiKey& key, const char* extra, json value) {
   json view{{"id", key.id},
             {"name", key.name},
             {"created_at", rfc3339(key.created_at)},
-            {"created_by", account_id(call)},
+            {"created_by", key.user.empty() ? account_id(call) : key.user},
             {"last_used_from_addr", key.used_from},
             {"read_only", key.is_read_only}};
   if (key.used_at != 0) view["last_used_at"] = rfc3339(key.used_at);
@@ -45,19 +46,44 @@ json key_view(const Call& call, const control::ApiKey& key, const char* extra, j
   return view;
 }
 
+// Returns the keys that the request may list and revoke: those of the path's organization, or else of the caller's user
+// or organization. A key with the operator's rights manages all keys.
+std::vector<control::ApiKey> managed_keys(Call& call) {
+  const bool is_of_organization = call.path.contains("organization");
+  const std::string organization = is_of_organization ? call.path["organization"] : call.key.organization;
+  std::vector<control::ApiKey> keys = or_throw(control::list_api_keys(call.cluster));
+  std::erase_if(keys, [&](const control::ApiKey& key) {
+    // Keys from before there were organizations appear in the default one, but only to the operator.
+    if (organization == people::kDefaultOrganization && key.organization.empty() && key.user.empty())
+      return !is_operator(call.key, call.caller);
+    return !organization.empty() ? key.organization != organization
+                                 : !call.key.user.empty() && key.user != call.key.user;
+  });
+  return keys;
+}
+
 json list_keys(Call& call) {
   json views = json::array();
-  for (const control::ApiKey& key : or_throw(control::list_api_keys(call.cluster)))
+  for (const control::ApiKey& key : managed_keys(call))
     views.push_back(key_view(call, key, "created_by", {{"id", account_id(call)}, {"name", "Helium"}, {"image", ""}}));
   return views;
 }
 
 json create_key(Call& call) {
   control::ApiKey key{.name = call.body["key_name"].required().text(), .is_read_only = call.body["read_only"].flag()};
+  key.organization = call.path.contains("organization") ? call.path["organization"] : call.key.organization;
+  if (key.organization.empty()) key.user = call.key.user;
   if (const Input project = call.body["project_id"]) {
     call.path["project"] = project.text();
     key.project = to_string(call.project().id);
+    if (!key.organization.empty() && people::organization_of(call.project().project) != key.organization)
+      reject_request(control::kObjectNotFound, "project not found");
   }
+  // These limits keep one user or organization from using up the keys of the whole cluster.
+  const size_t limit = key.user.empty() ? 200 : 20;
+  if (!is_operator(call.key, call.caller) && managed_keys(call).size() >= limit)
+    reject_request(control::kNotAllowed, fmt::format("the limit of {} API keys is reached", limit),
+                   "Revoke keys that you no longer need.");
   // The new key must not expire later than the caller's key. Otherwise the holder of an expiring key could replace it
   // with one that lasts.
   key.expires_at = call.body["expires_at"].time(call.key.expires_at);
@@ -66,13 +92,16 @@ json create_key(Call& call) {
                    fmt::format("this API key expires at {}, so it cannot create a key that expires later",
                                rfc3339(call.key.expires_at)));
   const std::string text = or_throw(control::create_api_key(call.cluster, key));
-  control::log_key_event("created", key, fmt::format("key {}", call.key.id), call.request.peer);
+  control::log_key_event("created", key, actor_in_log(call), call.request.peer);
+  call.audit_details = {{"key", std::to_string(key.id)}, {"name", key.name}};
   return key_view(call, key, "key", text);
 }
 
 json revoke_key(Call& call) {
+  const auto has_id = [&](const control::ApiKey& each) { return std::to_string(each.id) == call.path["key"]; };
+  if (std::ranges::none_of(managed_keys(call), has_id)) reject_request(control::kObjectNotFound, "API key not found");
   const control::ApiKey key = or_throw(control::revoke_api_key(call.cluster, call.path["key"]));
-  control::log_key_event("revoked", key, fmt::format("key {}", call.key.id), call.request.peer);
+  control::log_key_event("revoked", key, actor_in_log(call), call.request.peer);
   return key_view(call, key, "revoked", true);
 }
 
@@ -83,13 +112,10 @@ Routes account_routes() {
       {"GET", "auth",
        [](Call& call) { return json{{"account_id", account_id(call)}, {"auth_method", "api_key_user"}}; }},
       {"GET", "users/me", user_response},
-      {"GET", "users/me/organizations",
-       [](Call& call) { return json{{"organizations", json::array({organization_response(call)})}}; }},
-      {"GET", "organizations/:organization", organization_response},
       {"GET", "regions", regions_response},
-      {"GET", "api_keys", list_keys, nullptr, 200, Permission::kAllProjects},
-      {"POST", "api_keys", create_key, nullptr, 200, Permission::kAllProjects},
-      {"DELETE", "api_keys/:key", revoke_key, nullptr, 200, Permission::kAllProjects},
+      {"GET", "api_keys", list_keys, nullptr, 200, Permission::kAccount},
+      {"POST", "api_keys", create_key, nullptr, 200, Permission::kAccount},
+      {"DELETE", "api_keys/:key", revoke_key, nullptr, 200, Permission::kAccount},
       {"GET", "organizations/:organization/api_keys", list_keys, nullptr, 200, Permission::kAllProjects},
       {"POST", "organizations/:organization/api_keys", create_key, nullptr, 200, Permission::kAllProjects},
       {"DELETE", "organizations/:organization/api_keys/:key", revoke_key, nullptr, 200, Permission::kAllProjects},

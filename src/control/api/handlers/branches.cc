@@ -195,7 +195,8 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   if (!point) throw control::branch_point_error(config, tenant, point.error());
   return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point->lsn, point->exact}},
           std::move(stored),
-          std::move(catalog)};
+          std::move(catalog),
+          time.time()};
 }
 
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
@@ -206,6 +207,7 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
   if (source.catalog != source.stored && or_throw(control::load_catalog(call.cluster, ancestor)) == source.stored)
     control::stage_catalog(call.cluster, tenant.id, *tenant.find_timeline(ancestor), source.catalog);
   or_throw(control::inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced));
+  if (source.time != 0) tenant.timelines.back().forked_at = source.time;
   return tenant.timelines.back();
 }
 

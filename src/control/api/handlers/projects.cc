@@ -2,6 +2,7 @@
 #include "control/state/names.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
+#include "control/api/access/access.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/io/pg_distribution.h"
@@ -94,6 +95,7 @@ json list_projects(Call& call) {
     const state::Project& project = tenant.project;
     if (!call.can_access(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag())
       continue;
+    if (call.query["org_id"] && call.query["org_id"].text() != people::organization_of(project)) continue;
     if (project.name.contains(search) || to_string(tenant.id).contains(search))
       found[fmt::format("{:015}-{}", project.created_at, to_string(tenant.id))] = &tenant;
   }
@@ -118,6 +120,7 @@ void stage_initial_catalog(Call& call, state::TenantConfig& tenant, const Input&
 
 void create_project(Call& call) {
   const Input input = call.body["project"].required();
+  choose_organization(call, input["org_id"]);  // Checks the caller's role before any request to storage.
   state::ClusterConfig& config = call.cluster.config;
   const std::vector<int> installed = installed_pg_versions(config.pg_distrib_dir);
   const int default_version = installed.empty() || std::ranges::count(installed, state::kDefaultPgVersion)
@@ -138,6 +141,7 @@ void create_project(Call& call) {
         state::TenantConfig{operation.tenant, {}, or_throw(config.find_pageserver(*pageserver)).id});
     tenant.project = {.name = state::readable_id("project", operation.id),
                       .stores_passwords = input["store_passwords"].flag(true)};
+    people::set_organization(tenant.project, choose_organization(call, input["org_id"]));
     state::TimelineConfig& root = tenant.timelines.emplace_back(state::TimelineConfig{
         .id = random_id<TimelineId>(), .pg_version = version, .creation = state::PendingCreation()});
     operation.branch_id = root.branch_name = root.branch.id = state::readable_id("br", to_string(root.id));
@@ -220,7 +224,7 @@ Routes project_routes() {
   return {
       {"GET", "projects", list_projects},
       {"GET", "projects/shared", [](Call&) { return json{{"projects", json::array()}}; }},
-      {"POST", "projects", new_project_response, create_project, 201, Permission::kAllProjects},
+      {"POST", "projects", new_project_response, create_project, 201, Permission::kNewProject},
       {"GET", "P", [](Call& call) { return json{{"project", full_project_view(call, false)}}; }},
       {"PATCH", "P", changed_project_response, update_project, 200, Permission::kAllProjects},
       {"DELETE", "P", changed_project_response, delete_project, 200, Permission::kAllProjects},

@@ -1,6 +1,7 @@
 // Restricts what a key that is limited to one project may do with a protected branch. Such a key may list the branch's
 // objects, start its endpoints and, unless the project forbids it, copy it. Everything else needs an owner key, which
-// is neither read-only nor limited to a project.
+// is neither read-only nor limited to a project. A member has the same limits as a project key, and an admin has the
+// rights of an owner key.
 //
 // The functions reject a request with kPermissionDenied. docs/operations/api-keys.md has the rules, and
 // docs/decisions/0025-tenant-boundaries.md has the reasons.

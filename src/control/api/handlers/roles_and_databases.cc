@@ -47,28 +47,6 @@ void check_entry_limit(const auto& entries, const char* what) {
                    "Delete one first.");
 }
 
-// Wakes the primary and submits the changes that `plan` derives from PostgreSQL's current catalog.
-void submit_catalog_changes(Call& call,
-                            const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan) {
-  Status synced = control::wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
-  if (synced) synced = control::sync_catalog(call.cluster, call.primary_of(call.branch()));
-  // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
-  if (!synced && synced.error().code == ErrorCode::kNotFound) synced.error().code = ErrorCode::kUnavailable;
-  or_throw(synced);
-  call.timeout = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
-  call.submit([&](control::Operation& operation, state::Instant) {
-    const control::Endpoint primary = call.primary_of(call.branch());
-    operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
-    operation.holds = {"catalog of " + primary.branch_id};
-    for (control::CatalogChange& change : plan(or_throw(control::load_catalog(call.cluster, primary.timeline)))) {
-      change.id = hex(random_id_bytes());
-      operation.steps.push_back({.kind = control::StepKind::kChangeCatalog,
-                                 .endpoint = primary.name,
-                                 .input = control::encode_change(change)});
-    }
-  });
-}
-
 std::vector<control::CatalogChange> put_role(Call& call, const std::string& name, control::Role role) {
   const std::string old_verifier = role.verifier;
   if (role.can_login)
@@ -225,6 +203,29 @@ json dump_schema(Call& call) {
 }
 
 }  // namespace
+
+void submit_catalog_changes(Call& call,
+                            const std::function<std::vector<control::CatalogChange>(const control::Catalog&)>& plan,
+                            const std::function<void(control::Operation&)>& add_steps) {
+  Status synced = control::wake_endpoint(call.cluster, call.primary_of(call.branch()).name);
+  if (synced) synced = control::sync_catalog(call.cluster, call.primary_of(call.branch()));
+  // Do not pass on kNotFound, which a DELETE would report as nothing to delete.
+  if (!synced && synced.error().code == ErrorCode::kNotFound) synced.error().code = ErrorCode::kUnavailable;
+  or_throw(synced);
+  call.timeout = std::chrono::seconds(30);  // Wait longer, so that the response can carry PostgreSQL's error.
+  call.submit([&](control::Operation& operation, state::Instant) {
+    const control::Endpoint primary = call.primary_of(call.branch());
+    operation.shares = {operation.branch_id = primary.branch_id, operation.endpoint_id = primary.id()};
+    operation.holds = {"catalog of " + primary.branch_id};
+    for (control::CatalogChange& change : plan(or_throw(control::load_catalog(call.cluster, primary.timeline)))) {
+      change.id = hex(random_id_bytes());
+      operation.steps.push_back({.kind = control::StepKind::kChangeCatalog,
+                                 .endpoint = primary.name,
+                                 .input = control::encode_change(change)});
+    }
+    if (add_steps) add_steps(operation);
+  });
+}
 
 std::string read_role_name(const Input& input, const std::string& default_value) {
   const std::string name = input.text(default_value);

@@ -197,12 +197,12 @@ Status publish_all_routes(const state::Cluster& cluster) {
   return {};
 }
 
-Result<Fd> listen_for_wakes(const state::Cluster& cluster) {
+Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name) {
   HELIUM_TRY(make_routes_dir(cluster));
   HELIUM_ASSIGN(const Fd dir, open_file(routes_dir(cluster), O_PATH));
-  HELIUM_ASSIGN(Fd listener, listen_in(dir, wire::kWakeSocket));
-  if (::fchmodat(dir.get(), wire::kWakeSocket, 0666, 0) != 0)
-    return fail_errno("set the permissions of the wake socket", errno);
+  HELIUM_ASSIGN(Fd listener, listen_in(dir, name));
+  if (::fchmodat(dir.get(), name, 0666, 0) != 0)
+    return fail_errno(fmt::format("set the permissions of {}", name), errno);
   return listener;
 }
 

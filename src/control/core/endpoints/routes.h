@@ -25,7 +25,7 @@ Status check_route_is_ready(const state::Cluster& cluster, const std::string& en
 void remove_route(const state::Cluster& cluster, const std::string& id);
 // Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists.
 Status publish_all_routes(const state::Cluster& cluster);
-// Listens on the socket in the routes directory to which the proxy sends wake requests. Needs no lock.
-Result<Fd> listen_for_wakes(const state::Cluster& cluster);
+// Listens on a socket in the routes directory to which the proxy sends requests. Needs no lock.
+Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name);
 
 }  // namespace helium::control

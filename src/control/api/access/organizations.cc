@@ -1,0 +1,204 @@
+// Handlers for organizations, their members and invitations, the list of all users, and the audit log.
+#include "control/api/access/access.h"
+#include "control/api/access/user_view.h"
+#include "control/people/audit_log.h"
+#include "control/people/invitations.h"
+
+namespace helium::api {
+namespace {
+
+json organization_view(const people::Organization& organization) {
+  return {{"id", organization.id},
+          {"name", organization.name},
+          {"handle", organization.id == people::kDefaultOrganization ? "helium" : organization.id},
+          {"plan", "self_hosted"},
+          {"managed_by", "console"},
+          {"created_at", rfc3339(organization.created_at)},
+          {"updated_at", rfc3339(organization.created_at)}};
+}
+
+json list_own_organizations(Call& call) {
+  json views = json::array();
+  for (const people::Organization& each : visible_organizations(call)) views.push_back(organization_view(each));
+  return {{"organizations", views}};
+}
+
+json save_organization(Call& call) {
+  const std::string id = call.path.contains("organization") ? call.path["organization"] : "";
+  const people::Organization saved =
+      or_throw(people::put_organization(call.cluster, id, call.body["name"].required().text()));
+  call.audit_details = {{"organization", saved.id}, {"name", saved.name}};
+  return organization_view(saved);
+}
+
+json delete_organization(Call& call) {
+  or_throw(people::remove_organization(call.cluster, call.path["organization"]));
+  return nullptr;
+}
+
+json member_view(const people::User& user, const std::string& organization) {
+  return {{"id", user.id},
+          {"user_id", user.id},
+          {"org_id", organization},
+          {"role", user.membership_in(organization).value()},
+          {"joined_at", rfc3339(user.created_at)},
+          {"from_sso", user.sso_roles.contains(organization)}};
+}
+
+json list_members(Call& call) {
+  json views = json::array();
+  for (const people::User& user : or_throw(people::list_users(call.cluster))) {
+    if (!user.membership_in(call.path["organization"])) continue;
+    json& view = views.emplace_back(json{{"member", member_view(user, call.path["organization"])},
+                                         {"user", {{"email", user.email}, {"name", user.name}}}});
+    if (user.signed_in_at != 0) view["user"]["last_sign_in_at"] = rfc3339(user.signed_in_at);
+  }
+  return {{"members", views}};
+}
+
+// Gives the member that the path names another role, or removes the member if `role` is nullopt.
+people::User set_member_role(Call& call, std::optional<people::Role> role) {
+  const std::string organization = call.path["organization"];
+  const auto is_admin = [&](const people::User& user) {
+    return user.membership_in(organization) == people::Role::kAdmin;
+  };
+  return or_throw(people::update_user(call.cluster, call.path["member"], [&](people::User& user) -> Status {
+    if (!user.membership_in(organization)) return fail(control::kObjectNotFound, "user not found");
+    if (role) user.roles[organization] = *role;
+    if (!role) user.roles.erase(organization);
+    if (user.membership_in(organization) != role)
+      return fail(control::kNotAllowed, "this user's role comes from a group of the identity provider",
+                  "Change the user's groups there.");
+    HELIUM_ASSIGN(std::vector<people::User> admins, people::list_users(call.cluster));
+    std::erase_if(admins, std::not_fn(is_admin));
+    if (admins.size() == 1 && admins[0].id == user.id && !is_admin(user) && !is_operator(call.key, call.caller))
+      return fail(control::kNotAllowed, "this user is the organization's last admin",
+                  "Make another user an admin first.");
+    call.audit_details = {{"email", user.email}, {"role", role ? people::role_name(*role) : "none"}};
+    return {};
+  }));
+}
+
+json update_member(Call& call) {
+  const people::User user = set_member_role(call, or_throw(people::parse_role(call.body["role"].required().text())));
+  return member_view(user, call.path["organization"]);
+}
+
+json remove_member(Call& call) {
+  set_member_role(call, std::nullopt);
+  return json::object();
+}
+
+json invitation_view(const people::Invitation& invitation) {
+  return {{"id", invitation.id},
+          {"email", invitation.email},
+          {"org_id", invitation.organization},
+          {"role", invitation.role},
+          {"invited_by", invitation.invited_by.empty() ? people::kOperatorUser : invitation.invited_by},
+          {"invited_at", rfc3339(invitation.created_at)},
+          {"expires_at", rfc3339(invitation.expires_at)}};
+}
+
+json invite(Call& call) {
+  std::vector<people::Invitation> invitations;
+  for (const Input& each : call.body["invitations"].required().items(20)) {
+    invitations.push_back({.email = or_throw(people::normalize_email(each["email"].required().text())),
+                           .organization = call.path["organization"],
+                           .role = or_throw(people::parse_role(each["role"].required().text())),
+                           .invited_by = call.key.user});
+  }
+  const std::string& origin = call.caller.console_origin;
+  json views = json::array();
+  for (people::Invitation& invitation : invitations) {
+    const std::string secret = or_throw(people::create_invitation(call.cluster, invitation));
+    call.audit_details["invited " + invitation.email] = people::role_name(invitation.role);
+    views.emplace_back(invitation_view(invitation))["link"] =
+        (origin.empty() ? people::console_url(call.cluster.config) : origin) + "/invitation#token=" + secret;
+  }
+  return {{"invitations", views}};
+}
+
+json list_open_invitations(Call& call) {
+  json views = json::array();
+  for (const people::Invitation& each : or_throw(people::list_invitations(call.cluster))) {
+    if (each.organization == call.path["organization"]) views.push_back(invitation_view(each));
+  }
+  return {{"invitations", views}};
+}
+
+json withdraw_invitation(Call& call) {
+  for (const people::Invitation& each : or_throw(people::list_invitations(call.cluster))) {
+    if (each.organization != call.path["organization"] || each.id != call.path["invitation"]) continue;
+    or_throw(people::remove_invitation(call.cluster, each.id));
+    call.audit_details["email"] = each.email;
+    return nullptr;
+  }
+  reject_request(control::kObjectNotFound, "invitation not found");
+}
+
+json list_all_users(Call& call) {
+  const std::vector<people::Organization> organizations = or_throw(people::list_organizations(call.cluster));
+  json views = json::array();
+  for (const people::User& user : or_throw(people::list_users(call.cluster)))
+    views.push_back(user_view(user, organizations));
+  return {{"users", views}};
+}
+
+json delete_user(Call& call) {
+  call.audit_details["email"] = or_throw(people::load_user(call.cluster, call.path["user"])).email;
+  or_throw(people::remove_user(call.cluster, call.path["user"]));
+  return nullptr;
+}
+
+json audit_entry_view(const people::AuditEntry& entry) {
+  json view{{"id", entry.id},          {"time", rfc3339(entry.time)}, {"kind", entry.kind},
+            {"action", entry.action},  {"address", entry.address},    {"actor", {{"name", entry.actor}}},
+            {"details", entry.details}};
+  if (!entry.user.empty()) view["actor"]["user_id"] = entry.user;
+  if (entry.key != 0) view["actor"]["key_id"] = entry.key;
+  if (!entry.project.empty()) view["project_id"] = entry.project;
+  if (entry.organizations.size() == 1) view["org_id"] = *entry.organizations.begin();
+  return view;
+}
+
+json list_audit_entries(Call& call) {
+  constexpr int64_t kCursorMax = int64_t{1} << 53;
+  const std::string project = call.query["project_id"].text(), kind = call.query["kind"].text();
+  const auto matches = [&](const people::AuditEntry& entry) {
+    return (!call.path.contains("organization") || entry.organizations.contains(call.path["organization"])) &&
+           (project.empty() || entry.project == project) && (kind.empty() || entry.kind == kind);
+  };
+  const Input cursor = call.query["cursor"];
+  const people::AuditPage page = or_throw(
+      people::read_audit_log(call.cluster, cursor.text().empty() ? kCursorMax : cursor.integer(0, kCursorMax, 0),
+                             call.query["limit"].integer(1, 1000, 100), matches));
+  json response{{"entries", json::array()}, {"pagination", json::object()}};
+  for (const people::AuditEntry& entry : page.entries) response["entries"].push_back(audit_entry_view(entry));
+  if (page.next_below != 0) response["pagination"]["cursor"] = std::to_string(page.next_below);
+  return response;
+}
+
+}  // namespace
+
+Routes organization_routes() {
+  return {
+      {"GET", "users/me/organizations", list_own_organizations},
+      {"POST", "organizations", save_organization, nullptr, 201, Permission::kOperator},
+      {"GET", "organizations/:organization", [](Call& call) { return organization_view(path_organization(call)); }},
+      {"PATCH", "organizations/:organization", save_organization, nullptr, 200, Permission::kPeople},
+      {"DELETE", "organizations/:organization", delete_organization, nullptr, 204, Permission::kOperator},
+      {"GET", "organizations/:organization/members", list_members, nullptr, 200, Permission::kAccount},
+      {"PATCH", "organizations/:organization/members/:member", update_member, nullptr, 200, Permission::kPeople},
+      {"DELETE", "organizations/:organization/members/:member", remove_member, nullptr, 200, Permission::kPeople},
+      {"GET", "organizations/:organization/invitations", list_open_invitations, nullptr, 200, Permission::kPeople},
+      {"POST", "organizations/:organization/invitations", invite, nullptr, 200, Permission::kPeople},
+      {"DELETE", "organizations/:organization/invitations/:invitation", withdraw_invitation, nullptr, 204,
+       Permission::kPeople},
+      {"GET", "organizations/:organization/audit_log", list_audit_entries, nullptr, 200, Permission::kPeople},
+      {"GET", "audit_log", list_audit_entries, nullptr, 200, Permission::kOperator},
+      {"GET", "users", list_all_users, nullptr, 200, Permission::kOperator},
+      {"DELETE", "users/:user", delete_user, nullptr, 204, Permission::kOperator},
+  };
+}
+
+}  // namespace helium::api

@@ -1,0 +1,193 @@
+// Handlers for signing in to the console, and for the account of the signed-in user.
+#include "control/api/access/access.h"
+#include "control/api/access/audit.h"
+#include "control/api/access/user_view.h"
+#include "control/people/attempt_limiter.h"
+#include "control/people/invitations.h"
+#include "control/people/passwords.h"
+#include "control/people/records.h"
+#include "control/people/sso.h"
+#include "control/state/names.h"
+
+namespace helium::api {
+namespace {
+
+people::AttemptLimiter password_attempts_by_address(30), password_attempts_by_account(10), sso_attempts_by_address(60);
+
+[[noreturn]] void reject_too_many_attempts() {
+  reject_request(control::kTooManyRequests, "there were too many failed sign-ins", "Try again in 15 minutes.");
+}
+
+// Throws unless `password` is that of `user`. It behaves the same for a wrong password and for a missing user.
+void check_user_password(Call& call, const std::string& email, const std::optional<people::User>& user,
+                         const std::string& password, ErrorCode code = control::kUnauthenticated) {
+  if (!password_attempts_by_address.begin(call.request.peer) || !password_attempts_by_account.begin(email))
+    reject_too_many_attempts();
+  const Result<bool> matches = people::matches_password(user ? user->password_hash : "", password);
+  if (matches == false) {
+    // Only a known address is recorded, because people sometimes type their password into the wrong field.
+    if (user) call.caller.user = user;
+    reject_request(code, "the email address or the password is wrong");
+  }
+  password_attempts_by_address.succeed(call.request.peer);
+  password_attempts_by_account.succeed(email);
+  or_throw(matches);
+}
+
+bool needs_current_password(const Call& call) {
+  return state::unix_millis() >= call.caller.session->resets_password_until;
+}
+
+json own_user_view(Call& call) {
+  json view = user_view(*call.caller.user, or_throw(people::list_organizations(call.cluster)));
+  view["needs_current_password"] = !call.caller.user->password_hash.empty() && needs_current_password(call);
+  return view;
+}
+
+json begin_console_session(Call& call, const people::User& user, people::SignInMethod method, const char* method_name) {
+  people::Session& session = call.caller.session.emplace();
+  const people::SessionSecrets secrets = or_throw(people::start_session(call.cluster, user, method, session));
+  call.caller.user = user;
+  call.audit_details["method"] = method_name;
+  (void)people::append_audit_entry(call.cluster, audit_entry(call, "sign_in"));
+  set_cookie(call, "session", secrets.cookie, (session.expires_at - state::unix_millis()) / 1000);
+  return {{"token", secrets.token}, {"user", own_user_view(call)}};
+}
+
+json console_config(Call& call) {
+  const Result<people::SsoSettings> sso = people::load_sso_settings(call.cluster);
+  return {{"sso", sso && !sso->issuer.empty() ? json{{"label", sso->label}} : json()}, {"version", HELIUM_VERSION}};
+}
+
+json sign_in(Call& call) {
+  if (const Input link = call.body["link"]) {
+    const people::User user = or_throw(people::redeem_sign_in_link(call.cluster, link.text()));
+    return begin_console_session(call, user, people::SignInMethod::kLink, "link");
+  }
+  const std::string email = or_throw(people::normalize_email(call.body["email"].required().text()));
+  const std::optional<people::User> user = or_throw(people::find_password_user(call.cluster, email));
+  check_user_password(call, email, user, call.body["password"].required().text());
+  return begin_console_session(call, *user, people::SignInMethod::kPassword, "password");
+}
+
+json sign_out(Call& call) {
+  or_throw(people::end_session(call.cluster, call.caller.session->id));
+  set_cookie(call, "session", "", 0);
+  return nullptr;
+}
+
+people::SsoSettings enabled_sso_settings(const Call& call) {
+  people::SsoSettings settings = or_throw(people::load_sso_settings(call.cluster));
+  if (settings.issuer.empty()) reject_request(control::kNotAllowed, "single sign-on is not set up on this server");
+  if (!sso_attempts_by_address.begin(call.request.peer)) reject_too_many_attempts();
+  return settings;
+}
+
+json start_sso(Call& call) {
+  const std::string secret = people::random_secret();
+  const people::OidcClient client = enabled_sso_settings(call).client(call.caller.console_origin);
+  const std::string url = or_throw(people::authorization_url(client, secret));
+  set_cookie(call, "sso", secret, 600);
+  return {{"url", url}};
+}
+
+json finish_sso(Call& call) {
+  const people::SsoSettings settings = enabled_sso_settings(call);
+  const json claims = or_throw(people::finish_authorization(
+      settings.client(call.caller.console_origin), read_cookie(call.cluster, call.cookies, "sso"),
+      {call.body["code"].required().text(), call.body["state"].required().text()}, settings.groups_claim));
+  call.audit_details["subject"] = claims.at("sub").get<std::string>();
+  const people::User user = or_throw(people::admit_sso_user(call.cluster, claims));
+  for (int request = 0; request < 2; ++request) sso_attempts_by_address.succeed(call.request.peer);  // start and finish
+  return begin_console_session(call, user, people::SignInMethod::kSso, "sso");
+}
+
+people::Invitation requested_invitation(Call& call) {
+  const people::Invitation invitation =
+      or_throw(people::find_invitation(call.cluster, call.body["token"].required().text()));
+  call.audit_details = {{"invitation", invitation.id},
+                        {"organization", invitation.organization},
+                        {"role", people::role_name(invitation.role)}};
+  return invitation;
+}
+
+json show_invitation(Call& call) {
+  const people::Invitation invitation = requested_invitation(call);
+  const people::Organization organization = or_throw(people::find_organization(call.cluster, invitation.organization));
+  return {{"email", invitation.email},
+          {"role", invitation.role},
+          {"organization", {{"id", organization.id}, {"name", organization.name}}},
+          {"has_account", or_throw(people::find_password_user(call.cluster, invitation.email)).has_value()}};
+}
+
+std::string read_user_name(const Input& input, const std::string& default_value) {
+  const std::string name = input.text().empty() ? default_value : input.text();
+  or_throw(control::make_public(state::check_label("user", name)));
+  return name;
+}
+
+json accept_and_sign_in(Call& call) {
+  const people::Invitation invitation = requested_invitation(call);
+  const std::string password = call.body["password"].required().text();
+  const std::optional<people::User> existing = or_throw(people::find_password_user(call.cluster, invitation.email));
+  people::User user = existing.value_or(people::new_user(invitation.email, ""));
+  if (existing) {
+    check_user_password(call, invitation.email, existing, password);
+  } else {
+    user.name = read_user_name(call.body["name"], invitation.email.substr(0, invitation.email.find('@')));
+    user.password_hash = or_throw(people::hash_password(password));
+  }
+  const std::string checked_hash = user.password_hash;
+  user = or_throw(people::accept_invitation(call.cluster, call.body["token"].text(), user, !existing));
+  user.password_hash = checked_hash;  // start_session() compares it with the stored one.
+  return begin_console_session(call, user, people::SignInMethod::kPassword, "invitation");
+}
+
+json accept_as_current_user(Call& call) {
+  requested_invitation(call);
+  call.caller.user =
+      or_throw(people::accept_invitation(call.cluster, call.body["token"].text(), *call.caller.user, false));
+  return own_user_view(call);
+}
+
+json update_own_user(Call& call) {
+  const people::User user = *call.caller.user;
+  const std::string name = read_user_name(call.body["name"], user.name);
+  std::string hash;
+  if (const Input password = call.body["password"]) {
+    if (user.is_sso() || user.email.empty())
+      reject_request(control::kNotAllowed, "this account does not sign in with a password");
+    if (needs_current_password(call))
+      check_user_password(call, user.email, user, call.body["current_password"].required().text(),
+                          control::kPermissionDenied);
+    hash = or_throw(people::hash_password(password.text()));
+    call.audit_details["password"] = "changed";
+  }
+  call.caller.user = or_throw(people::update_user(call.cluster, user.id, [&](people::User& stored) -> Status {
+    stored.name = name;
+    if (hash.empty()) return {};
+    stored.password_hash = hash;
+    HELIUM_ASSIGN(const auto removals, people::session_removals(call.cluster, user.id, call.caller.session->id));
+    return call.cluster.state().put(removals);
+  }));
+  return own_user_view(call);
+}
+
+}  // namespace
+
+Routes sign_in_routes() {
+  return {
+      {"GET", "console/config", console_config, nullptr, 200, Permission::kPublic},
+      {"POST", "console/sign_in", sign_in, nullptr, 200, Permission::kPublic},
+      {"POST", "console/sso/start", start_sso, nullptr, 200, Permission::kPublic},
+      {"POST", "console/sso/finish", finish_sso, nullptr, 200, Permission::kPublic},
+      {"POST", "console/invitation", show_invitation, nullptr, 200, Permission::kPublic},
+      {"POST", "console/invitation/accept", accept_and_sign_in, nullptr, 200, Permission::kPublic},
+      {"GET", "console/me", own_user_view, nullptr, 200, Permission::kSession},
+      {"POST", "console/sign_out", sign_out, nullptr, 204, Permission::kSession},
+      {"PATCH", "users/me", update_own_user, nullptr, 200, Permission::kSession},
+      {"POST", "users/me/invitations", accept_as_current_user, nullptr, 200, Permission::kSession},
+  };
+}
+
+}  // namespace helium::api

@@ -1,0 +1,107 @@
+// The handler for the operator's page, and the upload of the audit log.
+#include "common/base/log.h"
+#include "common/object_store/marker.h"
+#include "common/object_store/open_store.h"
+#include "control/api/console/background.h"
+#include "control/api/views.h"
+#include "control/clients/health_check.h"
+#include "control/clients/recovery_point.h"
+#include "control/core/operations/operation_store.h"
+#include "control/node/front.h"
+#include "control/people/audit_log.h"
+
+namespace helium::api {
+namespace {
+
+json daemon_views(const state::Cluster& cluster, const clients::StorageHealth& health) {
+  std::map<std::string, bool> responds;
+  for (const auto& [id, is_up] : health.safekeepers_up) responds[fmt::format("safekeeper {}", id)] = is_up;
+  for (const auto& [id, is_up] : health.pageservers_up)
+    responds[health.pageservers_up.size() == 1 ? "pageserver" : fmt::format("pageserver {}", id)] = is_up;
+  json views = json::array();
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) {
+    const bool is_up =
+        responds.contains(daemon.name) ? responds.at(daemon.name) : node::find_daemon(daemon).has_value();
+    views.push_back({{"name", daemon.name}, {"is_up", is_up}, {"address", to_string(daemon.status)}});
+  }
+  return views;
+}
+
+json redundancy_view(const clients::StorageHealth& health) {
+  constexpr size_t kFindingsMax = 200;
+  json findings = json::array();
+  for (const clients::BranchHealth& branch : health.branches) {
+    for (const clients::HealthFinding& finding : branch.health.findings) {
+      if (findings.size() == kFindingsMax) break;
+      findings.push_back({{"project_id", to_string(branch.id.tenant)},
+                          {"branch_id", branch.branch_id},
+                          {"branch_name", branch.branch_name},
+                          {"wal_copies", branch.health.wal_copies},
+                          {"kind", clients::to_string(finding.kind)},
+                          {"is_problem", finding.is_problem},
+                          {"text", finding.text}});
+    }
+  }
+  return {{"target_copies", clients::kTargetWalCopies},
+          {"branches", health.branches.size()},
+          {"branches_with_wal", std::ranges::count(health.branches, true, &clients::BranchHealth::has_wal)},
+          {"findings", findings}};
+}
+
+json recovery_point_view(const state::Cluster& cluster) {
+  const std::optional<std::chrono::milliseconds> wal_lag = clients::fetch_recovery_point(cluster).lag;
+  return {{"has_object_store", cluster.object_store().has_value()},
+          {"wal_lag_seconds", wal_lag ? json(std::chrono::duration<double>(*wal_lag).count()) : json()},
+          {"state_lag_seconds", nullptr}};
+}
+
+// Returns up to 50 operations of all projects: the open ones, and then the newest.
+json cluster_operation_views(const state::Cluster& cluster) {
+  std::vector<control::Operation> operations;
+  for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    for (const control::Operation& open : or_throw(control::open_operations(cluster, tenant.id)))
+      operations.push_back(open);
+    for (const state::Document& each :
+         or_throw(cluster.state().list(control::kOperationKind, to_string(tenant.id), 10))) {
+      if (control::Operation recent = or_throw(control::decode_operation(each.body)); !recent.is_open())
+        operations.push_back(std::move(recent));
+    }
+  }
+  std::ranges::sort(operations, std::greater(),
+                    [](const auto& each) { return std::pair(each.is_open(), each.created_at); });
+  operations.resize(std::min<size_t>(operations.size(), 50));
+  json views = json::array();
+  for (const control::Operation& each : operations) views.push_back(operation_view(each));
+  return views;
+}
+
+json describe_cluster(Call& call) {
+  const clients::StorageHealth health = clients::check_storage_health(call.cluster.config);
+  return {{"id", call.cluster.config.cluster_id},
+          {"version", HELIUM_VERSION},
+          {"daemons", daemon_views(call.cluster, health)},
+          {"redundancy", redundancy_view(health)},
+          {"recovery_point", recovery_point_view(call.cluster)},
+          {"operations", cluster_operation_views(call.cluster)}};
+}
+
+}  // namespace
+
+void upload_audit_log(const state::Cluster& cluster) {
+  const Status uploaded = people::archive_audit_log(cluster, [&]() -> Result<std::shared_ptr<ObjectStore>> {
+    const std::optional<StoreLocation> location = cluster.object_store();
+    if (!location) return nullptr;
+    HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store(*location));
+    return fenced_store(store, std::make_shared<Marker>(store, Marker::options_for(cluster.identity(), *location)));
+  });
+  // This is not a warning, because the storage daemons already warn of an object store that does not work.
+  if (!uploaded) log::info("could not upload the audit log, retrying later", {{"error", uploaded.error()}});
+}
+
+Routes cluster_routes() {
+  return {
+      {"GET", "cluster", describe_cluster, nullptr, 200, Permission::kOperator},
+  };
+}
+
+}  // namespace helium::api

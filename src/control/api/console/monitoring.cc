@@ -1,0 +1,159 @@
+// Handlers for the charts, sessions and slow queries of an endpoint. They query PostgreSQL through the agent's own
+// session, which does not count as activity, and they never start an endpoint.
+#include "common/base/quantity.h"
+#include "common/base/threads/mutex.h"
+#include "common/http/client.h"
+#include "control/api/console/background.h"
+#include "control/api/console/time_series.h"
+#include "control/api/views.h"
+#include "control/clients/pageserver_call.h"
+#include "control/core/operations/effects.h"
+
+namespace helium::api {
+namespace {
+
+constexpr std::chrono::seconds kStatisticsTimeout{3};
+constexpr int64_t kSampleSpacingSeconds = 5;
+
+// Returns the agent's response, or nullopt if the endpoint is not running.
+Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, const control::Endpoint& endpoint,
+                                             const std::string& topic) {
+  const auto is_running = [&] { return control::compute_state(cluster, endpoint) == control::ComputeState::kRunning; };
+  if (!is_running()) return std::nullopt;
+  const Result<std::string> text =
+      http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/statistics/" + topic, "", kStatisticsTimeout));
+  if (!text && !is_running()) return std::nullopt;
+  if (!text) return fail(text.error());
+  // Names and queries use the encoding of their database, so replace bytes that are not valid UTF-8.
+  json body = json::parse(json::parse(control::json_text(*text)).get<std::string>(), nullptr, false);
+  if (!body.is_object()) return fail(ErrorCode::kCorrupt, "the endpoint's statistics are malformed");
+  return std::optional<json>(std::in_place, std::move(body));
+}
+
+class EndpointSampler {
+ public:
+  // Takes a sample, unless the endpoint is not running or has just been sampled.
+  void sample(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+    const int64_t now = state::unix_millis() / 1000;
+    const EndpointSample last = last_sample(endpoint.id());
+    if (now - last.time < kSampleSpacingSeconds) return;
+    const std::optional<json> counters = fetch_statistics(cluster, endpoint, "counters").value_or(std::nullopt);
+    if (!counters) return;
+    const auto number = [&](const char* name) -> std::optional<double> {
+      if (!counters->contains(name) || !counters->at(name).is_number()) return std::nullopt;
+      return counters->at(name).get<double>();
+    };
+    const auto count = [&](const char* name) { return number(name).value_or(0); };
+    EndpointSample sample{.time = now,
+                          .started_at = static_cast<int64_t>(std::clamp(count("started_at"), 0.0, 1e15)),
+                          .connections = count("connections"),
+                          .active_connections = count("active_connections"),
+                          .lag_bytes = number("lag_bytes"),
+                          .logical_bytes = last.logical_bytes,
+                          .commits = count("commits"),
+                          .rollbacks = count("rollbacks"),
+                          .rows_written = count("rows_written"),
+                          .buffer_hits = count("buffer_hits"),
+                          .buffer_misses = count("buffer_misses"),
+                          .cache_hits = count("cache_hits"),
+                          .cache_misses = count("cache_misses")};
+    if (now / 60 != last.time / 60) {  // The pageserver lists all relations for this, so request it once a minute.
+      const auto size = clients::call_pageserver(cluster.config, "GET",
+                                                 clients::timeline_path({endpoint.tenant, endpoint.timeline}) + "/size",
+                                                 nullptr, kStatisticsTimeout);
+      if (size) sample.logical_bytes = static_cast<double>(clients::number_field(*size, "logical_bytes"));
+    }
+    const MutexLock lock(mutex_);
+    series_[endpoint.id()].add(sample);
+  }
+  void remove_old_series() {
+    const int64_t oldest = state::unix_millis() / 1000 - TimeSeries::kRetentionSeconds;
+    const MutexLock lock(mutex_);
+    std::erase_if(series_, [&](const auto& each) { return each.second.samples().back().time < oldest; });
+  }
+  TimeSeries series_of(const std::string& id) {
+    const MutexLock lock(mutex_);
+    return series_.contains(id) ? series_.at(id) : TimeSeries();
+  }
+
+ private:
+  EndpointSample last_sample(const std::string& id) {
+    const MutexLock lock(mutex_);
+    return series_.contains(id) ? series_.at(id).samples().back() : EndpointSample();
+  }
+
+  Mutex mutex_;
+  std::map<std::string, TimeSeries> series_ GUARDED_BY(mutex_);  // By endpoint id. None is empty.
+} endpoint_sampler;
+
+json endpoint_metrics(Call& call) {
+  const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+  const std::string since = call.query["since"].text("1h");
+  const Result<uint64_t> seconds = parse_duration(since.ends_with('m') ? since + "in" : since);
+  if (!seconds || *seconds > TimeSeries::kRetentionSeconds)
+    call.query["since"].reject("must be a duration of at most 24 hours, such as 30m or 6h");
+  endpoint_sampler.sample(call.cluster, endpoint);
+  json view =
+      endpoint_sampler.series_of(endpoint.id()).view(state::unix_millis() / 1000 - static_cast<int64_t>(*seconds));
+  view["interval_seconds"] = kSampleInterval.count();
+  return view;
+}
+
+// Returns the agent's lists for `topic`. `empty` has the same fields, for an endpoint that is not running.
+json statistics_response(Call& call, const std::string& topic, json empty) {
+  const std::optional<json> found =
+      or_throw(fetch_statistics(call.cluster, call.endpoint(call.path["endpoint"]), topic));
+  empty["state"] = found ? "ok" : "asleep";
+  if (found) empty.update(*found);
+  return empty;
+}
+
+json list_sessions(Call& call) {
+  return statistics_response(call, "sessions", {{"sessions", json::array()}, {"locks", json::array()}});
+}
+
+json list_slow_queries(Call& call) { return statistics_response(call, "queries", {{"queries", json::array()}}); }
+
+void enable_slow_queries(Call& call) {
+  call.branch(call.path["branch"] = call.endpoint(call.path["endpoint"]).branch_id);
+  submit_catalog_changes(
+      call, [](const control::Catalog&) { return std::vector<control::CatalogChange>{{"create_pg_stat_statements"}}; },
+      [&](control::Operation& operation) {
+        control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+        std::string& libraries = endpoint.settings["shared_preload_libraries"];
+        if (!libraries.contains("pg_stat_statements"))
+          libraries += libraries.empty() ? "pg_stat_statements" : ",pg_stat_statements";
+        operation.shares.erase(endpoint.id());
+        operation.holds.insert(operation.endpoint_id = endpoint.id());
+        operation.steps.push_back(control::put_endpoint_step(endpoint));
+        for (const control::StepKind kind : {control::StepKind::kSuspend, control::StepKind::kStart})
+          operation.steps.push_back({.kind = kind, .endpoint = endpoint.name});
+      });
+}
+
+json enabled_slow_queries_response(Call& call) {
+  return {{"operations", json::array({operation_view(call.operation)})}};
+}
+
+}  // namespace
+
+void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running) {
+  if (!people::has_users(cluster)) return;
+  for (const control::Endpoint& endpoint : running.list(cluster)) {
+    if (!endpoint.is_point_in_time) endpoint_sampler.sample(cluster, endpoint);
+  }
+  endpoint_sampler.remove_old_series();
+}
+
+// Sessions and slow queries need the permission to read passwords, because the text of a query can contain any data.
+Routes monitoring_routes() {
+  return {
+      {"GET", "P/endpoints/:endpoint/metrics", endpoint_metrics},
+      {"GET", "P/endpoints/:endpoint/sessions", list_sessions, nullptr, 200, Permission::kPasswords},
+      {"GET", "P/endpoints/:endpoint/slow_queries", list_slow_queries, nullptr, 200, Permission::kPasswords},
+      {"POST", "P/endpoints/:endpoint/slow_queries/enable", enabled_slow_queries_response, enable_slow_queries, 200,
+       Permission::kAllProjects},
+  };
+}
+
+}  // namespace helium::api

@@ -1,0 +1,180 @@
+// Handlers with which the console opens SQL sessions without a password in the browser.
+#include "control/api/console/sql_access.h"
+
+#include "control/api/access/access.h"
+#include "control/api/access/audit.h"
+#include "control/api/handlers/protection.h"
+#include "control/api/views.h"
+#include "control/clients/branch_point.h"
+#include "control/core/catalog/password_encryption.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/storage_errors.h"
+#include "control/node/front.h"
+#include "control/people/sql_tickets.h"
+
+namespace helium::api {
+namespace {
+
+constexpr const char* kEditorRole = "editor";
+
+people::SqlTickets issued_tickets;
+
+bool must_only_read(Call& call) { return call.branch().branch.is_protected && !is_project_admin(call); }
+
+control::Catalog known_catalog(Call& call) {
+  return or_throw(control::observe_catalog(call.cluster, {call.project().id, call.branch().id}));
+}
+
+json connection_parts(Call& call) {
+  const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
+  const control::Endpoint* primary = control::primary_among(endpoints, call.branch().id);
+  if (primary == nullptr) return nullptr;
+  json parts = connection_view(call, *primary, "", "", "")["connection_parameters"];
+  for (const char* name : {"database", "role", "password"}) parts.erase(name);
+  parts["endpoint_id"] = primary->id();
+  const state::ProxyConfig& proxy = call.cluster.config.proxy;
+  if (proxy.domain.ends_with("localhost")) parts["hostaddr"] = node::local_address(proxy.listen).host;
+  return parts;
+}
+
+json describe_sql_access(Call& call) {
+  const control::Catalog catalog = known_catalog(call);
+  const bool is_viewer =
+      call.key.is_read_only ||
+      role_in(call.key, call.caller, people::organization_of(call.project().project)) == people::Role::kViewer;
+  json view{{"access", is_viewer              ? "none"
+                       : must_only_read(call) ? "read_only"
+                                              : "read_write"},
+            {"roles", json::array()},
+            {"databases", json::array()},
+            {"default_role", nullptr},
+            {"default_database", "postgres"},
+            {"can_create_editor_role", !is_viewer && is_operator(call.key, call.caller)},
+            {"connection", connection_parts(call)}};
+  // The defaults are the oldest database, and its owner or else a role whose password is stored.
+  const auto oldest = std::ranges::min_element(catalog.databases, {}, [](const auto& each) { return each.second.oid; });
+  if (oldest != catalog.databases.end()) view["default_database"] = oldest->first;
+  int best_rank = -1;
+  for (const auto& [name, role] : catalog.roles) {
+    if (!role.can_login || role.verifier.empty()) continue;
+    view["roles"].push_back({{"name", name}, {"has_stored_password", !role.sealed_password.empty()}});
+    const int rank =
+        2 * (oldest != catalog.databases.end() && oldest->second.owner == name) + !role.sealed_password.empty();
+    if (rank > best_rank) view["default_role"] = name;
+    best_rank = std::max(best_rank, rank);
+  }
+  for (const auto& [name, database] : catalog.databases)
+    view["databases"].push_back({{"name", name}, {"owner_name", database.owner}});
+  view["databases"].push_back({{"name", "postgres"}, {"owner_name", "cloud_admin"}});
+  return view;
+}
+
+// Chooses the compute of a ticket, and returns true if it is read-only. A caller who may only read always gets such a
+// compute, because a client can leave a READ ONLY transaction.
+bool choose_compute(Call& call, people::SqlLogin& login) {
+  const Input endpoint_id = call.body["endpoint_id"], lsn = call.body["lsn"], time = call.body["timestamp"];
+  const state::TimelineConfig& branch = call.branch();
+  if (lsn && time) lsn.reject("cannot be combined with a timestamp");
+  if (lsn && !parse_lsn(lsn.text())) lsn.reject("must be an LSN such as 0/16F9A00");
+  time.time();  // Rejects a value that is not RFC 3339.
+  login.id = branch.branch.id;
+  login.lsn = lsn.text();
+  login.timestamp = time.text();
+  if (lsn || time) return true;
+
+  const control::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
+  if (requested.branch_id != branch.branch.id) endpoint_id.reject("names an endpoint of another branch");
+  if (!requested.is_primary() || !must_only_read(call)) {
+    login.id = requested.id();
+    return !requested.is_primary();
+  }
+  for (const control::Endpoint& each : call.endpoints_of(branch)) {
+    if (each.mode != EndpointMode::kStandby || each.api_settings.is_disabled) continue;
+    login.id = each.id();
+    return true;
+  }
+  const Result<clients::BranchPoint> now =
+      clients::choose_branch_point(call.cluster.config, call.project().id, branch, {});
+  if (!now) throw control::branch_point_error(call.cluster.config, call.project().id, now.error());
+  login.lsn = to_string(now->lsn);
+  return true;
+}
+
+std::string stored_password(Call& call, const std::string& name) {
+  const control::Catalog catalog = known_catalog(call);
+  if (!catalog.roles.contains(name) || catalog.roles.at(name).sealed_password.empty())
+    reject_request(control::kPasswordNotStored, fmt::format("the password of role '{}' is not stored", name),
+                   "Send the password with the request.");
+  return or_throw(
+      control::decrypt_password(call.cluster, call.project().id, name, catalog.roles.at(name).sealed_password));
+}
+
+json issue_sql_ticket(Call& call) {
+  people::SqlLogin login{.role = read_role_name(call.body["role_name"].required()),
+                         .database = call.body["database_name"].required().text(),
+                         .password = call.body["password"].text()};
+  // Reading a protected branch gives the same data as copying it.
+  check_may_copy(call, call.branch(), call.branch().start_lsn);
+  if (login.database.size() > 63) call.body["database_name"].reject("must not be longer than 63 bytes");
+  if (login.password.size() > 1024) call.body["password"].reject("must not be longer than 1024 bytes");
+  if (login.password.empty()) login.password = stored_password(call, login.role);
+  const bool is_read_only = choose_compute(call, login);
+
+  json response{{"read_only", is_read_only},
+                {"expires_at", rfc3339(state::unix_millis() + 1000 * people::SqlTickets::kLifetime.count())}};
+  call.audit_details = {
+      {"role", login.role}, {"database", login.database}, {"read_only", is_read_only ? "true" : "false"}};
+  for (const auto& [name, value] : {std::pair("endpoint_id", login.id.starts_with("br-") ? "" : login.id),
+                                    {"lsn", login.lsn},
+                                    {"timestamp", login.timestamp}}) {
+    if (!value.empty()) response[name] = call.audit_details[name] = value;
+  }
+  (void)people::append_audit_entry(call.cluster, audit_entry(call, "sql_ticket"));
+  response["ticket"] = issued_tickets.issue(std::move(login));
+  return response;
+}
+
+// A project that the command line created has only the superuser cloud_admin, which the proxy refuses. This gives it an
+// ordinary role for the editor.
+void create_editor_role(Call& call) {
+  const std::string database = call.body["database_name"].text("postgres");
+  submit_catalog_changes(call, [&](const control::Catalog& catalog) {
+    if (database != "postgres" && !catalog.databases.contains(database))
+      reject_request(control::kObjectNotFound, fmt::format("database '{}' not found", database));
+    std::vector<control::CatalogChange> changes;
+    if (!catalog.roles.contains(kEditorRole)) {
+      control::Role role{.created_at = state::unix_millis()};
+      call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), kEditorRole, role));
+      changes.push_back({.op = "put_role", .name = kEditorRole, .role = role});
+    } else if (catalog.roles.at(kEditorRole).sealed_password.empty()) {
+      reject_request(control::kObjectConflict, "a role named 'editor' already exists, and its password is not stored",
+                     "Rename the role, or reset its password.");
+    }
+    changes.push_back({.op = "grant_tables", .name = database, .owner = kEditorRole});
+    return changes;
+  });
+}
+
+json editor_role_response(Call& call) {
+  control::Catalog catalog = or_throw(control::load_catalog(call.cluster, call.branch().id));
+  return with_operation(call, "role", role_view(call.branch(), kEditorRole, catalog.roles[kEditorRole]));
+}
+
+}  // namespace
+
+json redeem_sql_ticket(const Input& request) {
+  const std::optional<people::SqlLogin> login = issued_tickets.redeem(request["ticket"].text());
+  if (!login) reject_request(control::kObjectNotFound, "the ticket is unknown, was already used or has expired");
+  return {{"id", login->id},     {"lsn", login->lsn},           {"timestamp", login->timestamp},
+          {"role", login->role}, {"database", login->database}, {"password", login->password}};
+}
+
+Routes sql_access_routes() {
+  return {
+      {"GET", "B/sql_access", describe_sql_access},
+      {"POST", "B/sql_tickets", issue_sql_ticket, nullptr, 201, Permission::kAnyWriter},
+      {"POST", "B/editor_role", editor_role_response, create_editor_role, 201, Permission::kOperator},
+  };
+}
+
+}  // namespace helium::api

@@ -1,0 +1,74 @@
+// Handlers for the write history and the size of branches. They send requests only to the pageserver.
+#include "control/api/views.h"
+#include "control/clients/pageserver_call.h"
+
+namespace helium::api {
+namespace {
+
+json branch_history(Call& call) {
+  const state::UnixMillis now = state::unix_millis();
+  const state::UnixMillis from = call.query["from"].time(), to = std::min(call.query["to"].time(now), now);
+  if (from >= to) call.query["from"].reject("must be in the past, and before the end of the range");
+  const std::string path = fmt::format("{}/write_history?from_ms={}&to_ms={}&buckets={}",
+                                       clients::timeline_path({call.project().id, call.branch().id}), from, to,
+                                       call.query["buckets"].integer(1, 240, 120));
+  if (call.branch().creation) reject_request(control::kObjectLocked, "the branch is being created", "Try again later.");
+  const json history =
+      or_throw(clients::call_pageserver(call.cluster.config, "GET", path, nullptr, std::chrono::seconds(20)));
+  json view{{"now", rfc3339(now)},
+            {"retained_from", rfc3339(history.at("retained_from_ms").get<int64_t>())},
+            {"from", rfc3339(history.at("buckets").at(0).at("time_ms").get<int64_t>())},
+            {"to", rfc3339(to)},
+            {"oldest_lsn", history.at("oldest_lsn")},
+            {"last_lsn", history.at("last_lsn")}};
+  for (const json& bucket : history.at("buckets")) {
+    view["buckets"].push_back({{"time", rfc3339(bucket.at("time_ms").get<int64_t>())},
+                               {"lsn", bucket.at("lsn")},
+                               {"wal_bytes", bucket.at("wal_bytes")}});
+  }
+  return view;
+}
+
+json project_storage(Call& call) {
+  const size_t limit = call.query["limit"].integer(1, 100, 50);
+  const state::TenantConfig& tenant = call.project();
+  std::map<std::string, const state::TimelineConfig*> sorted;  // By cursor, which begins with the creation time.
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (!each.creation) sorted[fmt::format("{:015}-{}", each.branch.created_at, each.branch.id)] = &each;
+  }
+  json response{{"branches", json::array()}, {"pagination", json::object()}};
+  bool is_reachable = true;
+  auto it = sorted.upper_bound(call.query["cursor"].text());
+  for (; it != sorted.end() && response["branches"].size() < limit; ++it) {
+    const state::Branch& branch = it->second->branch;
+    json size = json::object();
+    if (is_reachable) {
+      const Result<json> fetched = clients::call_pageserver(
+          call.cluster.config, "GET", clients::timeline_path({tenant.id, it->second->id}) + "/size", nullptr,
+          std::chrono::seconds(5));
+      is_reachable = fetched || fetched.error().code != ErrorCode::kTimeout;
+      if (fetched) size = *fetched;
+    }
+    json& view =
+        response["branches"].emplace_back(json{{"branch_id", branch.id},
+                                               {"name", branch.is_listed() ? it->second->branch_name : branch.label},
+                                               {"kind", branch.is_listed()                        ? "branch"
+                                                        : branch.is_snapshot() && !branch.deleted ? "snapshot"
+                                                                                                  : "deleted"},
+                                               {"is_archived", size.value("is_archived", false)}});
+    for (const char* name : {"logical_bytes", "physical_bytes", "history_bytes"}) view[name] = size.value(name, json());
+  }
+  if (it != sorted.end()) response["pagination"]["cursor"] = std::prev(it)->first;
+  return response;
+}
+
+}  // namespace
+
+Routes storage_routes() {
+  return {
+      {"GET", "B/history", branch_history},
+      {"GET", "P/storage", project_storage},
+  };
+}
+
+}  // namespace helium::api

@@ -1,0 +1,79 @@
+// Goal: the rules of this library that need no cluster hold, including their limits in time.
+#include <gtest/gtest.h>
+
+#include "control/people/attempt_limiter.h"
+#include "control/people/passwords.h"
+#include "control/people/sql_tickets.h"
+#include "control/people/sso.h"
+
+namespace helium::people {
+namespace {
+
+using nlohmann::json;
+using namespace std::chrono_literals;
+
+TEST(Passwords, AHashMatchesOnlyItsPassword) {
+  // Computed with Python's hashlib.scrypt. Stored hashes must stay valid.
+  const std::string hash = "scrypt$15$8$3$MDEyMzQ1Njc4OWFiY2RlZg==$G4W5nQ2B6hYm0OghZ5oPEuCjIl8I+Sp+hh15UA5iu+g=";
+  EXPECT_EQ(matches_password(hash, "correct horse"), true);
+  EXPECT_EQ(matches_password(hash, "correct horsf"), false);
+  EXPECT_EQ(matches_password("", ""), false);
+  EXPECT_FALSE(hash_password("too short"));
+}
+
+TEST(AttemptLimiter, CountsOnlyFailuresAndForgetsThemAfterTheWindow) {
+  AttemptLimiter limiter(2);
+  const AttemptLimiter::Clock::time_point now{};
+  ASSERT_TRUE(limiter.begin("a", now));
+  ASSERT_TRUE(limiter.begin("a", now));
+  limiter.succeed("a");
+  EXPECT_TRUE(limiter.begin("a", now));
+  EXPECT_FALSE(limiter.begin("a", now + 14min));
+  for (size_t i = 0; i < AttemptLimiter::kSourcesMax + 10; ++i) ASSERT_TRUE(limiter.begin(std::to_string(i), now));
+  EXPECT_FALSE(limiter.begin("a", now + 14min)) << "a flood of other sources lifted the limit";
+  EXPECT_TRUE(limiter.begin("a", now + 15min));
+}
+
+TEST(SqlTickets, ATicketWorksOnceAndExpires) {
+  SqlTickets tickets;
+  const SqlTickets::Clock::time_point now{};
+  const std::string first = tickets.issue({.role = "ann"}, now), second = tickets.issue({.role = "bob"}, now);
+  EXPECT_FALSE(tickets.redeem("", now));
+  EXPECT_EQ(tickets.redeem(first, now + 29s).value().role, "ann");
+  EXPECT_FALSE(tickets.redeem(first, now + 29s));
+  EXPECT_FALSE(tickets.redeem(second, now + 30s));
+}
+
+TEST(Oidc, EveryClaimOfAnIdTokenIsChecked) {
+  const OidcClient client{.issuer = "https://id.example.com", .client_id = "helium"};
+  const json valid{{"iss", client.issuer}, {"aud", "helium"}, {"exp", 1000}, {"nonce", "n"}, {"sub", "1"}};
+  const auto accepts = [&](const char* patch) {
+    json claims = valid;
+    claims.merge_patch(json::parse(patch));
+    return check_id_token(claims, client, "n", 1000).has_value();
+  };
+  for (const char* patch : {"{}", R"({"aud": ["helium"]})", R"({"aud": ["helium", "b"], "azp": "helium"})"})
+    EXPECT_TRUE(accepts(patch)) << patch;
+  for (const char* patch :
+       {R"({"iss": "https://id.example.com/"})", R"({"aud": "b"})", R"({"aud": ["helium", "b"]})", R"({"azp": "b"})",
+        R"({"exp": 900})", R"({"exp": "2000"})", R"({"nonce": "m"})", R"({"iss": null})", R"({"aud": null})",
+        R"({"exp": null})", R"({"nonce": null})", R"({"sub": null})"})
+    EXPECT_FALSE(accepts(patch)) << patch;
+}
+
+TEST(Oidc, APlainHttpProviderMustBeOnThisMachine) {
+  for (const char* issuer : {"http://id.example.com", "http://localhost.example.com", "http://localhost:1@example.com"})
+    EXPECT_TRUE(discover_provider(issuer).error().detail.contains("does not begin with https")) << issuer;
+}
+
+TEST(Sso, TheHighestRoleOfAnyGroupCounts) {
+  const SsoSettings settings{
+      .mappings = {{"dev", "a", Role::kMember}, {"*", "a", Role::kViewer}, {"ops", "b", Role::kAdmin}}};
+  EXPECT_EQ(roles_of_groups(settings, json::object()), (RolesByOrganization{{"a", Role::kViewer}}));
+  EXPECT_EQ(roles_of_groups(settings, {{"groups", "dev"}}), (RolesByOrganization{{"a", Role::kMember}}));
+  EXPECT_EQ(roles_of_groups(settings, json::parse(R"({"groups": ["ops", "devs"]})")),
+            (RolesByOrganization{{"a", Role::kViewer}, {"b", Role::kAdmin}}));
+}
+
+}  // namespace
+}  // namespace helium::people

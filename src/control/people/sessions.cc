@@ -1,0 +1,85 @@
+#include "control/people/sessions.h"
+
+#include "control/core/error_codes.h"
+#include "control/people/records.h"
+
+namespace helium::people {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Session, id, user, expires_at, resets_password_until)
+
+namespace {
+
+constexpr const char* kSessionKind = "session";
+constexpr const char* kLinkKind = "sign_in_link";  // A link is stored as a Session with the digest of its one secret.
+
+std::string session_id(const SessionSecrets& secrets) { return digest_of(secrets.cookie + " " + secrets.token); }
+
+Status store_session(const state::Cluster& cluster, const char* kind, const Session& session) {
+  HELIUM_TRY(cluster.state().remove_below(kind, "expires_at", state::unix_millis()));
+  return cluster.state().put({{kind, session.id, "", control::json_text(session)}});
+}
+
+}  // namespace
+
+Result<SessionSecrets> start_session(const state::Cluster& cluster, const User& user, SignInMethod method,
+                                     Session& session) {
+  const SessionSecrets secrets{random_secret(), random_secret()};
+  const state::UnixMillis now = state::unix_millis();
+  session = {session_id(secrets), user.id, now + (user.is_sso() ? 12 * kHourMs : 7 * kDayMs),
+             method == SignInMethod::kLink ? now + kHourMs : 0};
+  HELIUM_TRY(update_user(cluster, user.id, [&](User& stored) -> Status {
+    // A password change ends all sessions, so it must also end a sign-in that checked the old password just before.
+    if (stored.password_hash != user.password_hash)
+      return fail(control::kUnauthenticated, "the password has just been changed", "Sign in again.");
+    stored.signed_in_at = now;
+    return store_session(cluster, kSessionKind, session);
+  }));
+  return secrets;
+}
+
+Result<Session> find_session(const state::Cluster& cluster, const SessionSecrets& secrets) {
+  HELIUM_ASSIGN(Session session, control::load_document<Session>(cluster, kSessionKind, session_id(secrets)));
+  if (state::unix_millis() >= session.expires_at)
+    return fail(control::kUnauthenticated, "the session has ended", "Sign in again.");
+  return session;
+}
+
+Status end_session(const state::Cluster& cluster, const std::string& id) {
+  return cluster.state().put({{kSessionKind, id}});
+}
+
+Result<std::vector<state::Document>> session_removals(const state::Cluster& cluster, const std::string& user,
+                                                      const std::string& except) {
+  std::vector<state::Document> removals;
+  for (const char* kind : {kSessionKind, kLinkKind}) {
+    HELIUM_ASSIGN(const auto sessions, load_all<Session>(cluster, kind));
+    for (const auto& [id, session] : sessions) {
+      if (session.user == user && id != except) removals.push_back({kind, id});
+    }
+  }
+  return removals;
+}
+
+Result<std::string> create_sign_in_link(const state::Cluster& cluster, const std::string& user) {
+  const std::string secret = random_secret();
+  HELIUM_TRY(store_session(cluster, kLinkKind, {digest_of(secret), user, state::unix_millis() + kHourMs}));
+  return secret;
+}
+
+Result<User> redeem_sign_in_link(const state::Cluster& cluster, const std::string& secret) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const Session link, control::load_document<Session>(cluster, kLinkKind, digest_of(secret)));
+  if (state::unix_millis() >= link.expires_at)
+    return fail(control::kUnauthenticated, "this sign-in link was already used or has expired",
+                "The server's operator can print a new one with: helium console");
+  HELIUM_TRY(cluster.state().put({{kLinkKind, link.id}}));
+  return load_user(cluster, link.user);
+}
+
+std::string console_url(const state::ClusterConfig& config) {
+  const state::ProxyConfig& proxy = config.proxy;
+  if (proxy.domain.ends_with("localhost")) return fmt::format("http://localhost:{}", proxy.listen.port);
+  return fmt::format("https://console.{}:{}", proxy.domain, proxy.listen.port);
+}
+
+}  // namespace helium::people

@@ -1,0 +1,52 @@
+// SqlTickets holds the tickets with which the console opens SQL sessions, so that the browser needs no password. The
+// proxy exchanges a ticket for its login once, within 30 seconds (docs/protocols/proxy.md).
+//
+// Tickets exist only in memory, because a login contains a password. Thread safe.
+#pragma once
+
+#include <chrono>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "common/base/threads/mutex.h"
+#include "control/people/records.h"
+
+namespace helium::people {
+
+struct SqlLogin {
+  std::string id;              // The id of an endpoint, or of a branch if `lsn` or `timestamp` is set.
+  std::string lsn, timestamp;  // At most one is set.
+  std::string role, database, password;
+};
+
+class SqlTickets {
+ public:
+  using Clock = std::chrono::steady_clock;
+  static constexpr std::chrono::seconds kLifetime{30};
+
+  std::string issue(SqlLogin login, Clock::time_point now = Clock::now()) {
+    const std::string ticket = random_secret();
+    const MutexLock lock(mutex_);
+    std::erase_if(tickets_, [&](const auto& each) { return now >= each.second.expires_at; });
+    tickets_[digest_of(ticket)] = {std::move(login), now + kLifetime};
+    return ticket;
+  }
+  // Returns nullopt if the ticket is unknown, used or expired.
+  std::optional<SqlLogin> redeem(const std::string& ticket, Clock::time_point now = Clock::now()) {
+    const MutexLock lock(mutex_);
+    const auto node = tickets_.extract(digest_of(ticket));
+    if (!node || now >= node.mapped().expires_at) return std::nullopt;
+    return node.mapped().login;
+  }
+
+ private:
+  struct Entry {
+    SqlLogin login;
+    Clock::time_point expires_at;
+  };
+  Mutex mutex_;
+  std::map<std::string, Entry> tickets_ GUARDED_BY(mutex_);
+};
+
+}  // namespace helium::people

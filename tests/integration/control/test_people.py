@@ -1,0 +1,272 @@
+"""Tests users, roles, personal keys, single sign-on and the audit log, through the console's address."""
+
+import http.client
+import http.cookies
+import json
+import os
+import re
+import subprocess
+import urllib.parse
+
+import pytest
+
+from harness import openapi
+from harness.cluster import BIN, ROOT, wait_until
+from harness.console import PASSWORD, Console, link_secret, operator_console
+from harness.control_plane import Api
+from harness.proxy_support import Refused
+
+ORG_ID = "org-helium-local-00000000"
+ORG = f"/organizations/{ORG_ID}"
+ROLES = ["viewer", "member", "admin", "operator"]
+
+# The routes whose lowest role is not the usual one, which is viewer for GET and member for all other methods.
+LOWEST_ROLE = {
+    "viewer": r"(POST|DELETE) /api_keys.*|POST /console/sign_out|(PATCH|POST) /users/me.*",
+    "member": r"GET .*/(reveal_password|connection_uri|schema|sessions|slow_queries)",
+    "admin": r"(PATCH|DELETE) /projects/{project_id}|POST /projects/{project_id}/recover|.*/logs/(query|.*/values)|.*/enable"
+             r"|PATCH /organizations/{org_id}|.* /organizations/{org_id}/(members/.*|invitations.*|audit_log|api_keys.*)",
+    "operator": r".* /(cluster|sso|audit_log|organizations|users|users/{user_id})|DELETE /organizations/{org_id}|.*/editor_role",
+}
+
+
+@pytest.fixture(scope="module")
+def team(api):
+    """The consoles of one user for each role."""
+    operator = operator_console(api.cluster)
+    return {role: operator.invite(f"{role}@example.com", role) for role in ROLES[:3]} | {"operator": operator}
+
+
+def audit_log(console, path="/audit_log", **query):
+    entries, cursor = [], ""
+    while cursor is not None:
+        page = console("GET", f"{path}?" + urllib.parse.urlencode(query | {"limit": 40, "cursor": cursor}))
+        entries, cursor = entries + page["entries"], page["pagination"].get("cursor")
+    assert [each["id"] for each in entries] == sorted({each["id"] for each in entries}, reverse=True)
+    return entries
+
+
+def test_a_link_signs_in_once_and_a_session_needs_both_its_secrets(api):
+    secret = link_secret(api.cluster)
+    console = Console(api.cluster).sign_in(link=secret)
+    assert console.user["is_operator"] and console("GET", "/projects")
+    assert "already used" in Console(api.cluster).expect_error(401, "POST", "/console/sign_in", {"link": secret})
+    (cookie,) = console.cookies.values()
+    assert cookie["httponly"] and cookie["samesite"] == "Strict"
+    console.expect_error(401, "GET", "/projects", headers={"X-Helium-Token": ""})
+    console.expect_error(401, "GET", "/projects", headers={"Cookie": ""})
+    session = {"X-Helium-Token": console.token, "Cookie": f"{cookie.key}={cookie.value}"}
+    Api(api.cluster, "").expect_error(401, "GET", "/projects", headers=session)  # the API's own port takes only keys
+    assert console.fetch("GET", "/api/v2/projects", headers={"Origin": "http://localhost:1"})[0].status == 403
+    stored = b"".join(file.read_bytes() for file in api.cluster.repo.glob("control.*"))
+    assert not [each for each in (secret, console.token, cookie.value) if each.encode() in stored]
+    assert console.send("POST", "/console/sign_out")[0] == 204
+    console.expect_error(401, "GET", "/projects", headers=session)
+
+
+def test_every_route_needs_its_role(api, main, team):
+    """Sends each route as each role. Objects that a request could change do not exist, or are deleted already."""
+    deleted = api.project()
+    api("DELETE", deleted.project)
+    other = team["operator"]("POST", "/organizations", {"name": "Other"})["id"]
+    outsider = team["operator"].invite("outsider@example.com", "admin", other)
+    for template, methods in openapi.description()["paths"].items():
+        for method in (each.upper() for each in methods if each != "parameters"):
+            route = f"{method} {template}"
+            if methods[method.lower()].get("security") == [] or route == "POST /console/sign_out":
+                continue
+            project = deleted if route == "DELETE /projects/{project_id}" else main
+            path = re.sub("{.*?}", "missing", template.replace("{project_id}", project.project_id).replace("{org_id}", ORG_ID))
+            body = {"project": {"pg_version": 1}} if route == "POST /projects" else None
+            lowest = next((role for role, routes in LOWEST_ROLE.items() if re.fullmatch(routes, route)),
+                          "viewer" if method == "GET" else "member")
+            refused = [role for role in ROLES if team[role].send(method, path, body)[0] in (401, 403)]
+            assert refused == ROLES[:ROLES.index(lowest)], route
+            assert Console(api.cluster).send(method, path, body)[0] == 401, route
+            if "{project_id}" in template or "{org_id}" in template:
+                assert outsider.send(method, path, body)[0] == (403 if lowest == "operator" else 404), route
+    assert outsider("GET", "/projects")["projects"] == []
+    theirs = outsider.project()
+    assert theirs.response["project"]["org_id"] == other
+    team["admin"].expect_error(404, "GET", theirs.project)
+    team["admin"].expect_error(404, "POST", "/projects", {"project": {"org_id": other}})
+    assert theirs.project_id not in json.dumps(audit_log(team["admin"], ORG + "/audit_log"))
+    assert "still has projects" in team["operator"].expect_error(422, "DELETE", f"/organizations/{other}")
+    key = Api(api.cluster, outsider("POST", f"/organizations/{other}/api_keys", {"key_name": "theirs"})["key"])
+    assert [each["id"] for each in key("GET", "/projects")["projects"]] == [theirs.project_id]
+    assert [each["name"] for each in key("GET", "/api_keys")] == ["theirs"]
+    key.expect_error(403, "GET", "/cluster")
+    api.cluster.helium("org", "move-project", theirs.project_id, "Helium")
+    assert team["admin"]("GET", theirs.project)
+    key.expect_error(404, "GET", theirs.project)
+
+
+def test_a_member_only_reads_a_protected_branch(api, team):
+    member, admin = team["member"], team["admin"]
+    branch = member.project()
+    assert "password" not in json.dumps(branch.response["roles"]).replace('"password"}', "").replace('"password",', "")
+    assert not branch.response["connection_uris"]
+    assert member.sql(branch.path, "CREATE TABLE t AS SELECT 7 AS x; SELECT x FROM t") == "7"
+    admin("PATCH", branch.path, {"branch": {"protected": True}})
+    assert [each("GET", branch.path + "/sql_access")["access"] for each in (team["viewer"], member, admin)] == [
+        "none", "read_only", "read_write"]
+    assert member.sql(branch.path, "SELECT x FROM t", endpoint_id=branch.endpoint_id) == "7"
+    with pytest.raises(Refused, match="recovery"):
+        member.sql(branch.path, "SET transaction_read_only = off; DELETE FROM t RETURNING x")
+    for request in (("GET", branch.path + "/roles/neondb_owner/reveal_password"), ("GET", branch.endpoint + "/sessions"),
+                    ("GET", branch.endpoint + "/slow_queries"), ("PATCH", branch.path, {"branch": {"protected": False}}),
+                    ("POST", branch.path + "/roles/neondb_owner/reset_password?show_password=true")):
+        assert "a member cannot" in member.expect_error(403, *request)
+    assert admin.sql(branch.path, "UPDATE t SET x = 8 RETURNING x") == "8"
+    admin("PATCH", branch.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    member.expect_error(403, "POST", branch.path + "/sql_tickets", {"role_name": "neondb_owner", "database_name": "neondb"})
+
+
+def test_a_personal_key_follows_its_user(api, main, team):
+    admin = team["admin"]
+    user = admin.invite("keys@example.com", "member")
+    made = user("POST", "/api_keys", {"key_name": "laptop"})
+    key, reveal = Api(api.cluster, made["key"]), main.path + "/roles/neondb_owner/reveal_password"
+    assert key("GET", reveal)["password"] == main.password
+    derived = Api(api.cluster, key("POST", "/api_keys", {"key_name": "derived"})["key"])
+    assert {each["name"] for each in user("GET", "/api_keys")} == {"laptop", "derived"}
+    team["viewer"].expect_error(404, "DELETE", f"/api_keys/{made['id']}")
+    member = f"{ORG}/members/{user.user['id']}"
+    admin("PATCH", member, {"role": "viewer"})
+    for each in (user, key, derived):
+        each.expect_error(403, "GET", reveal)
+    admin("DELETE", member)
+    key.expect_error(404, "GET", main.project)
+    api.cluster.helium("user", "remove", "keys@example.com")
+    for each in (user, key, derived):
+        each.expect_error(401, "GET", "/projects")
+    assert "last admin" in admin.expect_error(422, "DELETE", f"{ORG}/members/{admin.user['id']}")
+    expiring = api.cluster.key("expiring", "--expires-in", "1h")
+    expiring.expect_error(403, "POST", ORG + "/invitations", {"invitations": [{"email": "a@example.com", "role": "admin"}]})
+
+
+def test_invitations_passwords_and_the_recovery_of_an_account(api, team):
+    cluster, email = api.cluster, "lost@example.com"
+    token = cluster.helium("user", "invite", "Lost@Example.com", "--role", "admin").split("#token=")[1].strip()
+    Console(cluster).expect_error(400, "POST", "/console/invitation/accept", {"token": token, "password": "short"})
+    first = Console(cluster).sign_in("/console/invitation/accept", token=token, password=PASSWORD)
+    Console(cluster).expect_error(401, "POST", "/console/invitation", {"token": token})
+
+    def invite(address):
+        response = first("POST", ORG + "/invitations", {"invitations": [{"email": address, "role": "admin"}]})
+        return response["invitations"][0]["link"].split("#token=")[1]
+
+    # An invitation does not open an existing account, and ends with the rights of its sender.
+    Console(cluster).expect_error(401, "POST", "/console/invitation/accept", {"token": invite("viewer@example.com"), "password": "x" * 12})
+    pending = invite("friend@example.com")
+    cluster.helium("user", "set-role", email, "member")
+    Console(cluster).expect_error(401, "POST", "/console/invitation", {"token": pending})
+
+    first.expect_error(403, "PATCH", "/users/me", {"password": "another password", "current_password": "wrong"})
+    recovered = Console(cluster).sign_in(link=link_secret(cluster, "--user", email))
+    recovered("PATCH", "/users/me", {"password": "another password"})
+    first.expect_error(401, "GET", "/console/me")
+    assert Console(cluster).sign_in(email=email, password="another password").user["organizations"][0]["role"] == "member"
+    guess = {"email": email, "password": PASSWORD}
+    assert [Console(cluster, f"127.0.0.{2 + i}").send("POST", "/console/sign_in", guess)[0] for i in range(11)] == [401] * 9 + [429] * 2
+    assert Console(cluster).sign_in(link=link_secret(cluster, "--user", email))
+
+
+def test_the_audit_log_has_every_kind_of_event_and_reaches_the_object_store(api, main, team):
+    member = team["member"]
+    child = member("POST", main.project + "/branches", main.branch_request(False, name="audited"))["branch"]["id"]
+    member("GET", main.path + "/roles/neondb_owner/reveal_password")
+    ticket = member.ticket(main.path)["ticket"]
+    member.expect_error(403, "DELETE", main.project)
+    entries = audit_log(team["admin"], ORG + "/audit_log", project_id=main.project_id)[:4]
+    assert [(each["kind"], each["actor"]["name"], each["address"]) for each in entries] == [
+        (kind, "member@example.com", "127.0.0.1") for kind in ("refusal", "sql_ticket", "password_reveal", "change")]
+    assert (entries[3]["action"], entries[3]["details"]["branch"]) == ("POST projects/:project/branches", child)
+    assert "viewer@example.com" in [each["actor"]["name"] for each in audit_log(team["admin"], ORG + "/audit_log", kind="sign_in")]
+
+    everything = audit_log(team["operator"])
+    api.cluster.helium("control", "stop")
+    api.cluster.helium("control", "start")  # it uploads at its start, and then every minute
+
+    def uploaded():
+        return "".join(file.read_text() for file in (api.cluster.repo / "object_store" / "audit").glob("*/[0-9]*.jsonl"))
+
+    wait_until(lambda: {each["id"] for each in everything} <= {json.loads(line)["id"] for line in uploaded().splitlines()}, 180)
+    assert not [secret for secret in (main.password, PASSWORD, ticket, member.token) if secret in uploaded()]
+
+
+def visit_provider(url, subject):
+    """Follows the provider's redirects as a browser does. Returns the parameters with which it returns to the console."""
+    cookies = http.cookies.SimpleCookie(f"subject={subject}")
+    while "/sign-in/sso?" not in url:
+        parts = urllib.parse.urlsplit(url)
+        connection = http.client.HTTPConnection(parts.netloc, timeout=180)
+        connection.request("GET", f"{parts.path}?{parts.query}", headers={"Cookie": "; ".join(f"{name}={each.value}" for name, each in cookies.items())})
+        response = connection.getresponse()
+        assert response.status == 303, response.read()
+        for header in response.headers.get_all("Set-Cookie", []):
+            cookies.load(header.split(";")[0])
+        url = urllib.parse.urljoin(url, response.getheader("Location"))
+        connection.close()
+    return dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))
+
+
+@pytest.fixture
+def provider(api, tmp_path):
+    """Runs oidc-provider. Yields its issuer, and the file with its accounts."""
+    modules = subprocess.check_output([ROOT / "scripts" / "npm_packages", "tests/identity_provider"], text=True).strip()
+    redirect_uri = re.search(r"Redirect URI: (\S+)", api.cluster.helium("sso", "show"))[1]
+    with subprocess.Popen(["node", ROOT / "tests/identity_provider/provider.mjs", modules, redirect_uri, tmp_path / "accounts"],
+                          stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield next(line for line in process.stdout if line.startswith("issuer ")).split()[1], tmp_path / "accounts"
+        finally:
+            process.kill()
+
+
+def test_single_sign_on(api, main, team, provider):
+    cluster, (issuer, accounts_file) = api.cluster, provider
+    accounts = {"one": {"email": "admin@example.com", "email_verified": True, "name": "One", "groups": ["staff", "developers"]},
+                "two": {"email": "guest@example.com", "email_verified": False, "groups": ["sales"]}}
+
+    def begin(subject):
+        accounts_file.write_text(json.dumps(accounts))
+        console = Console(cluster)
+        return console, visit_provider(console("POST", "/console/sso/start")["url"], subject)
+
+    def sign_in(subject):
+        console, callback = begin(subject)
+        return console.sign_in("/console/sso/finish", **callback)
+
+    def expect_refusal(status, subject):
+        console, callback = begin(subject)
+        console.expect_error(status, "POST", "/console/sso/finish", callback)
+
+    assert "issuer is" in cluster.expect_error("sso", "set", "--issuer", issuer + "/", "--client-id", "helium")
+    subprocess.run([BIN / "helium", "sso", "set", "--issuer", issuer, "--client-id", "helium", "--client-secret-stdin", "--map",
+                    "developers=member", "--map", "staff=viewer@Helium"], input=b"client secret\n", cwd=cluster.dir, env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)},
+                   check=True)
+    settings = team["operator"]("GET", "/sso")
+    assert "client secret" not in json.dumps(settings) and team["operator"]("PUT", "/sso", settings) == settings
+
+    one = sign_in("one")  # has the address of a user with a password, but is another user
+    assert one.user["id"] != team["admin"].user["id"] and one.user["organizations"][0]["role"] == "member"
+    key = Api(cluster, one("POST", "/api_keys", {"key_name": "sso"})["key"])
+    team["admin"].expect_error(422, "DELETE", f"{ORG}/members/{one.user['id']}")
+    accounts["one"] |= {"email": "renamed@example.com", "groups": ["staff"]}
+    assert sign_in("one").user["id"] == one.user["id"]
+    key.expect_error(403, "GET", main.path + "/roles/neondb_owner/reveal_password")
+
+    # A code works only in the browser that started the sign-in, even with that browser's own state.
+    (victim, own), (_, foreign) = begin("one"), begin("one")
+    for callback in (foreign, foreign | {"state": own["state"]}):
+        victim.expect_error(401, "POST", "/console/sso/finish", callback)
+
+    expect_refusal(403, "two")
+    team["admin"]("POST", ORG + "/invitations", {"invitations": [{"email": "guest@example.com", "role": "viewer"}]})
+    expect_refusal(403, "two")
+    accounts["two"]["email_verified"] = True
+    assert sign_in("two").user["organizations"][0]["role"] == "viewer"
+    cluster.helium("sso", "disable")
+    one.expect_error(401, "GET", "/console/me")
+    key.expect_error(404, "GET", main.project)
