@@ -190,19 +190,30 @@ Status delete_tenant_data(const state::Cluster& cluster, const TenantId& id, Tim
   return {};
 }
 
+// Deletes the data of a timeline or a tenant at the pageserver.
+Status delete_data(state::Cluster& cluster, const TenantTimelineId& id, Timeout timeout) {
+  HELIUM_ASSIGN(const state::WorkLock lock,
+                state::lock_timeline_list(cluster, id.tenant, state::WorkLock::Mode::kShared));
+  HELIUM_TRY(cluster.refresh());
+  if (!id.timeline.is_valid()) return delete_tenant_data(cluster, id.tenant, timeout);
+  const auto deleted = clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id), nullptr, timeout);
+  return deleted || deleted.error().code == ErrorCode::kNotFound ? Status() : fail(deleted.error());
+}
+
+bool is_still_served(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  if (id.timeline.is_valid()) return clients::pageserver_timeline(config, id).has_value();
+  return clients::call_pageserver(config, "GET", clients::tenant_path(id.tenant) + "/timeline").has_value();
+}
+
 // Deletes the data of a timeline or a tenant, and then the endpoints that it still has.
-Status purge(state::Cluster& cluster, const TenantTimelineId& id, Timeout timeout) {
-  {
-    HELIUM_ASSIGN(const state::WorkLock lock,
-                  state::lock_timeline_list(cluster, id.tenant, state::WorkLock::Mode::kShared));
-    HELIUM_TRY(cluster.refresh());
-    if (!id.timeline.is_valid()) {
-      HELIUM_TRY(delete_tenant_data(cluster, id.tenant, timeout));
-    } else {
-      const auto deleted =
-          clients::call_pageserver(cluster.config, "DELETE", clients::timeline_path(id), nullptr, timeout);
-      if (!deleted && deleted.error().code != ErrorCode::kNotFound) return fail(deleted.error());
-    }
+Status purge(state::Cluster& cluster, const TenantTimelineId& id, bool is_command) {
+  if (Status deleted = delete_data(cluster, id, is_command ? clients::kBulkTimeout : clients::kCreateTimeout);
+      !deleted) {
+    // The pageserver also responds with "try again" when it refuses a deletion, for example during an import. A command
+    // then gives up, because its user would not expect the branch to be deleted hours later.
+    if (is_command && deleted.error().code == ErrorCode::kUnavailable && is_still_served(cluster.config, id))
+      deleted.error().code = ErrorCode::kInvalid;
+    return deleted;
   }
   Status removed = remove_endpoints(cluster, endpoints_on(cluster, id));
   // The data is gone, so the step must be retried whatever the error is.
@@ -246,7 +257,7 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       HELIUM_TRY(fence_remaining_primaries(cluster, id));
       return removed;
     }
-    case StepKind::kPurge: return purge(cluster, id, is_command ? clients::kBulkTimeout : clients::kCreateTimeout);
+    case StepKind::kPurge: return purge(cluster, id, is_command);
     case StepKind::kAttach:
     case StepKind::kDetach: return set_attached(cluster, id.tenant, step.kind == StepKind::kAttach);
     case StepKind::kPromote: return promote(cluster, id);
