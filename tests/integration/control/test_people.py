@@ -201,7 +201,8 @@ def visit_provider(url, subject):
     while "/sign-in/sso?" not in url:
         parts = urllib.parse.urlsplit(url)
         connection = http.client.HTTPConnection(parts.netloc, timeout=180)
-        connection.request("GET", f"{parts.path}?{parts.query}", headers={"Cookie": "; ".join(f"{name}={each.value}" for name, each in cookies.items())})
+        header = "; ".join(f"{name}={each.value}" for name, each in cookies.items())
+        connection.request("GET", f"{parts.path}?{parts.query}", headers={"Cookie": header})
         response = connection.getresponse()
         assert response.status == 303, response.read()
         for header in response.headers.get_all("Set-Cookie", []):
