@@ -248,7 +248,13 @@ Conversation::Wait Conversation::translate_use(const Incoming& message, std::str
 
   const bool names_statement = !fields.is_truncated() && (is_bind || prefix == "S");
   if (names_statement && name.empty()) {
-    if (const Wait wait = restore_unnamed(out)) return wait;
+    if (!server_has_unnamed_ && !batch_defines_unnamed_ && unnamed_) return restore_unnamed(message, out);
+    if (!is_bind) {
+      enqueue({.type = 'D',
+               .effect = Effect::kDescribesUnnamed,
+               .statement = {nullptr, std::make_shared<StatementShape>()}});
+      return forward(message, out);
+    }
   } else if (names_statement && must_wait_) {
     return Needs::kResponses;
   }
@@ -280,17 +286,27 @@ Conversation::Wait Conversation::translate_use(const Incoming& message, std::str
   return replace(message, name_at + name.size(), std::string(message.payload.substr(0, name_at)) + server_name, out);
 }
 
-Conversation::Wait Conversation::restore_unnamed(std::string& out) {
-  if (server_has_unnamed_ || batch_defines_unnamed_ || !unnamed_) return std::nullopt;
-  if (must_wait_) return Needs::kResponses;
-  append_message(out, 'P', {kZeroByte, unnamed_->query, kZeroByte, unnamed_->types});
-  enqueue({.type = 'P',
-           .effect = Effect::kDefinesUnnamed,
+// Parses the client's unnamed statement on a server that does not have it, and then translates `message`.
+Conversation::Wait Conversation::restore_unnamed(const Incoming& message, std::string& out) {
+  if (unconfirmed_changes_ > 0) return Needs::kResponses;
+  if (has_prepared_copy_) {
+    if (unnamed_shape_ && !unnamed_shape_->matches(*restored_shape_))
+      return fail_request(message, result_type_has_changed(), out);
+    server_has_unnamed_ = true;
+    return translate_use(message, out);
+  }
+  append_message(out, 'P',
+                 {kZeroByte, unnamed_->query, kZeroByte, unnamed_shape_ ? unnamed_shape_->types : unnamed_->types});
+  append_message(out, 'D', {"S", kZeroByte});
+  restored_shape_ = std::make_shared<StatementShape>();
+  enqueue({.type = 'P', .is_hidden = true});
+  enqueue({.type = 'D',
+           .effect = Effect::kDescribesCopy,
            .is_hidden = true,
            .is_change = true,
-           .statement = {unnamed_, nullptr}});
-  batch_defines_unnamed_ = true;
-  return std::nullopt;
+           .statement = {unnamed_, restored_shape_}});
+  has_prepared_copy_ = true;
+  return Needs::kResponses;
 }
 
 Conversation::Wait Conversation::translate_close(const Incoming& message, std::string& out) {
@@ -427,13 +443,15 @@ ClientResult<bool> Conversation::on_result(char type, std::string_view payload, 
   request.has_response = true;
   if (request.type != 'C') in_transaction_ = true;
   if (type == 'G') in_copy_ = true;
-  if (request.effect == Effect::kDescribesCopy) {
+  if (request.effect == Effect::kDescribesCopy || request.effect == Effect::kDescribesUnnamed) {
     if (type == 't')
       request.statement.shape->types = payload;
     else
       request.statement.shape->set_columns(payload);
+    if (request.effect == Effect::kDescribesUnnamed && type != 't') unnamed_shape_ = request.statement.shape;
   } else if (request.effect == Effect::kDefinesUnnamed) {
     unnamed_ = request.statement.definition;
+    unnamed_shape_.reset();
     server_has_unnamed_ = true;
   }
   const bool is_visible =
@@ -471,7 +489,7 @@ bool Conversation::on_error(std::string_view payload, std::string& to_client) {
   // A function has deallocated the server's copy. The client's next attempt prepares it again.
   if (failed.effect == Effect::kUsesCopy && is_missing)
     server_->statements.erase(failed.statement.definition->server_name);
-  if (failed.effect == Effect::kDefinesUnnamed && !failed.is_hidden) unnamed_.reset();
+  if (failed.effect == Effect::kDefinesUnnamed) unnamed_.reset();
 
   const auto sync = std::ranges::find(requests_, 'S', &Request::type);
   is_discarding_ = sync == requests_.end();

@@ -62,13 +62,14 @@ class Conversation {
  private:
   enum class Effect : uint8_t {
     kNone,
-    kDefines,         // adds `statement` to the client's list as `name`
-    kCloses,          // removes it
-    kDeallocates,     // removes `name` from that list when the command completes
-    kDescribesCopy,   // adds `statement` to the server's list, and learns its shape
-    kUsesCopy,        // needs `statement` on the server
-    kDefinesUnnamed,  // makes `statement` the unnamed statement when it is parsed
-    kFails,           // fails on purpose; the client gets the ErrorResponse in `name` instead
+    kDefines,           // adds `statement` to the client's list as `name`
+    kCloses,            // removes it
+    kDeallocates,       // removes `name` from that list when the command completes
+    kDescribesCopy,     // adds `statement` to the server's list, and learns its shape
+    kUsesCopy,          // needs `statement` on the server
+    kDefinesUnnamed,    // makes `statement` the unnamed statement when it is parsed
+    kDescribesUnnamed,  // learns the shape of the unnamed statement
+    kFails,             // fails on purpose; the client gets the ErrorResponse in `name` instead
   };
   struct Request {
     char type = 0;
@@ -96,7 +97,7 @@ class Conversation {
                                std::string& out);
   Wait translate_use(const Incoming& message, std::string& out);
   Wait translate_close(const Incoming& message, std::string& out);
-  Wait restore_unnamed(std::string& out);
+  Wait restore_unnamed(const Incoming& message, std::string& out);
   void prepare_copy(const PreparedStatement& statement, std::string_view types, Request parse, std::string& out);
   Wait fail_request(const Incoming& message, const Refusal& error, std::string& out);
   Wait forward(const Incoming& message, std::string& out);
@@ -121,6 +122,8 @@ class Conversation {
   Settings reported_, overrides_;
   std::unordered_map<std::string, PreparedStatement> statements_;  // by the client's name
   std::shared_ptr<const StatementDefinition> unnamed_;             // as confirmed by the server
+  // The shape of the unnamed statement if the client has requested its description, and that of a restored copy.
+  std::shared_ptr<StatementShape> unnamed_shape_, restored_shape_;
   // What the client's latest unnamed statement and its latest portal deallocate, if anything.
   std::optional<Deallocation> unnamed_deallocation_, portal_deallocation_;
 

@@ -60,9 +60,12 @@ def run_once(name, sql):
 def draw_step(draw):
     name, portal, copy_data = draw.choice(NAMES), draw.choice(["", "", "p"]), message(b"d", b"7\n")
     use = bind(name, draw.choice([0, 1, 2, 5]), portal) + message(b"D", b"P" + text(portal)) + execute(portal, draw.choice([0, 0, 2]))
+    # The pool checks the result type of an unnamed statement only if the client has seen it.
+    sql = draw.choice(STATEMENTS)
+    define = parse(name, sql) + message(b"D", b"S\0") * (name == "" and "shape" in sql)
     steps = [
-        (6, parse(name, draw.choice(STATEMENTS)) + SYNC), (3, parse(name, draw.choice(STATEMENTS))), (12, use + SYNC), (4, use),
-        (2, message(b"D", b"S" + text(name or "a"))), (3, message(b"C", b"S" + text(name))), (4, SYNC), (1, FLUSH),
+        (6, define + SYNC), (3, define), (12, use + SYNC), (4, use),
+        (2, message(b"D", b"S" + text(name))), (3, message(b"C", b"S" + text(name))), (4, SYNC), (1, FLUSH),
         (4, SYNC + query(draw.choice(COMMANDS))), (1, query("SELECT 1; SELECT 2")), (0.2, SYNC + query("DISCARD ALL")),
         (1, run_once("", draw.choice(COMMANDS))),
         (0.5, parse("", "COPY log FROM STDIN") + bind("") + execute() + SYNC + copy_data + message(b"c", b"") + SYNC + query("")),
