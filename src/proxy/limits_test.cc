@@ -113,5 +113,18 @@ TEST(Limits, OnlyLoopbackIsLoopback) {
     EXPECT_FALSE(is_loopback(ip(address))) << address;
 }
 
+TEST(MemoryBudget, OneOwnerCannotUseItUpAndSmallSharesAreFree) {
+  MemoryBudget budget(400);
+  for (int round = 0; round < 2; ++round) {  // the second round shows that ended shares are returned
+    std::list<MemoryBudget::Share> shares;
+    for (const char* owner : {"a", "b", "c", "d"}) {
+      EXPECT_TRUE(shares.emplace_back(budget, owner).grow(MemoryBudget::kFreeBytes + 100));
+      EXPECT_FALSE(shares.back().grow(1));
+    }
+    EXPECT_TRUE(shares.emplace_back(budget, "e").grow(MemoryBudget::kFreeBytes));
+    EXPECT_FALSE(shares.back().grow(1));
+  }
+}
+
 }  // namespace
 }  // namespace helium::proxy

@@ -25,8 +25,8 @@ def pooled(branch, **options):
     return psycopg.connect(branch.pooled_uri(), autocommit=True, **options)
 
 
-def raw_pooled(branch):
-    return Client(branch.api.cluster.proxy_port).begin_login(f"{OWNER}@{branch.endpoint_id}-pooler").send_proof(branch.password).ready()
+def raw_pooled(branch, suffix="-pooler"):
+    return Client(branch.api.cluster.proxy_port).begin_login(f"{OWNER}@{branch.endpoint_id}{suffix}").send_proof(branch.password).ready()
 
 
 def value(connection, sql):
@@ -110,16 +110,18 @@ def try_to_connect(branch):
 def test_thousands_of_clients_share_fifty_backends(api, main, size):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with proxy_with(api.cluster, pool_size=50, threads=3, pool_wait_seconds=600):
-        crowd = [raw_pooled(main) for _ in range(size(300, 5000))]
-        with main.connect() as gate, gate.transaction():
-            gate.execute("LOCK t")
+        gate = raw_pooled(main, suffix="").query("BEGIN; LOCK t; SELECT 1")  # psycopg cannot use so many descriptors
+        gate.value()
+        with contextlib.ExitStack() as sockets:
+            crowd = [raw_pooled(main) for _ in range(size(300, 5000))]
+            for client in [gate, *crowd]:
+                sockets.enter_context(client.socket)
             for number, client in enumerate(crowd):
                 client.query(f"SELECT {number} || ' ' || pg_backend_pid() FROM t")
             wait_until(lambda: pool_metric(main, "waiting_clients") == len(crowd) - 50, 180)
-        numbers, backends = zip(*(client.value().split() for client in crowd))
-        assert list(map(int, numbers)) == list(range(len(crowd))) and len(set(backends)) == 50
-        for client in crowd:
-            client.socket.close()
+            gate.query("COMMIT")
+            numbers, backends = zip(*(client.value().split() for client in crowd))
+    assert list(map(int, numbers)) == list(range(len(crowd))) and len(set(backends)) == 50
 
 
 def test_the_pool_leaves_connections_for_others_and_shares_its_own_between_databases(api, main):
