@@ -250,7 +250,7 @@ paths:
           schema: {type: string}
         - name: pooled
           in: query
-          description: Adds `-pooler` to the host name. Connections are not pooled either way.
+          description: Adds `-pooler` to the host name, which selects the connection pool.
           schema: {type: boolean, default: false}
       responses:
         '200':
