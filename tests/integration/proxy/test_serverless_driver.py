@@ -70,6 +70,8 @@ def test_a_client_wakes_a_suspended_endpoint(api, main, application, client, hos
 
 def test_all_sql_tools_of_the_mcp_server(api, application):
     branch = api.project()
+    api.cluster.helium("endpoint", "set", branch.endpoint_id, "-c", "shared_preload_libraries=pg_stat_statements")
+    api("POST", branch.endpoint + "/restart")
     as_admin(branch, "CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     wait_for_idle_suspend(branch)
     with start(branch, application, "node_modules/.bin/mcp-server-neon", "start", api.key, "--no-analytics",
