@@ -38,3 +38,8 @@ def test_workflows_pass_actionlint():
         run("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, "--channel", "conda-forge", "actionlint")
         program = prefix / "bin" / "actionlint"
     run(program, *[path for path in texts() if path.startswith(".github/workflows/")])
+
+
+@pytest.mark.parametrize("arguments", ["types", "test", "format --check"])
+def test_the_console_passes(arguments):
+    run("scripts/console", *arguments.split(), advice="See console/README.md.")

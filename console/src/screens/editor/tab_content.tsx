@@ -1,0 +1,160 @@
+import type { EditorView } from '@codemirror/view';
+import { Button, TextInput, Tooltip } from '@mantine/core';
+import { useLocalStorage } from '@mantine/hooks';
+import { Bookmark, Play, Square } from 'lucide-react';
+import { type PointerEvent, useRef } from 'react';
+import type { SqlAccess } from '../../api/types';
+import { useCatalog } from '../../postgres/catalog';
+import { splitStatements, statementAt } from '../../postgres/statements';
+import { MODIFIER_KEY } from '../../shell/navigation';
+import { useProjectScope } from '../../shell/scope';
+import { TargetPickers } from '../../shell/sql_target';
+import { FormDialog, openDialog } from '../../ui/dialogs';
+import { IconButton } from '../../ui/layout';
+import { useStore } from '../../ui/store';
+import { CodeEditor, type Command } from './code_editor';
+import { Output } from './output';
+import { type Tab, type Workspace, sessionOf } from './workspace';
+
+/** Returns the selected statements. Without a selection, it returns all of them or the one at the cursor. */
+function chosenStatements({ state }: EditorView, all: boolean) {
+  const { from, to, empty } = state.selection.main;
+  if (!empty)
+    return splitStatements(state.sliceDoc(from, to)).map((statement) => ({
+      ...statement,
+      from: statement.from + from,
+    }));
+  const statements = splitStatements(state.doc.toString());
+  return all || statements.length === 0 ? statements : [statementAt(statements, from)!];
+}
+
+export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Workspace; access: SqlAccess }) {
+  const { branch } = useProjectScope();
+  const session = sessionOf(tab);
+  const { phase, transaction, error } = useStore(session.state);
+  const catalog = useCatalog(tab.target).data;
+  const view = useRef<EditorView>(null);
+  const [height, setHeight] = useLocalStorage({
+    key: 'helium.editor_height',
+    defaultValue: 38,
+    getInitialValueInEffect: false,
+  });
+  const isBusy = phase !== 'idle';
+
+  function save(name: string) {
+    workspace.save({ name, sql: tab.sql });
+    workspace.changeTab(tab.id, { name });
+  }
+
+  async function perform(command: Command) {
+    if (command === 'save') {
+      return openDialog(
+        <FormDialog title="Save this query" submit="Save" onSubmit={(fields) => save(fields('name'))}>
+          <TextInput
+            name="name"
+            label="Name"
+            required
+            data-autofocus
+            defaultValue={tab.name}
+            description="It is stored in this browser, and replaces a saved query of the same name."
+          />
+        </FormDialog>,
+      );
+    }
+    const statements = chosenStatements(view.current!, command === 'run');
+    if (isBusy || statements.length === 0) return;
+    const last = statements.at(-1)!;
+    const sql =
+      command === 'run' && view.current!.state.selection.main.empty
+        ? view.current!.state.doc.toString()
+        : view.current!.state.sliceDoc(statements[0]!.from, last.from + last.text.length);
+    const time = Date.now();
+    const succeeded = await session.run(statements, command === 'runStatement' ? 'run' : command);
+    workspace.addToHistory({ sql, time, branch: branch.name, succeeded });
+  }
+
+  const resize = (percent: number) => setHeight(Math.round(Math.min(85, Math.max(10, percent))));
+  function drag(event: PointerEvent<HTMLElement>) {
+    const { top, height } = event.currentTarget.parentElement!.getBoundingClientRect();
+    if (event.currentTarget.hasPointerCapture(event.pointerId)) resize((100 * (event.clientY - top)) / height);
+  }
+
+  return (
+    <>
+      <div className="toolbar">
+        {isBusy ? (
+          <Button w={74} px={0} leftSection={<Square />} onClick={() => session.cancel()}>
+            Cancel
+          </Button>
+        ) : (
+          <Tooltip label={`Run the selection or everything (${MODIFIER_KEY} Enter)`}>
+            <Button w={74} px={0} variant="filled" leftSection={<Play />} onClick={() => perform('run')}>
+              Run
+            </Button>
+          </Tooltip>
+        )}
+        <Tooltip label={`Show the plan without running the statement (${MODIFIER_KEY} E)`}>
+          <Button disabled={isBusy} onClick={() => perform('explain')}>
+            Explain
+          </Button>
+        </Tooltip>
+        <Tooltip label={`Run the statement, show its plan, and roll it back (${MODIFIER_KEY} Shift E)`}>
+          <Button disabled={isBusy} onClick={() => perform('analyze')}>
+            Analyze
+          </Button>
+        </Tooltip>
+        <IconButton icon={Bookmark} label="Save this query" onClick={() => perform('save')} />
+        <div className="grow" />
+        <TargetPickers target={tab.target} access={access} />
+      </div>
+      {transaction !== 'idle' && (
+        <div className="transaction row" data-tone={transaction === 'open' ? 'warn' : 'bad'} role="status">
+          <span className="grow">
+            {transaction === 'open'
+              ? 'A transaction is open. It is rolled back after 5 idle minutes.'
+              : 'The transaction has failed. Roll it back to continue.'}
+          </span>
+          {transaction === 'open' && (
+            <Button
+              size="compact-xs"
+              disabled={isBusy}
+              onClick={() => session.run([{ text: 'COMMIT', from: -1 }], 'run')}
+            >
+              Commit
+            </Button>
+          )}
+          <Button
+            size="compact-xs"
+            disabled={isBusy}
+            onClick={() => session.run([{ text: 'ROLLBACK', from: -1 }], 'run')}
+          >
+            Roll back
+          </Button>
+        </div>
+      )}
+      <div className="fill">
+        <div style={{ flex: 'none', height: `${height}%` }}>
+          <CodeEditor
+            viewRef={view}
+            initialText={tab.sql}
+            catalog={catalog}
+            error={error}
+            onChange={(sql) => workspace.changeTab(tab.id, { sql })}
+            onCommand={perform}
+          />
+        </div>
+        <div
+          className="splitter"
+          role="separator"
+          tabIndex={0}
+          aria-label="Height of the editor"
+          aria-valuenow={height}
+          onPointerDown={(event) => event.currentTarget.setPointerCapture(event.pointerId)}
+          onPointerMove={drag}
+          onKeyDown={({ key }) => resize(height + (key === 'ArrowDown' ? 5 : key === 'ArrowUp' ? -5 : 0))}
+        />
+        <Output session={session} />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,109 @@
+import { Button } from '@mantine/core';
+import { Table2 } from 'lucide-react';
+import { Link } from 'wouter';
+import type { SqlAccess } from '../../api/types';
+import { KIND_NAMES, type Table, useCatalog } from '../../postgres/catalog';
+import { quoteTable } from '../../postgres/quote';
+import { type Target, targetKey } from '../../postgres/sessions';
+import { branchUrl, useProjectScope } from '../../shell/scope';
+import { TargetPickers, WithSqlTarget } from '../../shell/sql_target';
+import { Tabs, Tag } from '../../ui/layout';
+import { Empty, Loaded } from '../../ui/states';
+import { setParameters, useChoice, useParameters } from '../../ui/url';
+import { TableRows } from './rows';
+import { Structure } from './structure';
+import { TableList } from './table_list';
+
+const EXAMPLE = `CREATE TABLE product (
+  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+  name text NOT NULL,
+  price numeric(10, 2)
+);`;
+
+export default function TablesScreen() {
+  return (
+    <>
+      <h1 className="hidden">Tables</h1>
+      <WithSqlTarget>{(target, access) => <Tables target={target} access={access} />}</WithSqlTarget>
+    </>
+  );
+}
+
+function Tables({ target, access }: { target: Target; access: SqlAccess }) {
+  const { branch } = useProjectScope();
+  const parameters = useParameters();
+  const [view, setView] = useChoice('view', ['rows', 'structure']);
+  const catalog = useCatalog(target);
+  const table = catalog.data?.tables.find((each) => !parameters.table || quoteTable(each) === parameters.table);
+  const open = (next: Table) => setParameters({ table: quoteTable(next), filters: '', sort: '', order: '', page: '' });
+
+  function content() {
+    if (table && view === 'structure') return <Structure target={target} table={table} />;
+    // Pending edits refer to columns by position, so they belong to one definition of the table.
+    const key = table && JSON.stringify([targetKey(target), table.oid, table.columns.map(({ name }) => name)]);
+    if (table)
+      return (
+        <TableRows
+          key={key}
+          editsKey={key!}
+          target={target}
+          table={table}
+          isReadOnly={target.at !== '' || access.access !== 'read_write'}
+        />
+      );
+    if (parameters.table)
+      return (
+        <Empty icon={Table2} title="This table does not exist">
+          The database has no table <code>{parameters.table}</code> on this branch at this time.
+        </Empty>
+      );
+    const url = branchUrl(branch, 'sql', { database: target.database, role: target.role, sql: EXAMPLE });
+    return (
+      <Empty
+        icon={Table2}
+        title="This database has no tables"
+        action={
+          <Button variant="filled" component={Link} href={url}>
+            Create a table
+          </Button>
+        }
+      >
+        Create one in the SQL editor, or run your application's migrations.
+      </Empty>
+    );
+  }
+
+  return (
+    <div className="split">
+      <div className="side">
+        <TableList target={target} selected={table} onOpen={open} />
+      </div>
+      <div className="fill">
+        <div className="toolbar" style={{ paddingBlock: 0 }}>
+          {table && (
+            <>
+              <h2 className="truncate" style={{ maxWidth: 280, marginLeft: 2 }}>
+                <span className="dim">{table.schema}.</span>
+                {table.name}
+              </h2>
+              {table.kind !== 'r' && <Tag>{KIND_NAMES[table.kind]}</Tag>}
+              <Tabs
+                inset
+                label="View"
+                value={view}
+                onChange={setView}
+                tabs={[
+                  ['rows', 'Rows'],
+                  ['structure', 'Structure'],
+                ]}
+              />
+            </>
+          )}
+          <div className="grow" />
+          <TargetPickers target={target} access={access} />
+        </div>
+        <Loaded query={catalog}>{content}</Loaded>
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,88 @@
+// The table of screens. The router, the navigation and the command palette all read it.
+
+import {
+  Activity,
+  Building2,
+  Cpu,
+  Database,
+  GitBranch,
+  KeyRound,
+  LayoutDashboard,
+  LayoutGrid,
+  ListChecks,
+  LogIn,
+  type LucideIcon,
+  ScrollText,
+  Server,
+  Settings,
+  SquareTerminal,
+  Table2,
+  UserRound,
+  Users,
+} from 'lucide-react';
+import { type ComponentType, lazy } from 'react';
+import { type Scope, branchUrl } from './scope';
+
+export interface Screen {
+  /** The last part of the URL's path. */
+  path: string;
+  title: string;
+  icon: LucideIcon;
+  group: 'Project' | 'Manage' | 'Organization' | 'Operator' | 'Personal';
+  needsAdmin?: boolean;
+  component: ComponentType;
+}
+
+function screen(
+  group: Screen['group'],
+  path: string,
+  title: string,
+  icon: LucideIcon,
+  load: () => Promise<{ default: ComponentType }>,
+): Screen {
+  return { group, path, title, icon, component: lazy(load) };
+}
+
+export const SCREENS: Screen[] = [
+  screen('Project', '', 'Overview', LayoutDashboard, () => import('../screens/project/overview')),
+  screen('Project', 'sql', 'SQL editor', SquareTerminal, () => import('../screens/editor/editor')),
+  screen('Project', 'tables', 'Tables', Table2, () => import('../screens/tables/tables')),
+  screen('Project', 'branches', 'Branches', GitBranch, () => import('../screens/branches/branches')),
+  screen('Project', 'monitoring', 'Monitoring', Activity, () => import('../screens/monitoring/monitoring')),
+  screen('Manage', 'endpoints', 'Endpoints', Cpu, () => import('../screens/project/endpoints')),
+  screen('Manage', 'databases', 'Roles and databases', Database, () => import('../screens/project/databases')),
+  screen('Manage', 'operations', 'Operations', ListChecks, () => import('../screens/project/operations')),
+  {
+    ...screen('Manage', 'settings', 'Settings', Settings, () => import('../screens/project/settings')),
+    needsAdmin: true,
+  },
+  screen('Organization', '', 'Projects', LayoutGrid, () => import('../screens/projects/projects')),
+  screen('Organization', 'members', 'Members', Users, () => import('../screens/people/members')),
+  {
+    ...screen('Organization', 'audit-log', 'Audit log', ScrollText, () => import('../screens/people/audit_log')),
+    needsAdmin: true,
+  },
+  screen('Personal', 'api-keys', 'API keys', KeyRound, () => import('../screens/people/api_keys')),
+  screen('Personal', 'account', 'Account', UserRound, () => import('../screens/people/account')),
+  screen('Operator', 'cluster', 'Cluster', Server, () => import('../screens/cluster/cluster')),
+  screen('Operator', 'organizations', 'Organizations', Building2, () => import('../screens/people/organizations')),
+  screen('Operator', 'single-sign-on', 'Single sign-on', LogIn, () => import('../screens/people/single_sign_on')),
+];
+
+export const isProjectScreen = (screen: Screen) => screen.group === 'Project' || screen.group === 'Manage';
+
+export function isAllowed(screen: Screen, { user, organization }: Scope) {
+  if (screen.group === 'Operator') return user.is_operator;
+  if (screen.group === 'Personal') return true;
+  return organization !== undefined && (!screen.needsAdmin || organization.role === 'admin');
+}
+
+/** Returns the screens that the user can open from the current one, with their URLs. */
+export function reachableScreens(scope: Scope) {
+  const { branch, organization, user } = scope;
+  const query = user.organizations.length > 1 && organization ? `?org=${organization.id}` : '';
+  return SCREENS.filter((screen) => isAllowed(screen, scope) && (branch || !isProjectScreen(screen))).map((screen) => ({
+    ...screen,
+    url: isProjectScreen(screen) ? branchUrl(branch!, screen.path) : `/${screen.path}${query}`,
+  }));
+}
