@@ -1,0 +1,135 @@
+// Saves a picture of every screen in both themes, and checks each with axe. The cluster needs example_data.mjs.
+//
+//   node screenshots.mjs DIRECTORY [PATTERN OF NAMES]
+import assert from 'node:assert/strict';
+import { Visitor, api, launch, psql, signInLink } from './harness.mjs';
+
+const [directory, pattern = ''] = process.argv.slice(2);
+
+const shop = (await api('GET', 'projects?search=shop')).projects[0];
+const { uri } = await api('GET', `projects/${shop.id}/connection_uri?role_name=shop_owner&database_name=shop`);
+const browser = await launch();
+const user = await Visitor.open(browser, await signInLink());
+const { page } = user;
+await user.see('The projects of');
+
+const QUERY = `-- The best-selling products of the last 30 days
+SELECT p.name AS product, c.name AS category, count(*) AS orders,
+       sum(o.quantity * p.price) AS revenue, max(o.ordered_at) AS last_order
+FROM purchase o
+JOIN product p ON p.id = o.product_id
+JOIN category c ON c.id = p.category_id
+WHERE o.ordered_at > now() - interval '30 days'
+GROUP BY p.name, c.name
+ORDER BY revenue DESC;`;
+
+/** Changes the URL without a reload. */
+async function open(path, text) {
+  await page.evaluate((url) => history.pushState(null, '', url), path);
+  if (text) await user.see(text);
+}
+const inShop = (path, text) => open(`/projects/${shop.id}${path}`, text);
+
+const SCENES = {
+  projects: () => open('/', 'billing'),
+  new_project: () => open('/', 'billing').then(() => user.click('New project')),
+  overview: () => inShop('', 'Size of the databases'),
+  connect: () =>
+    inShop('')
+      .then(() => user.click('Connect'))
+      .then(() => user.click('Node.js')),
+  editor_empty: () => inShop('/sql', 'low_stock'),
+  async editor() {
+    await inShop('/sql');
+    await user.click('product');
+    await user.click('purchase');
+    await user.sql(QUERY);
+    await user.see('144 rows');
+  },
+  plan: () =>
+    inShop('/sql')
+      .then(() => user.sql(QUERY, 'Analyze'))
+      .then(() => user.see('Planning')),
+  async editor_error() {
+    await inShop('/sql');
+    await user.click('History');
+    await user.sql('BEGIN;\nSELECT nmae, price FROM product p\nWHERE ');
+    await user.see('Roll it back');
+    await user.click('Roll back');
+    await user.see('The statement succeeded');
+    await user.sql('SELECT nmae, price FROM product p;\n\nSELECT * FROM purchase WHERE ');
+    await user.see('Perhaps you meant');
+    await user.role('textbox', 'SQL').press('Control+End');
+    await page.keyboard.type('or');
+    await user.role('option', /^ordered_at/).waitFor();
+  },
+  async table() {
+    await inShop('/tables?table=public.product');
+    await user
+      .role('gridcell', /, large$/)
+      .first()
+      .dblclick();
+    await page.keyboard.type('Red balloons, extra large\n');
+  },
+  row: () => inShop('/tables?table=public.product').then(() => user.click('Add a row')),
+  structure: () => inShop('/tables?table=public.product&view=structure', 'product_pkey'),
+  async branches() {
+    const end = Date.parse(shop.created_at) + 170_000;
+    const times = [Date.parse(shop.created_at) - 4000, Math.min(end, Date.now())].map((time) =>
+      new Date(time).toISOString(),
+    );
+    await inShop(`/branches?from=${times[0]}&to=${times[1]}`, 'of WAL in this period');
+    await user.click('Go to before the previous writes');
+    const slider = user.role('slider', 'Moment');
+    await slider.fill(String(Math.round((await slider.inputValue()) * 0.8)));
+  },
+  restore: () => SCENES.branches().then(() => user.click('Restore to here')),
+  branch_menu: () => inShop('/branches').then(() => user.click(/^More actions/)),
+  deleted_branches: () => inShop('/branches?deleted=show', 'old-experiment'),
+  charts: () => inShop('/monitoring', 'Transactions per second'),
+  slow_queries: () => inShop('/monitoring?view=queries', 'Share of the time'),
+  async sessions() {
+    for (const id of [1, 2]) void psql(uri, `UPDATE category SET name = name WHERE id = 1; SELECT ${id}, pg_sleep(12)`);
+    await inShop('/monitoring?view=sessions', 'Blocked by');
+  },
+  logs: () => inShop('/monitoring?view=logs', 'database system'),
+  endpoints: () => inShop('/endpoints', 'What keeps it awake'),
+  databases: () => inShop('/databases', 'shop_owner'),
+  operations: () => inShop('/operations', 'Duration'),
+  settings: () => inShop('/settings', 'Allowed addresses'),
+  palette: () => inShop('/settings').then(() => user.click(/^Search/)),
+  members: () => open('/members', 'Open invitations'),
+  invite: () => open('/members').then(() => user.click('Invite')),
+  audit_log: () => open('/audit-log', 'SQL session'),
+  api_keys: () => open('/api-keys', 'Last used'),
+  account: () => open('/account', 'Profile'),
+  cluster: () => open('/cluster', 'Recovery point of the data'),
+  organizations: () => open('/organizations', 'Signs in with'),
+  single_sign_on: () => open('/single-sign-on', 'Client id'),
+  not_found: () => open('/projects/0123456789abcdef0123456789abcdef', 'Not found'),
+  async invitation() {
+    const { invitations } = await api('POST', `organizations/${shop.org_id}/invitations`, {
+      invitations: [{ email: 'new.colleague@example.com', role: 'member' }],
+    });
+    await open(invitations[0].link, 'Choose a password');
+  },
+  sign_in: () => open('/sign-in', 'Do you run this cluster'),
+};
+
+try {
+  for (const [name, arrange] of Object.entries(SCENES).filter(([name]) => new RegExp(pattern).test(name))) {
+    await arrange();
+    for (const colorScheme of ['light', 'dark']) {
+      await page.mouse.move(0, 0);
+      await page.emulateMedia({ colorScheme });
+      await page.locator(`html[data-mantine-color-scheme=${colorScheme}]`).waitFor();
+      await user.audit(`${name} (${colorScheme})`);
+      await page.screenshot({ path: `${directory}/${name}_${colorScheme}.png` });
+    }
+    await page.keyboard.press('Escape');
+  }
+} finally {
+  for (const problem of user.problems) console.log(problem);
+  await browser.close();
+}
+assert.equal(user.problems.length, 0);

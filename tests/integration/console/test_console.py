@@ -1,0 +1,33 @@
+"""Runs the scripts of tests/browser, which drive Chromium through the web console of a real cluster."""
+
+import os
+import subprocess
+
+import pytest
+
+from harness.cluster import BIN, ROOT
+from harness.control_plane import ControlPlaneCluster
+
+
+def run_script(cluster, name, *arguments, **variables):
+    modules = subprocess.check_output([ROOT / "scripts" / "npm_packages", "tests/browser"], text=True).strip()
+    environment = os.environ | variables | {
+        "NODE_MODULES": modules,
+        "PATH": f"{BIN}:{os.environ['PATH']}",
+        "HELIUM_REPO_DIR": str(cluster.repo),
+        "HELIUM_API_URL": f"http://127.0.0.1:{cluster.api_port}/api/v2",
+        "HELIUM_API_KEY": cluster.api.key,
+    }
+    subprocess.run(["node", ROOT / "tests" / "browser" / name, *arguments], env=environment, check=True, timeout=3000)
+
+
+def test_a_journey_through_the_console(make_cluster_of, size):
+    run_script(make_cluster_of(ControlPlaneCluster), "journey.mjs", FULL_SIZE=size("", "1"))
+
+
+@pytest.mark.long
+def test_screenshots_of_every_screen_in_both_themes(make_cluster_of):
+    """Fails on the findings of axe, and leaves the pictures in build/screenshots."""
+    cluster = make_cluster_of(ControlPlaneCluster)
+    run_script(cluster, "example_data.mjs")
+    run_script(cluster, "screenshots.mjs", ROOT / "build" / "screenshots")
