@@ -64,7 +64,9 @@ export function BranchMenu({ branch }: { branch: Branch }) {
   const remove = () =>
     confirmLoss({
       title: `Delete ${branch.name}?`,
-      loss: "Its endpoints stop, and its connection strings no longer work. " + "For a limited time, you can recover the branch under "Deleted". After that, its data is lost.",
+      loss:
+        'Its endpoints stop, and its connection strings no longer work. ' +
+        'For a limited time, you can recover the branch under "Deleted". After that, its data is lost.',
       submit: 'Delete the branch',
       async action() {
         setParameters({ branch: parent?.id, at: '' });

@@ -14,7 +14,8 @@ import { splitStatements, statementAt } from '../../postgres/statements';
 
 // CodeMirror's own list has all words of the SQL standard, so it would color column names such as "name" and "id".
 const KEYWORDS = `add all alter analyze and any array as asc begin between by call cascade case cast check column
-  comment commit concurrently conflict constraint copy create cross cube current_date current_timestamp current_user database
+  comment commit concurrently conflict constraint copy create cross cube current_date current_timestamp
+  current_user database
   declare default deferrable delete desc distinct do drop else end except execute exists explain extension fetch filter
   for foreign from full function generated always grant group grouping having identity if ilike in index inner insert
   intersect into is join key language lateral left like limit lock locked matched materialized merge natural not nothing

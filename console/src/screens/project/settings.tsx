@@ -46,7 +46,8 @@ export default function SettingsScreen() {
     confirmLoss({
       title: `Delete ${project.name}?`,
       loss:
-        'All endpoints stop, and applications can no longer connect. For a limited time, you can recover the project from the list of projects. ' +
+        'All endpoints stop, and applications can no longer connect. ' +
+        'For a limited time, you can recover the project from the list of projects. ' +
         `After that, the data of ${plural(branches.length, 'branch', 'branches')} is lost.`,
       submit: 'Delete the project',
       confirmName: project.name,

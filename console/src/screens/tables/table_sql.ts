@@ -68,7 +68,8 @@ function editSql(table: Table, { original, values }: Edit) {
     const given = columns.filter(({ value }) => value !== undefined);
     if (given.length === 0) return `INSERT INTO ${quoteTable(table)} DEFAULT VALUES`;
     const names = given.map(({ name }) => name).join(', ');
-    return `INSERT INTO ${quoteTable(table)} (${names}) VALUES (${given.map(({ value }) => literal(value)).join(', ')})`;
+    const literals = given.map(({ value }) => literal(value)).join(', ');
+    return `INSERT INTO ${quoteTable(table)} (${names}) VALUES (${literals})`;
   }
   const key = columns
     .filter(({ isKey }) => isKey)
