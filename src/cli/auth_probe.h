@@ -27,7 +27,7 @@ inline std::vector<AuthProbe> probe_authentication(const state::Cluster& cluster
   }
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (control::find_compute(cluster, endpoint))
-      probe("endpoint " + endpoint.name, {cluster.config.host, endpoint.http_port});
+      probe("endpoint " + endpoint.name, control::agent_address(cluster, endpoint));
   }
   return probes;
 }

@@ -66,12 +66,14 @@ Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const Co
   return control::load_endpoint(cluster, endpoint.name);
 }
 
-// Returns the port that the running compute listens on. `endpoint set` may have changed the stored port since the
-// start.
-uint16_t listening_port(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+// Returns the endpoint with the port that its running compute has. `endpoint set` may have changed the stored port
+// since the start.
+control::Endpoint with_current_port(const state::Cluster& cluster, control::Endpoint endpoint) {
   const auto status =
       nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
-  return status.is_object() ? status.value("pg_port", endpoint.pg_port) : endpoint.pg_port;
+  if (status.is_object())
+    endpoint.pg_port = status.value("listens_on_tcp", true) ? status.value("pg_port", endpoint.pg_port) : 0;
+  return endpoint;
 }
 
 Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
@@ -93,8 +95,9 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
   HELIUM_ASSIGN(const Fd sockets,
                 open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
   ::fcntl(sockets.get(), F_SETFD, 0);
-  arguments.insert(arguments.begin(), {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
-                                       std::to_string(listening_port(cluster, endpoint)), "-U", "cloud_admin"});
+  arguments.insert(arguments.begin(),
+                   {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
+                    std::to_string(control::socket_port(with_current_port(cluster, endpoint))), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
   // The user's own options are appended last, so they take precedence.
@@ -120,8 +123,7 @@ Status print_connection_string(const ConnectTarget& target, const std::string& d
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     user += ":" + uri_part(keys.state().admin_password);
   }
-  print_line("postgresql://{}@{}:{}/{}", user, cluster.config.host, listening_port(cluster, endpoint),
-             uri_part(database));
+  print_line("{}", control::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
   return {};
 }
 

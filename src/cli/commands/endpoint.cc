@@ -340,7 +340,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
     if (only && endpoint.tenant != *only) continue;
     const control::ComputeState found = control::compute_state(cluster, endpoint);
     const json lsn = listed_lsn(cluster, endpoint, found);
-    const std::string address = to_string(HostPort{cluster.config.host, endpoint.pg_port});
+    const std::string address = control::postgres_address(cluster, endpoint);
     const std::string state = control::describe_state(cluster, endpoint, found);
     rows.push_back({endpoint.name, address, to_string(endpoint.timeline), endpoint.branch_name,
                     lsn.is_string() ? lsn.get<std::string>() : "-",
@@ -348,7 +348,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
     list.push_back({{"name", endpoint.name},
                     {"address", address},
                     {"http_port", endpoint.http_port},
-                    {"connection_string", fmt::format("postgresql://cloud_admin@{}/postgres", address)},
+                    {"connection_string", control::direct_uri(cluster, endpoint)},
                     {"tenant_id", to_string(endpoint.tenant)},
                     {"timeline_id", to_string(endpoint.timeline)},
                     {"branch_name", endpoint.branch_name},

@@ -46,7 +46,7 @@ json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& e
           {"tenant_id", to_string(endpoint.tenant)},
           {"branch_name", endpoint.branch_name},
           {"mode", mode_name(endpoint.mode)},
-          {"address", to_string(HostPort{cluster.config.host, endpoint.pg_port})},
+          {"address", control::postgres_address(cluster, endpoint)},
           {"lag_bytes", agent_status.contains(lag) ? agent_status[lag] : json()},
           {"status", control::describe_state(cluster, endpoint, state)}};
 }

@@ -1,6 +1,8 @@
 #include "common/http/client.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/socket.h>
 
 #include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/http/parser.hpp>
@@ -12,6 +14,9 @@
 #include "common/base/text/percent_encoding.h"
 #include "common/http/remote_client.h"
 #include "common/http/socket_client.h"
+#include "common/http/socket_address.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
 
 namespace helium::http {
 namespace {
@@ -80,13 +85,29 @@ Result<Response> receive_response(const std::function<Result<size_t>(MutableByte
                   {std::string(message[kClusterIdName]), decode_dir(message[kClusterDirName])}};
 }
 
+// Connects to a Unix socket, and checks the server's user as auth::check_server() does for TCP.
+Result<Fd> connect_to_socket(const std::filesystem::path& path, const auth::ClientToken& pass) {
+  HELIUM_ASSIGN(const Fd dir, open_file(path.parent_path(), O_PATH | O_DIRECTORY | O_NOFOLLOW));
+  HELIUM_ASSIGN(Fd socket, connect_in(dir, path.filename().string()));
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  ucred server{};
+  socklen_t size = sizeof(server);
+  if (::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &server, &size) != 0)
+    return fail_errno("find the owner of the socket", errno);
+  if (!pass.server_uid || server.uid == *pass.server_uid || server.uid == 0) return socket;
+  return fail(
+      ErrorCode::kUnavailable,
+      fmt::format("the socket belongs to a process of another user (uid {}), so no token was sent", server.uid));
+}
+
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
-  const Result<Fd> socket = tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
+  const Result<Fd> socket = is_socket_address(server) ? connect_to_socket(server.host, pass)
+                                                      : tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
   // Report every failure to connect as kUnavailable, even a timeout. kTimeout would mean that the server may have
   // executed the request, but nothing has been sent yet.
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
-  HELIUM_TRY(auth::check_server(socket->get(), pass, timeout));
+  if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(socket->get(), pass, timeout));
   set_send_timeout(*socket, timeout);
   const std::string headers = format_headers(pass, method, path, body.size());
   if (const Status sent = send_all(*socket, {as_bytes(headers), as_bytes(body)}); !sent) {

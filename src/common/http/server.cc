@@ -1,6 +1,7 @@
 #include "common/http/server.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <prometheus/registry.h>
 #include <prometheus/text_serializer.h>
@@ -17,6 +18,9 @@
 #include "common/http/basic_server.h"
 #include "common/http/browser_guard.h"
 #include "common/http/target.h"
+#include "common/http/socket_address.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
 
 namespace helium::http {
 namespace {
@@ -97,8 +101,13 @@ Result<auth::Caller> authenticate_request(const Request& request) {
   return auth::authenticate(header.starts_with(kBearer) ? header.substr(kBearer.size()) : "");
 }
 
-std::optional<Response> check_token(const Request& request) {
-  const bool is_public = is_status_path(request) || (is_metrics_path(request) && request.peer.starts_with("127."));
+Result<Fd> listen_on_socket(const std::filesystem::path& path) {
+  HELIUM_ASSIGN(const Fd dir, open_file(path.parent_path(), O_PATH | O_DIRECTORY));
+  return listen_in(dir, path.filename().string());
+}
+
+std::optional<Response> check_token(const Request& request, bool is_local) {
+  const bool is_public = is_status_path(request) || (is_metrics_path(request) && is_local);
   if (request.method == "GET" && is_public) return std::nullopt;
   const Result<auth::Caller> caller = authenticate_request(request);
   if (!caller) return json_error(401, caller.error());
@@ -193,23 +202,25 @@ void Server::set_status(std::function<std::string()> status) {
 }
 
 Status Server::start(const HostPort& address) {
-  Result<Fd> listener = tcp_listen(address);
+  const bool is_socket = is_socket_address(address);
+  Result<Fd> listener = is_socket ? listen_on_socket(address.host) : tcp_listen(address);
   if (!listener) {
     return fail(ErrorCode::kIo, "could not start the HTTP server: " + listener.error().message,
                 "Choose a free port on an address of this machine.");
   }
-  impl_->port = local_port(*listener);
+  if (!is_socket) impl_->port = local_port(*listener);
 
   const ClusterIdentity cluster = own_cluster();
   BasicServer::Options options{
       .handler = [impl = impl_.get()](const Request& request) { return impl->handle(request); },
       .make_error = [](int status, const std::string& message) { return json_error(status, message); },
       .limits = kManagementLimits};
-  options.check_headers = [cluster, listen_host = address.host, machine = machine_name()](const Request& request) {
+  options.check_headers = [cluster, is_socket, listen_host = address.host,
+                           machine = machine_name()](const Request& request) {
     std::optional<Response> rejection = check_browser(request, listen_host, machine);
     if (!rejection) rejection = check_encoding(request);
     if (!rejection) rejection = check_cluster(request, cluster);
-    if (!rejection) rejection = check_token(request);
+    if (!rejection) rejection = check_token(request, is_socket || request.peer.starts_with("127."));
     return rejection;
   };
   if (cluster.is_known()) {

@@ -158,12 +158,16 @@ std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& 
   if (!may_have_listener(port)) return std::nullopt;
   const std::optional<PortUser> user = find_port_user(port);
   if (!user || !user->listens || user->pid == 0) return std::nullopt;
+  return adopt_if_daemon(program, files, user->pid);
+}
+
+std::optional<pid_t> adopt_if_daemon(const std::string& program, const DaemonFiles& files, pid_t pid) {
   std::error_code error;
-  const bool runs_in_daemon_dir = fs::equivalent(link_target(user->pid, "cwd"), files.dir, error);
-  std::string executable = fs::path(link_target(user->pid, "exe")).filename().string();
+  const bool runs_in_daemon_dir = fs::equivalent(link_target(pid, "cwd"), files.dir, error);
+  std::string executable = fs::path(link_target(pid, "exe")).filename().string();
   executable = executable.substr(0, executable.find(' '));  // A rebuilt executable appears as "pageserver (deleted)".
   if (error || !runs_in_daemon_dir || executable != program) return std::nullopt;
-  if (!adopt_daemon(user->pid, files)) return std::nullopt;
+  if (!adopt_daemon(pid, files)) return std::nullopt;
   return running_pid(files.pid_file);
 }
 

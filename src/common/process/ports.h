@@ -39,5 +39,7 @@ Status wait_for_port(const HostPort& address, std::string_view purpose, std::str
 // Like running_pid(), but also finds a daemon without a valid pid file if it runs in its directory and listens on its
 // port. In that case it writes a new pid file.
 std::optional<pid_t> find_daemon(const std::string& program, const DaemonFiles& files, uint16_t port);
+// Writes a pid file for the process and returns its pid, if it is `program` and runs in the daemon's directory.
+std::optional<pid_t> adopt_if_daemon(const std::string& program, const DaemonFiles& files, pid_t pid);
 
 }  // namespace helium::process

@@ -9,6 +9,8 @@
 
 #include "common/base/pg_version.h"
 #include "common/wire/json_reader.h"
+#include "common/wire/endpoint_sockets.h"
+#include "common/http/socket_address.h"
 
 namespace helium::agent {
 namespace {
@@ -169,10 +171,12 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
   HELIUM_ASSIGN(const uint64_t version, number_field(object, "pg_version", kOldestPgVersion, kNewestPgVersion));
   spec.pg_version = static_cast<int>(version);
   const std::string host = text_field_or(object, "host", "127.0.0.1");
-  HELIUM_ASSIGN(const uint16_t pg_port, port_field(object, "pg_port"));
-  HELIUM_ASSIGN(const uint16_t http_port, port_field(object, "http_port"));
-  spec.pg_address = HostPort{host, pg_port};
-  spec.http_address = HostPort{host, http_port};
+  HELIUM_ASSIGN(const uint64_t pg_port, number_field(object, "pg_port", 0, 65535));
+  HELIUM_ASSIGN(const uint64_t http_port, number_field(object, "http_port", 0, 65535));
+  spec.host = host;
+  spec.pg_address = pg_port != 0 ? HostPort{host, static_cast<uint16_t>(pg_port)} : HostPort{"", wire::kSocketOnlyPort};
+  spec.http_address =
+      http_port != 0 ? HostPort{host, static_cast<uint16_t>(http_port)} : http::socket_address(wire::kAgentHttpSocket);
   HELIUM_ASSIGN(spec.pageservers, pageserver_fields(object));
   HELIUM_TRY(read_lag_limits(object, spec.lag_limits));
   if (object.contains("cache_bytes")) {

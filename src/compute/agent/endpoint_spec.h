@@ -57,8 +57,9 @@ struct EndpointSpec {
   std::vector<HostPort> primary_apis;     // Standbys only: the agents that may be the timeline's primary.
   std::vector<HostPort> standby_apis;     // Primaries only: the agents of the timeline's standbys, running or not.
   int pg_version = 0;                     // Major version.
-  HostPort pg_address;                    // where PostgreSQL listens
-  HostPort http_address;                  // where compute_ctl listens
+  HostPort pg_address;                    // where PostgreSQL listens; without a host, only on its Unix socket
+  HostPort http_address;                  // where compute_ctl listens, which may be a Unix socket
+  std::string host;                       // the address of this machine
   std::vector<HostPort> pageservers;      // The tenant's pageserver, then the one that the tenant is moving to, if any.
   ByLag<LagLimit> lag_limits = kDefaultLagLimits;
   uint64_t cache_bytes = 0;  // The disk space that the cache may use. 0 derives it from the free disk space.

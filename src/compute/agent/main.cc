@@ -36,6 +36,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/io/untrusted_file.h"
+#include "common/wire/endpoint_sockets.h"
 
 namespace helium::agent {
 namespace {
@@ -112,7 +113,7 @@ SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSettin
 Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   const std::string program = spec.pg_bin_dir + "/postgres";
   if (::access(program.c_str(), X_OK) != 0) return fail_errno(fmt::format("run '{}'", program), errno);
-  if (Result<Fd> listener = tcp_listen(spec.pg_address); !listener) {
+  if (Result<Fd> listener = spec.pg_address.host.empty() ? Fd() : tcp_listen(spec.pg_address); !listener) {
     Error error = std::move(listener).error().context(fmt::format("PostgreSQL's port {}", spec.pg_address.port));
     error.hint = "Choose another port with 'helium endpoint create'.";
     return fail(std::move(error));
@@ -255,6 +256,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   const int status = compute.run();
   const Compute::State state = compute.state();
   server.stop();
+  ::unlink(wire::kAgentHttpSocket);
   if (status == kExitFenced) write_marker_file(kFencedFile, "another compute took the timeline over\n");
   discard_local_files(".", kDiscardTimeout);
   // The process that started the agent reads this error from the log, and adds the endpoint's name.

@@ -66,7 +66,8 @@ std::optional<Peers::Primary> Peers::find_primary() const {
       continue;
     if (status["term"].get<uint64_t>() <= latest_term) continue;
     latest_term = status["term"].get<uint64_t>();
-    found = Primary{{api.host, status["pg_port"].get<uint16_t>()},
+    const bool uses_socket = api.port == 0 || status["listens_on_tcp"] == false;
+    found = Primary{{uses_socket ? "" : api.host, status["pg_port"].get<uint16_t>()},
                     lsn_or_none(status["lsn"]),
                     status["pid"].get<pid_t>(),
                     latest_term};

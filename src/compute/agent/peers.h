@@ -27,10 +27,13 @@ class Peers {
   std::vector<HostPort> pageserver_apis() const;
 
   struct Primary {
-    HostPort pg_address;
+    HostPort pg_address;  // Without a host, the primary must be reached through its Unix socket.
     Lsn commit_lsn;
     pid_t agent = 0;
     uint64_t term = 0;
+    std::string describe() const {
+      return pg_address.host.empty() ? "the primary" : "the primary at " + to_string(pg_address);
+    }
   };
   void set_primary_apis(std::vector<HostPort> apis);
   // Returns the running primary of this timeline that has the highest term.

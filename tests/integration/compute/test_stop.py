@@ -3,7 +3,6 @@
 import concurrent.futures
 import contextlib
 import fcntl
-import json
 import os
 import signal
 import socket
@@ -15,9 +14,9 @@ import psycopg
 import pytest
 
 from harness.control_plane import ControlPlaneCluster
-from harness.cluster import http, wait_until
+from harness.cluster import wait_until
 from test_read_only import frozen
-from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
+from test_versions import oldest_and_newest_by_default  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("warm")
 
@@ -102,7 +101,7 @@ def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
     name = branch.endpoint_id
 
     def agent_status():
-        return http("GET", json.loads((branch.dir / "endpoint.json").read_text())["http_port"], "/v1/status")
+        return branch.agent("GET", "/v1/status")
 
     def with_a_crash(stop):
         """Kills the postmaster after the agent has asked it to stop."""

@@ -1,6 +1,5 @@
 """What PostgreSQL loses at a restart must not harm endpoints that sleep (docs/concepts/scale-to-zero.md)."""
 
-import json
 import os
 import signal
 
@@ -10,7 +9,7 @@ import pytest
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
 from test_read_only import catch_up, frozen, standby_of
-from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
+from test_versions import oldest_and_newest_by_default  # noqa: F401
 
 
 def insert_in_subtransactions(connection, who, count):
@@ -173,11 +172,9 @@ def test_short_wakes_are_vacuumed_and_an_exported_snapshot_keeps_the_endpoint_aw
     cluster.helium("endpoint", "restart", branch.endpoint_id)
     assert branch.sql("SHOW autovacuum_naptime") == "2s"
 
-    port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
     with branch.connect() as awake:
         awake.execute("SELECT pg_advisory_lock(1)")
-        with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", replication="database",
-                             autocommit=True) as exporter:
+        with branch.admin(replication="database") as exporter:
             exporter.execute("CREATE_REPLICATION_SLOT s TEMPORARY LOGICAL test_decoding EXPORT_SNAPSHOT")
             wait_until(lambda: "open transaction" in
                        cluster.api("GET", branch.endpoint)["endpoint"].get("keeps_awake", []))

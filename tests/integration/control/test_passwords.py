@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from harness.control_plane import Branch
-from harness.cluster import http, pid_alive, wait_until
+from harness.cluster import pid_alive, wait_until
 from test_control_failures import interrupt
 
 OWNER = "neondb_owner"
@@ -42,8 +42,7 @@ def with_uri(branch, like):
 def wait_for_idle_suspend(branch):
     """Suspends the endpoint by the agent's own timeout, so that the control plane does not fetch the roles first."""
     agent = branch.agent_pid()
-    port = json.loads((branch.dir / "endpoint.json").read_text())["http_port"]
-    http("PUT", port, "/v1/suspend_timeout", {"seconds": 0.05})
+    branch.agent("PUT", "/v1/suspend_timeout", {"seconds": 0.05})
     wait_until(lambda: not pid_alive(agent), 120, "sleep")
 
 

@@ -1,6 +1,9 @@
 """Goal: control.db is the whole state, and the other files are derived from it (docs/formats/control_db.md)."""
 
+import contextlib
 import json
+import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -117,3 +120,41 @@ def test_an_earlier_layout_is_upgraded_by_any_command_even_if_it_is_killed(make_
     assert_derived_files_return(cluster)
     assert (main.sql("TABLE t"), main.sql("SHOW work_mem")) == (7, "13MB")
     assert main.get()["id"] == main.id
+
+
+def tcp_listeners(pids):
+    listening = {f"socket:[{fields[9]}]" for name in ("tcp", "tcp6") if os.path.exists(f"/proc/net/{name}")
+                 for fields in map(str.split, pathlib.Path("/proc/net", name).read_text().splitlines()) if fields[3] == "0A"}
+    found = []
+    for descriptor in (each for pid in pids for each in pathlib.Path(f"/proc/{pid}/fd").iterdir()):
+        with contextlib.suppress(FileNotFoundError):
+            found += [descriptor] * (os.readlink(descriptor) in listening)
+    return found
+
+
+def test_the_endpoints_of_the_api_need_no_tcp_ports(api):
+    cluster, main = api.cluster, api.project()
+    name = main.endpoint_id
+    main.sql("CREATE TABLE t AS SELECT 7 AS x")
+    assert tcp_listeners([main.agent_pid(), main.agent("GET", "/v1/status")["postgres_pid"]]) == []
+    assert len(tcp_listeners([cluster.pid("pageserver")])) == 2, "the check can find a listener"
+    assert "helium_compute_" in main.agent("GET", "/metrics")
+    assert cluster.helium("psql", name, "-d", "neondb", "-Atc", "TABLE t") == "7\n"
+    with psycopg.connect(cluster.helium("connection-string", name, "-d", "neondb").strip()) as session:
+        assert session.execute("TABLE t").fetchall() == [(7,)]
+    assert f"endpoint {name} is running" in cluster.run("doctor", check=False).stdout
+    agent = main.agent_pid()
+    (main.dir / "compute_ctl.pid").unlink()
+    (listed,) = json.loads(cluster.helium("endpoint", "list", "--json", "--tenant-id", main.project_id))
+    assert (listed["address"], listed["status"], main.agent_pid()) == ("-", "running", agent)
+
+    # A read replica finds the primary's agent and sends its feedback.
+    replica = api("POST", f"{main.project}/endpoints", {"endpoint": {
+        "branch_id": main.id, "type": "read_only", "settings": {"pg_settings": {"hot_standby_feedback": "on"}}}})["endpoint"]
+    with psycopg.connect(main.uri.replace(name, replica["id"])) as reader:
+        reader.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; TABLE t")
+        with main.admin() as admin:
+            wait_until(lambda: admin.execute("SELECT count(backend_xmin) FROM pg_stat_replication").fetchone()[0], 120)
+
+    with psycopg.connect(host="127.0.0.1", port=main.open_port(), user="cloud_admin", dbname="neondb") as session:
+        assert session.execute("TABLE t").fetchall() == [(7,)]

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import contextlib
-import json
 import os
 import pathlib
 import re
@@ -41,13 +40,9 @@ def project(request):
                 cluster.destroy()
 
 
-def port_of(branch):
-    branch.api("POST", branch.endpoint + "/start")
-    return json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
-
-
 def admin(branch, database="neondb"):
-    return psycopg.connect(host="127.0.0.1", port=port_of(branch), user="cloud_admin", dbname=database, autocommit=True)
+    branch.api("POST", branch.endpoint + "/start")
+    return branch.admin(database)
 
 
 def is_superuser(branch):
@@ -55,11 +50,12 @@ def is_superuser(branch):
         return session.execute("SELECT rolsuper FROM pg_roles WHERE rolname = 'neondb_owner'").fetchone()[0]
 
 
-def users_of_pg_dump(port):
+def users_of_pg_dump(branch):
     users = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if re.fullmatch(rb"[^\0]*/pg_dump\0.*-p%d\0" % port, (process / "cmdline").read_bytes()):
+            if re.match(rb"[^\0]*/pg_dump\0", (process / "cmdline").read_bytes()) and \
+                    (process / "fd" / "3").samefile(branch.dir / "sock"):
                 users.append(process.stat().st_uid)
     return users
 
@@ -160,7 +156,7 @@ def test_a_database_is_deleted_although_it_is_in_use(project):
         for slot in ("idle", "busy"):
             session.execute("SELECT pg_create_logical_replication_slot(%s, 'pgoutput')", [slot])
         session.execute("BEGIN; CREATE TABLE never (); PREPARE TRANSACTION 'waits'")
-        command = [PG_BIN / "pg_recvlogical", "-h", "127.0.0.1", "-p", str(port_of(dev)), "-U", "cloud_admin",
+        command = [PG_BIN / "pg_recvlogical", "-h", f"/proc/{dev.agent_pid()}/cwd/sock", "-p", "5432", "-U", "cloud_admin",
                    "-d", ODD, "-S", "busy", "--start", "-f", "/dev/null", "-o", "proto_version=1",
                    "-o", "publication_names=p"]
         with subprocess.Popen(command, stderr=subprocess.DEVNULL) as receiver:
@@ -227,7 +223,7 @@ def test_the_schema_is_dumped_without_privileges_and_with_a_limit(project):
         session.execute("BEGIN; LOCK TABLE t")
         dump = pool.submit(api, "GET", schema)
         wait_until(lambda: dev.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "pg_dump")
-        assert [user == 0 for user in users_of_pg_dump(port_of(dev))] == [False]
+        assert [user == 0 for user in users_of_pg_dump(dev)] == [False]
         session.execute("COMMIT")
         assert "public.t" in dump.result()["sql"]
     with admin(dev) as session:

@@ -19,6 +19,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+from http.client import HTTPConnection
 
 import psycopg
 
@@ -110,6 +111,35 @@ def http(method, port, path, body=None, timeout=60):
         request.add_header("Authorization", f"Bearer {token}")
     with urllib.request.urlopen(request, timeout=timeout) as response:
         text = response.read().decode()
+    try:
+        return json.loads(text) if text else None
+    except json.JSONDecodeError:
+        return text
+
+
+def agent_http(method, endpoint_dir, path, body=None, timeout=60):
+    """Like http(), for the agent of an endpoint. It uses the agent's Unix socket if the endpoint has no HTTP port."""
+    if port := json.loads((endpoint_dir / "endpoint.json").read_text())["http_port"]:
+        return http(method, port, path, body, timeout)
+    headers = {"Content-Type": "application/json"}
+    with contextlib.suppress(FileNotFoundError):
+        credentials = (endpoint_dir.parent.parent / "keys" / "holders" / "control").read_text()
+        headers["Authorization"] = "Bearer " + re.search(r"^token (\S+)$", credentials, re.M).group(1)
+    with contextlib.closing(HTTPConnection("localhost")) as connection:
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(timeout)
+        directory = os.open(endpoint_dir / "sock", os.O_PATH)  # the path may be too long for a socket address
+        try:
+            connection.sock.connect(f"/proc/self/fd/{directory}/http.sock")
+        except FileNotFoundError:
+            raise ConnectionRefusedError("the agent is not running") from None
+        finally:
+            os.close(directory)
+        connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
+        response = connection.getresponse()
+        text = response.read().decode()
+    if response.status >= 300:
+        raise urllib.error.HTTPError(path, response.status, text, response.headers, None)
     try:
         return json.loads(text) if text else None
     except json.JSONDecodeError:

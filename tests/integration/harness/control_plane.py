@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from harness import openapi
-from harness.cluster import BIN, ROOT, Cluster, cache_initdb_images, link_cached_initdb_images, wait_until
+from harness.cluster import BIN, ROOT, Cluster, agent_http, cache_initdb_images, link_cached_initdb_images, wait_until
 
 
 @functools.cache
@@ -130,6 +130,27 @@ class Branch:
     def pooled_uri(self):
         return self.uri.replace(self.endpoint_id, self.endpoint_id + "-pooler")
 
+    def agent(self, method, path, body=None):
+        """Sends a request to the endpoint's agent."""
+        return agent_http(method, self.dir, path, body)
+
+    def admin(self, dbname="neondb", **options):
+        """Connects to the running endpoint as the administrator, through its Unix socket."""
+        return psycopg.connect(host=f"/proc/{self.agent_pid()}/cwd/sock", port=self.agent("GET", "/v1/status")["pg_port"],
+                               user="cloud_admin", dbname=dbname, autocommit=True, **options)
+
+    def open_port(self):
+        """Starts the endpoint and returns PostgreSQL's TCP port. If it has none, assigns one and restarts it."""
+        cluster = self.api.cluster
+        if not (port := json.loads((self.dir / "endpoint.json").read_text())["pg_port"]):
+            used = {json.loads(path.read_text())[key] for path in cluster.repo.glob("endpoints/*/endpoint.json")
+                    for key in ("pg_port", "http_port")}
+            port = next(each for each in range(cluster.endpoint_port, 65536) if each not in used)
+            cluster.helium("endpoint", "set", self.endpoint_id, "--pg-port", str(port))
+            self.api("POST", self.endpoint + "/restart")
+        self.api("POST", self.endpoint + "/start")
+        return port
+
     def connect(self, **options):
         """Connects through the proxy, which wakes the endpoint."""
         return psycopg.connect(self.uri, autocommit=True, **options)
@@ -150,10 +171,9 @@ class Branch:
 
 
 def as_admin(branch, query):
-    """Wakes the endpoint and runs a query as the administrator on the endpoint's own port."""
+    """Wakes the endpoint and runs a query as the administrator, without the proxy."""
     branch.api("POST", branch.endpoint + "/start")
-    port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
-    with psycopg.connect(host="127.0.0.1", port=port, user="cloud_admin", dbname="neondb", autocommit=True) as admin:
+    with branch.admin() as admin:
         admin.execute(query)
 
 

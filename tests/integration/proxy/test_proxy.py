@@ -22,16 +22,12 @@ import psycopg
 import pytest
 
 from harness.control_plane import as_admin, node_modules
-from harness.cluster import PG_BIN, ROOT, free_port_block, http, pid_alive, wait_until
+from harness.cluster import PG_BIN, ROOT, free_port_block, agent_http, http, pid_alive, wait_until
 from harness.proxy_support import Client, Refused, metric
 
 pytestmark = pytest.mark.sanitized_long
 
 OWNER = "neondb_owner"
-
-
-def spec(branch):
-    return json.loads((branch.dir / "endpoint.json").read_text())
 
 
 def starts(branch):
@@ -40,7 +36,7 @@ def starts(branch):
 
 def set_suspend_timeout(branch, seconds=0.04):
     with contextlib.suppress(ConnectionError, HTTPException):  # the agent may exit before it responds
-        http("PUT", spec(branch)["http_port"], "/v1/suspend_timeout", {"seconds": seconds})
+        branch.agent("PUT", "/v1/suspend_timeout", {"seconds": seconds})
 
 
 def wait_for_idle_suspend(branch):
@@ -354,7 +350,7 @@ def test_a_point_in_time_is_read_with_the_current_password(api, main):
     computes = list((api.cluster.repo / "endpoints").glob("past-*"))
     for each in computes:
         with contextlib.suppress(OSError, HTTPException):  # it may have timed out already
-            http("PUT", json.loads((each / "endpoint.json").read_text())["http_port"], "/v1/suspend_timeout", {"seconds": 0.04})
+            agent_http("PUT", each, "/v1/suspend_timeout", {"seconds": 0.04})
     wait_until(lambda: not any(each.exists() for each in computes), 120, "their removal")
     api("DELETE", branch.path)
 
@@ -460,7 +456,7 @@ def test_a_frozen_proxy_keeps_an_endpoint_awake_and_a_dead_one_does_not(api, mai
         os.kill(api.cluster.pid("proxy"), signal.SIGSTOP)
         try:
             set_suspend_timeout(main, 1)
-            wait_until(lambda: http("GET", spec(main)["http_port"], "/v1/activity")["keeps_awake"] == ["client of the proxy"], 120, interval=0.02)
+            wait_until(lambda: main.agent("GET", "/v1/activity")["keeps_awake"] == ["client of the proxy"], 120, interval=0.02)
         finally:
             api.cluster.restart("proxy")
     wait_until(lambda: not pid_alive(agent), 120, "sleep")
@@ -504,7 +500,7 @@ def test_usage_is_metered_dashboard_metrics_exist_and_no_password_leaks(api, mai
 def pages_of_metrics(branch):
     cluster = branch.api.cluster
     return [http("GET", port, "/metrics") for port in [cluster.proxy_port + 1, cluster.api_port + 1, cluster.pageserver_http,
-                                                       cluster.safekeeper_http, cluster.broker_http, spec(branch)["http_port"]]]
+                                                       cluster.safekeeper_http, cluster.broker_http]] + [branch.agent("GET", "/metrics")]
 
 
 def dashboard_queries():

@@ -5,7 +5,6 @@ asleep. It does not if the proxy still expects a response that PostgreSQL will n
 """
 
 import contextlib
-import json
 import os
 import random
 import socket
@@ -39,7 +38,7 @@ class Session(Client):
     """Records what it receives, without the values that differ between any two sessions."""
 
     def __init__(self, branch, through_proxy):
-        own_port = json.loads((branch.dir / "endpoint.json").read_text())["pg_port"]
+        own_port = branch.open_port()
         super().__init__(branch.api.cluster.proxy_port if through_proxy else own_port)
         if through_proxy:  # the host name selects the endpoint, so both get the same startup packet
             assert self.send(SSL_REQUEST).read(1) == b"S"

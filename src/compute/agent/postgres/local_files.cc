@@ -114,7 +114,7 @@ PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std:
   // Sets the default host, so that dblink and postgres_fdw connect over TCP. They must not use the Unix socket, which
   // may require no password because it is meant only for the agent and the proxy. PGPORT is not set, because it would
   // apply to connections to other hosts too.
-  command.environment.push_back("PGHOST=" + spec_.pg_address.host);
+  command.environment.push_back("PGHOST=" + spec_.host);
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());

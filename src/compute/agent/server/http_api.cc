@@ -293,6 +293,7 @@ std::string status_json(const Compute& compute) {
       {"timeline_id", to_string(spec.timeline.timeline)},
       {"pg_version", spec.pg_version},
       {"pg_port", spec.pg_address.port},
+      {"listens_on_tcp", !spec.pg_address.host.empty()},
       {"pid", ::getpid()},
       {"postgres_pid", state.postgres_pid},
       {"restarts", state.restarts},

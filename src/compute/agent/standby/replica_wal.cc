@@ -92,7 +92,7 @@ Result<wire::BootstrapReply> ReplicaWal::bootstrap(PageClient& client) {
   HELIUM_ASSIGN(wire::BootstrapReply reply, bootstrap_at_end(client));
   const bool is_long_replay = reply.lsn > reply.checkpoint.redo + kReplayedAtStartBytes;
   if (const auto primary = is_long_replay ? peers_.find_primary() : std::nullopt) {
-    set_startup_wait(StorageWait{"a checkpoint", "the primary at " + to_string(primary->pg_address), 0});
+    set_startup_wait(StorageWait{"a checkpoint", primary->describe(), 0});
     const Status checkpointed = request_checkpoint(*primary, spec_.name, stop_.get_token());
     if (!checkpointed)
       log::info("could not get a new checkpoint from the primary, so replay begins at an earlier one",
@@ -276,7 +276,7 @@ void ReplicaWal::send_feedback() {
   if (!feedback_has_xmin(relay_->state().feedback)) return set_state("off");
   const std::optional<Peers::Primary> primary = peers_.find_primary();
   if (!primary) return set_state("no primary is running");
-  const std::string destination = "the primary at " + to_string(primary->pg_address);
+  const std::string destination = primary->describe();
   const auto current = [this] {
     WalRelay::State state = relay_->state();
     return FeedbackToSend{std::move(state.feedback), state.replayed_lsn};

@@ -24,7 +24,6 @@ void try_settings(Call& call, control::Endpoint endpoint) {
   // Each trial allocates PostgreSQL's shared memory, so a project runs only one at a time.
   const state::WorkLock lock =
       or_throw(state::WorkLock::acquire(call.cluster, "the settings of tenant " + to_string(endpoint.tenant)));
-  std::tie(endpoint.pg_port, endpoint.http_port) = or_throw(control::choose_endpoint_ports(call.cluster));
   const Status checked = control::make_public(control::check_endpoint_settings(call.cluster, endpoint));
   // make_public() leaves the error as kInvalid if PostgreSQL's message contains a path, which API callers must not see.
   // Give them a generic message that at least names pg_settings as the cause.

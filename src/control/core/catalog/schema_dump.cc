@@ -50,7 +50,7 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
   }
   command.insert(command.end(), {bin_dir / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
                                  "--role=pg_read_all_data", "-h/proc/self/fd/3", "-Ucloud_admin",
-                                 fmt::format("-p{}", endpoint.pg_port)});
+                                 fmt::format("-p{}", socket_port(endpoint))});
   return command;
 }
 

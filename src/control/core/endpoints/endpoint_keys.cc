@@ -51,7 +51,7 @@ Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const 
   HELIUM_ASSIGN(claims.number, keys.next_start_number(latest_start));
   HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(credentials_name(endpoint.name), claims));
   argv.insert(argv.end(), {"--credentials", file.string()});
-  if (!cluster.config.pgpass) return claims.number;
+  if (!cluster.config.pgpass || endpoint.pg_port == 0) return claims.number;
   const Status updated = state::change_pgpass([&](const std::string& text) {
     return state::with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
   });
@@ -93,7 +93,7 @@ void remove_credentials(const state::Cluster& cluster, const std::string& name) 
   if (!keys) return;
   ::unlink(state::credentials_file(cluster, credentials_name(name)).c_str());
   const Result<Endpoint> endpoint = find_endpoint(cluster, name);
-  if (!endpoint || !cluster.config.pgpass) return;
+  if (!endpoint || !cluster.config.pgpass || endpoint->pg_port == 0) return;
   std::ignore = state::change_pgpass([&](const std::string& text) {
     return state::without_admin_password(text, {cluster.config.host, endpoint->pg_port}, keys->state().admin_password);
   });

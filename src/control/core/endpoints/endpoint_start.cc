@@ -81,10 +81,6 @@ Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const Cl
   return store_endpoint(cluster, endpoint, storage);
 }
 
-std::string connection_string(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return fmt::format("postgresql://cloud_admin@{}:{}/postgres", cluster.config.host, endpoint.pg_port);
-}
-
 // Fails if another primary serves the branch, unless `take_over` is set. A failed or unreachable primary does not block
 // the start.
 Status check_conflicting_primaries(const Endpoint& endpoint, const std::vector<RunningPrimary>& primaries,
@@ -229,14 +225,14 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
     if (ready) {
       if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, storage));
       if (endpoint.is_primary() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
-      print_line("Starting postgres at '{}'", connection_string(cluster, endpoint));
+      print_line("Starting postgres at '{}'", direct_uri(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
       if (endpoint.is_primary()) notify_standbys(cluster, endpoint);
       return {};
     }
     // Retry if an outgoing connection took the port between the check and the launch.
-    const bool port_was_taken =
-        !find_compute(cluster, endpoint) && !process::is_port_free({cluster.config.host, endpoint.pg_port});
+    const bool port_was_taken = endpoint.pg_port != 0 && !find_compute(cluster, endpoint) &&
+                                !process::is_port_free({cluster.config.host, endpoint.pg_port});
     if (!port_was_taken || attempt == kPortAttempts) return ready;
   }
 }

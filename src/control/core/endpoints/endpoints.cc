@@ -4,9 +4,12 @@
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdio>
+#include <fstream>
 #include <nlohmann/json.hpp>
 #include <thread>
 #include <tuple>
@@ -29,6 +32,9 @@
 #include "common/wire/proxy_link.h"
 #include "common/wire/unclean_stop.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "common/wire/endpoint_sockets.h"
+#include "common/http/socket_address.h"
+#include "common/base/text/percent_encoding.h"
 
 namespace helium::control {
 
@@ -78,14 +84,34 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
   return fields;
 }
 
+// Returns the address at which another agent reaches this one. A path is relative to that agent's directory, because it
+// may have no access to the cluster directory.
+std::string peer_address(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return to_string(endpoint.http_port != 0
+                       ? agent_address(cluster, endpoint)
+                       : http::socket_address(fs::path("..") / endpoint.name / wire::kAgentHttpSocket));
+}
+
+// Returns the processes that hold an flock() on a file with this inode number, on any file system. Source: proc(5).
+std::vector<pid_t> lock_holders(ino_t inode) {
+  std::vector<pid_t> holders;
+  std::ifstream locks("/proc/locks");
+  for (std::string line; std::getline(locks, line);) {
+    pid_t pid = 0;
+    uintmax_t locked = 0;
+    if (std::sscanf(line.c_str(), "%*d: FLOCK %*s %*s %d %*x:%*x:%ju", &pid, &locked) == 2 && locked == inode)
+      holders.push_back(pid);
+  }
+  return holders;
+}
+
 // Returns the agent addresses of all primaries of a standby's timeline. The standby finds out itself which one is
 // running.
 std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const Endpoint& endpoint) {
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
   for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
-    if (other.is_primary() && other.timeline == endpoint.timeline)
-      apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+    if (other.is_primary() && other.timeline == endpoint.timeline) apis.push_back(peer_address(cluster, other));
   }
   return apis;
 }
@@ -93,7 +119,7 @@ std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const E
 std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const Endpoint& primary) {
   std::vector<std::string> apis;
   for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
-    if (other.mode == EndpointMode::kStandby) apis.push_back(to_string(HostPort{cluster.config.host, other.http_port}));
+    if (other.mode == EndpointMode::kStandby) apis.push_back(peer_address(cluster, other));
   }
   return apis;
 }
@@ -245,11 +271,12 @@ Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster
 }
 
 Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (endpoint.pg_port == endpoint.http_port) {
+  if (endpoint.pg_port == endpoint.http_port && endpoint.pg_port != 0) {
     return fail(ErrorCode::kInvalid, fmt::format("--pg-port and --http-port are both {}", endpoint.pg_port),
                 "Choose two different ports.");
   }
   for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
+    if (port == 0) continue;
     if (const std::optional<std::string> owner = state::port_owner(cluster.config, port)) {
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner),
                   "Choose another port.");
@@ -269,9 +296,10 @@ Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
       fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
                   "--pg-port PORT --http-port PORT'.",
                   endpoint.name);
-  Status ports_status =
-      process::wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), hint);
-  if (ports_status)
+  Status ports_status;
+  if (endpoint.pg_port != 0)
+    ports_status = process::wait_for_port({host, endpoint.pg_port}, fmt::format("endpoint {}", endpoint.name), hint);
+  if (ports_status && endpoint.http_port != 0)
     ports_status =
         process::wait_for_port({host, endpoint.http_port}, fmt::format("endpoint {}'s HTTP", endpoint.name), hint);
   if (ports_status || endpoint.has_fixed_ports) return ports_status;
@@ -282,8 +310,46 @@ Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
   return {};
 }
 
+HostPort agent_address(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (endpoint.http_port != 0) return {cluster.config.host, endpoint.http_port};
+  return http::socket_address(cluster.endpoint_files(endpoint.name).dir / wire::kAgentHttpSocket);
+}
+
+uint16_t socket_port(const Endpoint& endpoint) {
+  return endpoint.pg_port != 0 ? endpoint.pg_port : wire::kSocketOnlyPort;
+}
+
+std::string postgres_address(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return endpoint.pg_port != 0 ? to_string(HostPort{cluster.config.host, endpoint.pg_port}) : "-";
+}
+
+std::string direct_uri(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& user,
+                       const std::string& database) {
+  if (endpoint.pg_port != 0)
+    return fmt::format("postgresql://{}@{}/{}", user, postgres_address(cluster, endpoint), database);
+  const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  fs::path dir = files.dir / wire::kSocketDir;
+  // If the path is too long for a socket address, use a short one that is valid while this agent runs.
+  if ((dir / wire::postgres_socket(wire::kSocketOnlyPort)).native().size() >= sizeof(sockaddr_un::sun_path)) {
+    if (const std::optional<pid_t> pid = process::running_pid(files.pid_file))
+      dir = fmt::format("/proc/{}/cwd/{}", *pid, wire::kSocketDir);
+  }
+  return fmt::format("postgresql://{}@{}:{}/{}", user, percent_encode(dir.native()), wire::kSocketOnlyPort, database);
+}
+
 std::optional<pid_t> find_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return process::find_daemon("compute_ctl", cluster.endpoint_files(endpoint.name), endpoint.http_port);
+  const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  if (endpoint.http_port != 0) return process::find_daemon("compute_ctl", files, endpoint.http_port);
+  if (const std::optional<pid_t> pid = process::running_pid(files.pid_file)) return pid;
+  // The pid file may have been lost. An agent removes its socket when it exits, unless it is killed.
+  struct stat file{};
+  if (::lstat((files.dir / wire::kAgentHttpSocket).c_str(), &file) != 0 ||
+      ::lstat((files.dir / "compute_ctl.lock").c_str(), &file) != 0)
+    return std::nullopt;
+  for (const pid_t holder : lock_holders(file.st_ino)) {
+    if (const std::optional<pid_t> pid = process::adopt_if_daemon("compute_ctl", files, holder)) return pid;
+  }
+  return std::nullopt;
 }
 
 std::string_view to_string(ComputeState state) {
@@ -302,12 +368,12 @@ std::string_view to_string(ComputeState state) {
 Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
   HELIUM_ASSIGN(const auth::ClientToken token, agent_credentials(cluster, endpoint.name));
-  return http::request(token, {cluster.config.host, endpoint.http_port}, method, path, body, timeout);
+  return http::request(token, agent_address(cluster, endpoint), method, path, body, timeout);
 }
 
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {
   return http::expect_ok(
-      http::request({cluster.config.host, endpoint.http_port}, "GET", "/v1/status", "", std::chrono::seconds(2)));
+      http::request(agent_address(cluster, endpoint), "GET", "/v1/status", "", std::chrono::seconds(2)));
 }
 
 namespace {
@@ -452,6 +518,8 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
   for (const char* stale_file : {kTakeoverFile, kElectedFile, wire::kHeartbeatFile})
     fs::remove(files.dir / stale_file, error);
   drop_stale_role_caches(cluster, endpoint);
+  // Agents that run as PostgreSQL's user reach each other's sockets through this directory.
+  if (endpoint.http_port == 0 && ::geteuid() == 0) ::chmod(cluster.endpoints_dir().c_str(), 0711);
   HELIUM_TRY(sync_system_settings(cluster, endpoint));
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.dir.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
@@ -475,7 +543,7 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
 }
 
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
-  return node::wait_until_ready("endpoint " + endpoint.name, compute.pid, {cluster.config.host, endpoint.http_port},
+  return node::wait_until_ready("endpoint " + endpoint.name, compute.pid, agent_address(cluster, endpoint),
                                 cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout,
                                 compute_readiness, parse_waiting_for, compute.ready_pipe);
 }

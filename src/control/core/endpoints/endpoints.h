@@ -41,6 +41,7 @@ struct Endpoint {
   TimelineId timeline;
   std::string branch_name;
   int pg_version = state::kDefaultPgVersion;
+  // The TCP ports of PostgreSQL and of the agent. With port 0, there is only a Unix socket in the endpoint's directory.
   uint16_t pg_port = 0;
   uint16_t http_port = 0;
   std::map<std::string, std::string> settings;  // postgresql.conf settings that are stored with the endpoint.
@@ -120,7 +121,18 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
 // ports and prints the change.
 Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint);
 
-// Returns the pid of the endpoint's agent, found through its pid file or its port.
+// Returns the address of the agent's HTTP API, which may be a Unix socket.
+HostPort agent_address(const state::Cluster& cluster, const Endpoint& endpoint);
+// Returns the number in the name of PostgreSQL's Unix socket.
+uint16_t socket_port(const Endpoint& endpoint);
+// Returns "HOST:PORT" of PostgreSQL, or "-" if it has no TCP port.
+std::string postgres_address(const state::Cluster& cluster, const Endpoint& endpoint);
+// Returns a URI with which `user` ("NAME" or "NAME:PASSWORD") connects without the proxy. `user` and `database` must be
+// percent-encoded. Without a TCP port, the URI names the Unix socket, which only the cluster's owner can use.
+std::string direct_uri(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& user = "cloud_admin",
+                       const std::string& database = "postgres");
+
+// Returns the pid of the endpoint's agent, found through its pid file, or else its port or lock file.
 std::optional<pid_t> find_compute(const state::Cluster& cluster, const Endpoint& endpoint);
 
 enum class ComputeState { kStopped, kStarting, kRunning, kStopping, kFailed, kUnresponsive, kFenced };

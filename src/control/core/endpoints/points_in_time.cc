@@ -61,7 +61,6 @@ Status register_point(state::Cluster& cluster, Endpoint endpoint) {
   if (find_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
   HELIUM_TRY(check_point_limit(cluster, endpoint.tenant));
-  HELIUM_ASSIGN(std::tie(endpoint.pg_port, endpoint.http_port), choose_endpoint_ports(cluster));
   return store_endpoint(cluster, endpoint, cluster.identity());
 }
 

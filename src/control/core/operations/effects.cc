@@ -80,7 +80,11 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
       requested = *existing;
     } else {
       requested.autostart = requested.has_fixed_ports = false;
-      HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
+      // The API's endpoints have no TCP ports. Clients reach them through the proxy.
+      requested.pg_port = requested.http_port = 0;
+      if (requested.api_settings.created_at == 0) {
+        HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
+      }
     }
     HELIUM_TRY(store_endpoint(cluster, requested, cluster.identity()));
   }
