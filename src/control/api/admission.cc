@@ -5,10 +5,7 @@ namespace {
 
 TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
   if (!id.starts_with("br-")) return control::find_endpoint_by_id(cluster, id).value_or(control::Endpoint()).tenant;
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (std::ranges::any_of(tenant.timelines, [&](const auto& each) { return each.branch.id == id; })) return tenant.id;
-  }
-  return {};
+  return cluster.state().find_branch(id).value_or(TenantTimelineId()).tenant;
 }
 
 }  // namespace

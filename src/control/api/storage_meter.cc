@@ -39,9 +39,8 @@ void StorageMeter::remove_deleted_series(const state::ClusterConfig& config) {
 
 void StorageMeter::measure(const state::Cluster& cluster) {
   std::set<TimelineId> written;
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
-    if (endpoint.is_primary() && process::running_pid(cluster.endpoint_files(endpoint.name).pid_file))
-      written.insert(endpoint.timeline);
+  for (const control::Endpoint& endpoint : running_endpoints_.list(cluster)) {
+    if (endpoint.is_primary()) written.insert(endpoint.timeline);
   }
   const auto now = std::chrono::steady_clock::now();
   const MutexLock lock(mutex_);

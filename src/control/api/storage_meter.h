@@ -8,6 +8,7 @@
 
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
+#include "control/core/endpoints/running_endpoints.h"
 
 namespace helium::api {
 
@@ -32,6 +33,7 @@ class StorageMeter {
   prometheus::Family<prometheus::Gauge>& sizes_;
   Mutex mutex_;
   std::map<SeriesKey, Series> series_ GUARDED_BY(mutex_);
+  control::RunningEndpoints running_endpoints_;  // Only measure() uses it.
   control::BackgroundWork jobs_;
 };
 

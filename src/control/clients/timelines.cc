@@ -34,7 +34,7 @@ Result<state::TimelineConfig*> find_recorded_timeline(state::ClusterConfig& conf
 // lost and that safekeeper then lost its disk, it would be sent the creation again, and would vote with an empty
 // timeline.
 Status store_confirmations(state::Cluster& cluster, const TenantTimelineId& id, const std::vector<uint64_t>& members) {
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
+  return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
     state::TimelineConfig* timeline = config.find_timeline(id);
     for (const uint64_t member : members) {
       if (timeline != nullptr && is_member(*timeline, member) && !has_confirmed(*timeline, member))
@@ -136,7 +136,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
     // different list under the same membership generation number.
-    HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
       HELIUM_ASSIGN(state::TimelineConfig * current, find_recorded_timeline(config, id));
       if (current->members.empty()) current->members = config.active_safekeepers();
       timeline = *current;

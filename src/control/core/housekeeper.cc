@@ -15,6 +15,7 @@
 #include "control/core/log_limiter.h"
 #include "control/core/quotas.h"
 #include "control/clients/timelines.h"
+#include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::control {
 namespace {
@@ -81,11 +82,7 @@ Status Housekeeper::tick() {
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
   process::reap_daemons();
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-  const std::vector<Endpoint> endpoints = load_endpoints(*cluster);
-  std::vector<Endpoint> running = endpoints;
-  std::erase_if(running, [&](const Endpoint& each) {
-    return !process::running_pid(cluster->endpoint_files(each.name).pid_file);
-  });
+  const std::vector<Endpoint> running = running_endpoints_.list(*cluster);
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.api_settings.min_units};
@@ -97,9 +94,7 @@ Status Housekeeper::tick() {
   HELIUM_ASSIGN(const state::Instant now, read_clocks(*cluster));
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
-  std::vector<Endpoint> points = endpoints;
-  std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
-  for (const auto& [tenant, group] : by_project(points)) {
+  for (const auto& [tenant, group] : by_project(point_in_time_endpoints(*cluster))) {
     jobs_.start("points " + to_string(tenant),
                 [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
   }
@@ -177,9 +172,9 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
   HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", state::unix_millis() - kOperationRetentionMs));
   HELIUM_TRY(delete_old_usage(cluster, state::unix_millis()));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.load(TenantId()));
   // Fix routes that are stale because a command was killed after its commit or the disk was full.
-  return publish_all_routes(cluster);
+  return publish_changed_routes(cluster, routes_revision_);
 }
 
 }  // namespace helium::control

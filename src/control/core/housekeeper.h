@@ -6,6 +6,7 @@
 #include "control/core/operations/engine.h"
 #include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
+#include "control/core/endpoints/running_endpoints.h"
 
 namespace helium::control {
 
@@ -29,6 +30,8 @@ class Housekeeper {
   std::chrono::steady_clock::time_point last_tick_ = std::chrono::steady_clock::now();
   std::map<TenantId, UsageByBranch> unstored_usage_;
   Timeout unstored_time_{0};
+  RunningEndpoints running_endpoints_;
+  state::Revision routes_revision_ = 0;  // The routes are known to reflect the state at this revision.
   // Quotas have threads of their own, because tenants can make the other jobs wait.
   BackgroundWork quota_jobs_{engine_}, jobs_{engine_};
 };

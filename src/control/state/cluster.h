@@ -59,7 +59,7 @@ class Cluster {
   // Rereads config.json and control.db into `config`, discarding changes that were not stored.
   Status load();
   // Like load(), but the caller promises to modify no other tenant until it loads again. Loading and storing then cost
-  // nothing for the other tenants. Call it directly after take_lock().
+  // nothing for the other tenants. Call it directly after take_lock(). With an invalid id, no tenant may change.
   Status load(const TenantId& tenant);
   // Extends the promise of load(tenant) or update(tenant) to one more tenant.
   void will_change(const TenantId& tenant);

@@ -1,8 +1,10 @@
 #include "control/state/state_store.h"
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "control/state/sqlite/state_columns.h"
+#include "common/base/check.h"
 
 namespace helium::state {
 namespace {
@@ -77,6 +79,7 @@ void diff_tenant(const ClusterConfig& config, const TenantConfig* old_tenant, co
                   if (!after && !config.find_timeline({id, before->id}))
                     writes.insert(writes.end(), {{kCatalogKind, timeline}, {kRemovedEndpointsKind, timeline}});
                   writes.push_back({kTimelineKind, owner + "/" + timeline, owner, after ? encode_columns(*after) : ""});
+                  if (after) writes.back().labels = {branch_label(after->branch.id)};
                 });
 }
 
@@ -109,6 +112,15 @@ Status StateStore::apply_to_cache(const std::vector<Document>& documents, bool a
     count_uses(1);
   }
   return {};
+}
+
+Result<TenantTimelineId> StateStore::find_branch(const std::string& branch_id) {
+  HELIUM_ASSIGN(const std::vector<Document> found,
+                records().select({.kind = kTimelineKind, .label = branch_label(branch_id)}));
+  if (found.empty()) return fail(ErrorCode::kNotFound, "branch not found");
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(found.front().owner));
+  HELIUM_ASSIGN(const TimelineConfig timeline, decode_columns<TimelineConfig>(found.front().body));
+  return TenantTimelineId{tenant, timeline.id};
 }
 
 std::vector<uint64_t> StateStore::used_pageservers() const {
@@ -151,6 +163,10 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
   // Adding or removing a tenant is rare, and the order of the tenants matters then.
   if (modified && config.tenants.size() == stored_.tenants.size()) {
     for (const TenantId& id : *modified) diff(stored_.find_tenant(id), config.find_tenant(id));
+    // The tests set this variable, because a change to another tenant would be lost silently.
+    static const bool checks_scope = std::getenv("HELIUM_CHECK_STATE") != nullptr;
+    for (size_t i = 0; checks_scope && i < config.tenants.size(); ++i)
+      CHECK(modified->contains(config.tenants[i].id) || config.tenants[i] == stored_.tenants[i]);
   } else {
     for_each_pair(stored_.tenants, config.tenants, diff);
   }

@@ -50,6 +50,8 @@ class StateStore {
   // commit. Returns kExists if another writer has changed any of these fields or any tenant since load().
   Result<StateChanges> store(const ClusterConfig& config, std::vector<Document> documents,
                              const TenantScope& modified = std::nullopt);
+  // Returns the current timeline of the branch with this Branch::id, or kNotFound.
+  Result<TenantTimelineId> find_branch(const std::string& branch_id);
   // Returns the pageservers that the loaded tenants are on or are moving to.
   std::vector<uint64_t> used_pageservers() const;
 

@@ -224,6 +224,7 @@ TEST_F(StateTest, TheGoldenDatabaseOfFormat1BecomesTheGoldenDocuments) {
   EXPECT_EQ(child.members, (std::vector<uint64_t>{1, 2, 4}));
   EXPECT_EQ(child.creation, (PendingCreation{std::nullopt, Lsn(0x2000028), true}));
   EXPECT_EQ(child.branch.deleted, (Instant{1700000009000, 12}));
+  EXPECT_EQ(store.find_branch("br-dev")->timeline, child.id);
   EXPECT_EQ(store.find("api_key", "digest")->number, 7);
 }
 

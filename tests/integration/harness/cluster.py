@@ -30,6 +30,7 @@ os.environ.setdefault("HELIUM_COLD", "1")
 # Every program aborts if it waits for the network, a child process or another lock while it holds the cluster lock.
 os.environ["HELIUM_CHECK_BLOCKING"] = "1"
 os.environ["HELIUM_CONTEXT"] = "local"  # never use the remote server that the developer may have selected
+os.environ["HELIUM_CHECK_STATE"] = "1"
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 PG_BIN = pathlib.Path("/usr/lib/postgresql/15/bin")
 USER = "cloud_admin"

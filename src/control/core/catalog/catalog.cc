@@ -112,7 +112,7 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
 Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Catalog& known, const Catalog& observed,
                      bool is_change) {
   if (observed == known) return {};
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
+  return cluster.update(primary.tenant, [&](state::ClusterConfig& config) -> Status {
     state::TimelineConfig* timeline = config.find_timeline({primary.tenant, primary.timeline});
     HELIUM_ASSIGN(const Catalog stored, load_catalog(cluster, primary.timeline));
     if (timeline != nullptr && (is_change || stored == known))

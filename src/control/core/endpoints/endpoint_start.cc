@@ -154,7 +154,7 @@ Status set_autostart_if_running(state::Cluster& cluster, const Endpoint& started
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, started.timeline));
   if (!find_compute(cluster, started)) return {};
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.load(started.tenant));
   Result<Endpoint> endpoint = load_endpoint(cluster, started.name);
   return endpoint ? set_autostart(cluster, *endpoint, storage) : Status();
 }
@@ -275,7 +275,7 @@ Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const Cluste
   HELIUM_TRY(acquire_ports(cluster, with_free_ports));
   free_space_for_launch(cluster, endpoint);
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.load(endpoint.tenant));
   HELIUM_ASSIGN(Endpoint current, load_endpoint(cluster, endpoint.name));
   HELIUM_TRY(check_may_start(cluster, current));
   if (current.timeline != endpoint.timeline)

@@ -150,7 +150,7 @@ void HungAgentMonitor::replace_hung(state::Cluster& cluster) {
   const Timeout limit = agent_timeout();
   if (limit == Timeout(0)) return;
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
+  for (const Endpoint& endpoint : running_endpoints_.list(cluster)) {
     HeartbeatWatch& watch = watches_[endpoint.name] = before[endpoint.name];
     const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(cluster.endpoint_files(endpoint.name));
     if (watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) continue;

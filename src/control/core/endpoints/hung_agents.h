@@ -12,6 +12,7 @@
 
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
+#include "control/core/endpoints/running_endpoints.h"
 
 namespace helium::control {
 
@@ -57,6 +58,7 @@ class HungAgentMonitor {
 
  private:
   std::map<std::string, HeartbeatWatch> watches_;  // by endpoint name
+  RunningEndpoints running_endpoints_;
   BackgroundWork replacements_;
 };
 

@@ -44,20 +44,18 @@ Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& t
 
 Result<Endpoint> find_point(const state::Cluster& cluster, const std::string& branch_id,
                             const clients::PointInTime& moment) {
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.branch.id != branch_id || !timeline.branch.is_listed()) continue;
-      Result<Endpoint> point = describe_point(cluster, tenant.id, timeline, moment);
-      if (!point) return fail(branch_point_error(cluster.config, tenant.id, point.error()));
-      return point;
-    }
-  }
-  return fail(kObjectNotFound, "branch not found");
+  const TenantTimelineId id = cluster.state().find_branch(branch_id).value_or(TenantTimelineId());
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline == nullptr || timeline->branch.id != branch_id || !timeline->branch.is_listed())
+    return fail(kObjectNotFound, "branch not found");
+  Result<Endpoint> point = describe_point(cluster, id.tenant, *timeline, moment);
+  if (!point) return fail(branch_point_error(cluster.config, id.tenant, point.error()));
+  return point;
 }
 
 Status register_point(state::Cluster& cluster, Endpoint endpoint) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.load(endpoint.tenant));
   if (find_endpoint(cluster, endpoint.name)) return {};
   HELIUM_TRY(check_may_start(cluster, endpoint));
   HELIUM_TRY(check_point_limit(cluster, endpoint.tenant));
@@ -85,7 +83,7 @@ Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoi
     const Result<state::WorkLock> timeline_lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
     if (!timeline_lock || find_compute(cluster, endpoint)) continue;
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(cluster.load(endpoint.tenant));
     HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
   }
   return {};

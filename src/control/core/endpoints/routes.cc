@@ -10,6 +10,7 @@
 #include "common/io/unix_socket.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
+#include "control/core/operations/operation_store.h"
 
 namespace helium::control {
 namespace {
@@ -72,7 +73,8 @@ std::vector<Endpoint> routed_endpoints(const state::TimelineConfig& timeline, co
   return endpoints;
 }
 
-void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& tenant,
+// Returns false if a route could not be written.
+bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& tenant,
                       const state::TimelineConfig& timeline, const std::vector<Endpoint>& registered,
                       const PendingWork& pending) {
   const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
@@ -91,10 +93,12 @@ void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
     for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
     for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));
   }
+  bool is_complete = true;
   const auto put = [&](const std::string& id) {
     if (tenant.project.deleted || !timeline.branch.is_listed()) return remove_route(cluster, id);
     const Status written = replace_route(routes_dir(cluster) / (id + ".json"), wire::encode_route(route));
     if (written) return;
+    is_complete = false;
     print_progress("could not publish the route of {}, so the proxy rejects its clients for now: {}", id,
                    written.error().full_text());
     remove_route(cluster, id);
@@ -109,6 +113,24 @@ void publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
     route.disabled = endpoint.api_settings.is_disabled;
     put(endpoint.id());
   }
+  return is_complete;
+}
+
+// Publishes all routes of a tenant, and adds their ids to `ids`. Returns false if one could not be written.
+bool publish_tenant(const state::Cluster& cluster, const state::TenantConfig& tenant, std::set<std::string>& ids) {
+  std::map<TimelineId, std::vector<Endpoint>> by_timeline;
+  for (Endpoint& endpoint : endpoints_on(cluster, {tenant.id, {}})) {
+    ids.insert(endpoint.id());
+    by_timeline[endpoint.timeline].push_back(std::move(endpoint));
+  }
+  const PendingWork pending = pending_work_of(cluster, tenant.id);
+  for (const Endpoint& endpoint : pending.endpoints) ids.insert(endpoint.id());
+  bool is_complete = true;
+  for (const state::TimelineConfig& timeline : tenant.timelines) {
+    ids.insert(timeline.branch.id);
+    is_complete &= publish_timeline(cluster, tenant, timeline, by_timeline[timeline.id], pending);
+  }
+  return is_complete;
 }
 
 }  // namespace
@@ -168,28 +190,33 @@ void publish_changes(const state::Cluster& cluster, const state::StateChanges& c
       publish_routes(cluster, {tenant, after->id});
   }
   for (const TenantId& id : changes.tenants) {
-    const state::TenantConfig* tenant = cluster.config.find_tenant(id);
-    if (tenant == nullptr) continue;
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {id, {}});
-    const PendingWork pending = pending_work_of(cluster, id);
-    for (const state::TimelineConfig& timeline : tenant->timelines)
-      publish_timeline(cluster, *tenant, timeline, endpoints, pending);
+    std::set<std::string> ids;
+    if (const state::TenantConfig* tenant = cluster.config.find_tenant(id)) publish_tenant(cluster, *tenant, ids);
   }
+}
+
+Status publish_changed_routes(const state::Cluster& cluster, state::Revision& since) {
+  if (!has_routes(cluster)) return publish_all_routes(cluster);
+  HELIUM_ASSIGN(const state::RecordChanges changes,
+                cluster.state().records().changes_since(
+                    since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind, kOpenOperationKind}));
+  std::set<std::string> owners, ids;
+  for (const std::vector<state::Document>* documents : {&changes.removed, &changes.written}) {
+    for (const state::Document& document : *documents) owners.insert(document.owner);
+  }
+  bool is_complete = true;
+  for (const std::string& owner : owners) {
+    if (const state::TenantConfig* tenant = cluster.config.find_tenant(parse_tenant_id(owner).value_or(TenantId())))
+      is_complete &= publish_tenant(cluster, *tenant, ids);
+  }
+  if (is_complete) since = changes.revision;
+  return {};
 }
 
 Status publish_all_routes(const state::Cluster& cluster) {
   HELIUM_TRY(make_routes_dir(cluster));
-  const std::vector<Endpoint> endpoints = load_endpoints(cluster);
   std::set<std::string> known_ids;
-  for (const Endpoint& endpoint : endpoints) known_ids.insert(endpoint.id());
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    const PendingWork pending = pending_work_of(cluster, tenant.id);
-    for (const Endpoint& endpoint : pending.endpoints) known_ids.insert(endpoint.id());
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      known_ids.insert(timeline.branch.id);
-      publish_timeline(cluster, tenant, timeline, endpoints, pending);
-    }
-  }
+  for (const state::TenantConfig& tenant : cluster.config.tenants) publish_tenant(cluster, tenant, known_ids);
   std::error_code error;
   for (fs::directory_iterator entry(routes_dir(cluster), error), end; !error && entry != end; entry.increment(error)) {
     if (const std::string id = entry->path().stem(); !known_ids.contains(id)) remove_route(cluster, id);

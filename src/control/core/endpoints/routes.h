@@ -23,7 +23,10 @@ Status check_route_is_ready(const state::Cluster& cluster, const std::string& en
                             const Result<Endpoint>& endpoint);
 // Removes the route of an endpoint or branch, so that the proxy rejects its new clients.
 void remove_route(const state::Cluster& cluster, const std::string& id);
-// Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists.
+// Updates the routes of the projects that have changed after revision `since`, and advances it if all were written.
+Status publish_changed_routes(const state::Cluster& cluster, state::Revision& since);
+// Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists. It lists the
+// directory of the routes, so it is meant for the start of the daemons.
 Status publish_all_routes(const state::Cluster& cluster);
 // Listens on a socket in the routes directory to which the proxy sends requests. Needs no lock.
 Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name);

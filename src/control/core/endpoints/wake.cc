@@ -18,7 +18,7 @@ constexpr Timeout kWakeTimeout = std::chrono::seconds(25);
 Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
   const NamedLock named_lock("start " + name, kWakeTimeout);
   if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
   HELIUM_TRY(check_may_start(cluster, endpoint));
   const bool is_catalog_pending = awaits_catalog(cluster, endpoint);

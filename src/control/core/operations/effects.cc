@@ -53,7 +53,7 @@ Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endp
 Status put_endpoint_of_command(state::Cluster& cluster, const std::string& registration) {
   HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
+  HELIUM_TRY(cluster.load(requested.tenant));
   const Result<Endpoint> existing = find_endpoint(cluster, requested.name);
   if (existing && existing->branch_id != requested.branch_id)
     return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
@@ -70,7 +70,7 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
   HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
   {
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(cluster.load(requested.tenant));
     if (Result<Endpoint> existing = find_endpoint(cluster, requested.name)) {
       if (existing->branch_id != requested.branch_id)
         return fail(ErrorCode::kExists,
@@ -112,7 +112,7 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   HELIUM_TRY(stopped);
   if (!find_compute(cluster, endpoint)) {
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(cluster.load(endpoint.tenant));
     HELIUM_TRY(clear_autostart(cluster, endpoint.name));
   }
   return check_stopped_cleanly(cluster, running);
@@ -238,7 +238,7 @@ Status set_attached(state::Cluster& cluster, const TenantId& id, bool attached) 
 
 Status promote(state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const std::set<std::string> children, clients::promote_at_pageserver(cluster.config, id));
-  return cluster.update([&](state::ClusterConfig& config) -> Status {
+  return cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
     if (state::TenantConfig* tenant = config.find_tenant(id.tenant)) record_promotion(*tenant, id.timeline, children);
     return {};
   });
@@ -301,7 +301,7 @@ Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& en
     HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
     HELIUM_TRY(force_stop_computes(cluster, {endpoint}));  // A client may have woken it again.
     HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(cluster.load(endpoint.tenant));
     if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
       HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
   }

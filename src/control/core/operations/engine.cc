@@ -1,5 +1,6 @@
 #include "control/core/operations/engine.h"
 
+#include <set>
 #include <thread>
 
 #include "common/base/log.h"
@@ -74,13 +75,14 @@ Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, c
     operation.created_at = operation.updated_at = now.at;
     const ObjectCounts before = count_objects(cluster.config, operation.tenant);
     HELIUM_TRY(plan(operation, now));
+    cluster.will_change(operation.tenant);  // The plan may have chosen the tenant.
     HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, operation.tenant));
     HELIUM_TRY(admit_operation(cluster, operation, before, open));
     stage_operation(cluster, operation);
     is_new = true;
     return {};
   };
-  HELIUM_TRY(cluster.update(accept, [&](const Status& stored) {
+  HELIUM_TRY(cluster.update(TenantId(operation.tenant), accept, [&](const Status& stored) {
     // Start a new operation if it was stored. Check control.db after an error, because the commit may have succeeded
     // anyway.
     if (!is_new || !(stored || load_operation(cluster, operation.id))) return;
@@ -135,8 +137,11 @@ Result<Operation> Engine::attempt_on_calling_thread(Operation operation) {
 }
 
 Status Engine::resume(const state::Cluster& cluster) {
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant.id));
+  HELIUM_ASSIGN(const std::vector<state::Document> markers, cluster.state().list_all(kOpenOperationKind));
+  std::set<TenantId> tenants;
+  for (const state::Document& marker : markers) tenants.insert(parse_tenant_id(marker.owner).value_or(TenantId()));
+  for (const TenantId& tenant : tenants) {
+    HELIUM_ASSIGN(const std::vector<Operation> open, open_operations(cluster, tenant));
     for (const Operation& operation : open) {
       if (state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))) continue;
       if (schedule(operation))
@@ -202,6 +207,7 @@ void Engine::store_step_results(state::Cluster& cluster) {
       // Reload the operation, because an earlier commit that was reported as failed may have happened. Applying a step
       // twice would, for example, swap two branches back.
       Operation& next = each->operation;
+      cluster.will_change(next.tenant);
       const auto step = next.next_step;
       next = load_operation(cluster, next.id).value_or(next);
       if (next.next_step == step && next.is_open()) apply_step_outcome(config, next, each->outcome, now);
@@ -211,7 +217,7 @@ void Engine::store_step_results(state::Cluster& cluster) {
     }
     return {};
   };
-  const Status stored = cluster.update(conclude, [&](const Status& outcome) {
+  const Status stored = cluster.update(TenantId(), conclude, [&](const Status& outcome) {
     for (const StepResult* each : batch) {
       if (outcome && !each->operation.is_open()) publish_operation(cluster, each->operation);
     }

@@ -5,8 +5,6 @@
 
 namespace helium::control {
 
-constexpr const char* kOpenKind = "open_operation";  // A marker document for each unfinished operation.
-
 void to_json(nlohmann::json& out, const Step& step) {
   out["kind"] = step_name(step.kind);
   if (step.timeline.is_valid()) out["timeline"] = to_string(step.timeline);
@@ -66,14 +64,14 @@ std::string uuid_from_seed(std::string_view seed) {
 
 void stage_operation(state::Cluster& cluster, const Operation& operation) {
   cluster.stage({kOperationKind, operation.id, to_string(operation.tenant), encode_operation(operation)});
-  cluster.stage({kOpenKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
+  cluster.stage({kOpenOperationKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
   if (operation.is_open()) return;
   // This operation counts towards the limit, whether or not it is among the newest.
   const auto oldest = cluster.state().records().select(
       {.kind = kOperationKind, .owner = to_string(operation.tenant), .skip = kFinishedOperationsMax - 1});
   for (size_t i = 0; oldest && i < oldest->size(); ++i) {
     const std::string& id = (*oldest)[i].id;
-    if (id != operation.id && !cluster.state().find(kOpenKind, id)) cluster.stage({kOperationKind, id});
+    if (id != operation.id && !cluster.state().find(kOpenOperationKind, id)) cluster.stage({kOperationKind, id});
   }
 }
 
@@ -83,7 +81,8 @@ Result<Operation> load_operation(const state::Cluster& cluster, const std::strin
 }
 
 Result<std::vector<Operation>> open_operations(const state::Cluster& cluster, const TenantId& tenant) {
-  HELIUM_ASSIGN(const std::vector<state::Document> markers, cluster.state().list(kOpenKind, to_string(tenant)));
+  HELIUM_ASSIGN(const std::vector<state::Document> markers,
+                cluster.state().list(kOpenOperationKind, to_string(tenant)));
   std::vector<Operation> open;
   for (const state::Document& marker : markers) {
     // Without the cluster lock, the operation may have ended, or been removed with its tenant, since it was listed.

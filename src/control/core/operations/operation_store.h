@@ -7,7 +7,8 @@
 namespace helium::control {
 
 inline constexpr const char* kOperationKind = "operation";
-inline constexpr int64_t kFinishedOperationsMax = 1000;  // Per project.
+inline constexpr const char* kOpenOperationKind = "open_operation";  // A marker document for each unfinished operation.
+inline constexpr int64_t kFinishedOperationsMax = 1000;              // Per project.
 
 std::string encode_operation(const Operation& operation);
 Result<Operation> decode_operation(std::string_view text);  // Errors: kCorrupt.

@@ -94,6 +94,7 @@ Status SqliteRecordStore::convert_rows(const char* table, const char* kind) {
       const std::string name(row.next_name()), value(row.text());
       if (name == "tenant") document.id = document.owner = value;
       if (name == "id" && document.kind == "timeline") document.id += "/" + value;
+      if (name == "branch_id") document.labels = {branch_label(value)};
       if (name != "number" && name != "tenant" && !name.ends_with("revision") && !value.empty())
         document.body += fmt::format("{} {}\n", name, escape_value(value));
     }

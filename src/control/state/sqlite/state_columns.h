@@ -20,6 +20,9 @@ inline std::string escape_value(std::string_view text) {
   return percent_encode(text, " !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~");
 }
 
+// Returns the label by which a timeline's document is found from the id of its branch.
+inline std::string branch_label(std::string_view branch_id) { return "branch/" + percent_encode(branch_id); }
+
 // The fields of ClusterConfig that are neither in config.json nor part of one tenant.
 template <typename Visit>
 void visit_columns(ClusterConfig& config, Visit&& column) {
