@@ -1,6 +1,5 @@
 """Tests the command line: JSON lists, help for every command, and one-line errors that say what to do."""
 
-import contextlib
 import json
 import os
 import pathlib
