@@ -16,7 +16,7 @@ import pytest
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
 from test_read_only import frozen
-from test_versions import oldest_and_newest_by_default  # noqa: F401
+from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("warm")
 
