@@ -72,7 +72,8 @@ foreach(component
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
-    control/state control/node control/clients control/core control/people control/api
+    control/state control/node control/clients control/backup control/core control/people control/restore
+    control/api
     cli)
   add_subdirectory(src/${component})
 endforeach()

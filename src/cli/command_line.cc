@@ -7,6 +7,7 @@
 #include "control/state/suggest.h"
 #include "control/core/endpoints/routes.h"
 #include "cli/upgrade.h"
+#include "cli/commands/backup.h"
 
 namespace helium::cli {
 namespace {
@@ -122,6 +123,7 @@ int run(int argc, char** argv) {
   add_transfer_commands(line);
   add_history_commands(line);
   add_lifecycle_commands(line);
+  add_backup_commands(line);
   add_endpoint_commands(line);
   add_safekeeper_commands(line);
   add_pageserver_commands(line);
@@ -149,6 +151,11 @@ int run(int argc, char** argv) {
     status =
         fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
   }
+  // A command that has failed may have changed the state too. Its own error is the one to report.
+  const Status uploaded = upload_state_without_daemon();
+  if (status && !uploaded)
+    fmt::print(stderr, "warning: {}. The next command or 'helium start' tries again.\n",
+               uploaded.error().description());
   if (status) return 0;
   std::fflush(stdout);
   fmt::print(stderr, "{} {}\n", error_prefix(), status.error().description());

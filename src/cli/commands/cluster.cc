@@ -21,6 +21,8 @@
 #include "control/state/work_lock.h"
 #include "control/core/operations/command_operations.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "cli/commands/backup.h"
+#include "control/backup/restore_record.h"
 
 namespace helium::cli {
 namespace {
@@ -177,11 +179,12 @@ Status init_cluster(InitOptions options) {
   // Store the configuration last, because a directory counts as an initialized cluster as soon as it has one.
   HELIUM_TRY(cluster.store());
   warn_of_taken_ports(cluster);
-  return {};
+  return create_cluster_key(cluster);
 }
 
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(backup::check_restore_is_finished(cluster));
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
   Status first_error;
@@ -193,6 +196,7 @@ Status start_cluster(bool with_endpoints) {
       HELIUM_TRY(cluster.ensure_id());
       HELIUM_TRY(control::sync_derived_files(cluster));
     }
+    first_error = create_cluster_key(cluster);  // A cluster of an earlier release has none.
     HELIUM_TRY(move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }

@@ -27,6 +27,8 @@
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "cli/commands/backup.h"
+#include "control/backup/restore_record.h"
 
 namespace helium::cli {
 namespace {
@@ -136,6 +138,18 @@ void diagnose_storage(const state::Cluster& cluster, Findings& findings) {
     for (const auto& [id, reason] : clients::find_inactive_timelines(cluster.config, tenant.id).broken)
       findings.problem(fmt::format("timeline {} is broken: {}", id, reason));
   }
+}
+
+void diagnose_state_backup(const state::Cluster& cluster, Findings& findings) {
+  const nlohmann::json overview = state_backup_overview(cluster);
+  if (findings.check(backup::check_restore_is_finished(cluster)) && overview.value("expiry_is_paused", false))
+    findings.warning(kUnconfirmedRestore);
+  if (!cluster.object_store()) return;
+  const std::string text = "the backup of the control plane's state: " + overview.value("status", "");
+  if (overview.value("is_late", false) || overview["lag_seconds"].is_null())
+    findings.warning(text);
+  else
+    findings.ok(text);
 }
 
 void diagnose_wal_backup(const state::Cluster& cluster, Findings& findings) {
@@ -263,6 +277,7 @@ Status run_doctor() {
     for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
     diagnose_storage(cluster, findings);
     diagnose_wal_backup(cluster, findings);
+    diagnose_state_backup(cluster, findings);
     diagnose_branches(cluster, findings);
     diagnose_histories(cluster, findings);
     for (const control::Endpoint& endpoint : control::load_endpoints(cluster))

@@ -84,6 +84,7 @@ Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options
                 clients::lease_point_in_time(cluster.config, endpoint.tenant, branch, options.moment));
   endpoint.mode = EndpointMode::kStatic;
   endpoint.lsn = point.renewal_lsn;
+  endpoint.set_branch(*cluster.config.find_timeline({endpoint.tenant, point.timeline}));
   return {};
 }
 

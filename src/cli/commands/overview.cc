@@ -13,6 +13,7 @@
 #include "control/clients/pageserver_call.h"
 #include "control/clients/recovery_point.h"
 #include "control/clients/timelines.h"
+#include "cli/commands/backup.h"
 
 namespace helium::cli {
 namespace {
@@ -139,6 +140,7 @@ Result<json> overview(const state::Cluster& cluster) {
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);
   page["recovery_point"] = recovery_point_overview(cluster);
+  page["state_backup"] = state_backup_overview(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
     if (tenant_problems[tenant.id].state.empty())
       tenant_problems[tenant.id].state = summarize_findings(page["findings"], tenant.id);
@@ -186,6 +188,8 @@ Status cluster_status(bool as_json) {
              format_size(clients::number_field(page["disk"], "free_bytes")),
              format_size(clients::number_field(page["disk"], "total_bytes")));
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
+  print_line("state    {}", page["state_backup"].value("status", ""));
+  if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});

@@ -233,7 +233,7 @@ Status finish_interrupted_branch(state::Cluster& cluster, const TenantTimelineId
                 clients::find_branch(*cluster.config.find_tenant(id.tenant), options.ancestor_branch_name));
   HELIUM_ASSIGN(const clients::BranchPoint requested,
                 clients::choose_branch_point(cluster.config, id.tenant, *ancestor, options.moment));
-  if (timeline->ancestor_id == ancestor->id && timeline->start_lsn == requested.lsn) return {};
+  if (timeline->ancestor_id == requested.ancestor_id && timeline->start_lsn == requested.lsn) return {};
   return fail(ErrorCode::kExists,
               fmt::format("branch '{}' already exists: an interrupted command began to create it at {}, and it is "
                           "now finished",

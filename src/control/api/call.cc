@@ -14,7 +14,8 @@ state::TenantConfig& Call::project(bool include_deleted) {
 
 state::TimelineConfig& Call::any_branch(const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(project(), id);
-  if (timeline == nullptr) reject_request(control::kObjectNotFound, "branch not found");
+  if (timeline == nullptr || timeline->branch.is_history())
+    reject_request(control::kObjectNotFound, "branch not found");
   return *timeline;
 }
 

@@ -31,6 +31,7 @@
 #include "control/core/admin_socket.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/running_endpoints.h"
+#include "control/backup/state_upload.h"
 
 namespace helium::api {
 namespace {
@@ -143,6 +144,9 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   tasks.emplace_back(60s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) upload_audit_log(**cluster);
   });
+  tasks.push_back(repeat(1s, std::make_shared<backup::ContinuousUpload>(), [&engine](backup::ContinuousUpload& upload) {
+    if (const auto cluster = engine.borrow_cluster()) upload.tick(**cluster);
+  }));
   return tasks;
 }
 

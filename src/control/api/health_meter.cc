@@ -4,6 +4,7 @@
 
 #include "control/clients/health_check.h"
 #include "control/clients/recovery_point.h"
+#include "control/backup/state_upload.h"
 
 namespace helium::api {
 namespace {
@@ -24,7 +25,10 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
                                         "Age of the oldest commit that is not in the object store, or 0")),
       recovery_point_late_(health_gauges(registry, "recovery_point_late", "1 if WAL is not uploaded in time")),
       branch_upload_lag_(health_gauges(registry, "branch_upload_lag_seconds",
-                                       "Age of the branch's oldest commit that is not in the object store, or 0")) {}
+                                       "Age of the branch's oldest commit that is not in the object store, or 0")),
+      state_upload_lag_(health_gauges(registry, "state_upload_lag_seconds",
+                                      "Age of the oldest change of control.db that is not in the object store, or 0")) {
+}
 
 void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageHealth& storage) {
   using Kind = clients::HealthFinding::Kind;
@@ -42,6 +46,7 @@ void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageH
   for (const auto& [id, is_up] : storage.pageservers_up)
     publish(daemon_up_, {{"daemon", "pageserver"}, {"id", std::to_string(id)}}, is_up);
   if (recovery_point.lag) publish(recovery_point_lag_, {}, seconds(*recovery_point.lag));
+  if (const auto lag = backup::upload_status(cluster).lag) publish(state_upload_lag_, {}, seconds(*lag));
   publish(recovery_point_late_, {}, recovery_point.is_late);
   for (const clients::BranchHealth& branch : storage.branches) {
     if (!branch.has_wal) continue;

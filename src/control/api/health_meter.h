@@ -30,6 +30,7 @@ class HealthMeter {
   Gauges& recovery_point_lag_;
   Gauges& recovery_point_late_;
   Gauges& branch_upload_lag_;
+  Gauges& state_upload_lag_;
   std::map<prometheus::Gauge*, Gauges*> published_;
 };
 

@@ -7,6 +7,7 @@
 #include "control/api/access/audit.h"
 #include "control/api/handlers/protection.h"
 #include "common/base/text/percent_encoding.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -113,7 +114,8 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
     add_counters(view, usage[branch.id]);
     if (const state::TimelineConfig* parent = control::parent_of(tenant, *timeline)) {
       view["parent_id"] = parent->branch.id;
-      view["parent_lsn"] = to_string(timeline->creation ? timeline->creation->ancestor_lsn : timeline->start_lsn);
+      view["parent_lsn"] = to_string(timeline->creation ? timeline->creation->ancestor_lsn
+                                                        : state::first_timeline_of(tenant, *timeline).start_lsn);
       if (timeline->forked_at != 0) view["parent_timestamp"] = rfc3339(timeline->forked_at);
     }
     if (branch.expires_at != 0) view["expires_at"] = rfc3339(branch.expires_at);

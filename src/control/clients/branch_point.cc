@@ -10,6 +10,7 @@
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
 #include "control/clients/pageserver_call.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::clients {
 namespace {
@@ -52,6 +53,28 @@ Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, c
   return lsn_field(response, "lsn");
 }
 
+const state::TimelineConfig* earlier_history(const state::ClusterConfig& config, const TenantId& tenant,
+                                             const state::TimelineConfig& timeline) {
+  const state::TenantConfig* found = config.find_tenant(tenant);
+  return found != nullptr ? state::predecessor_of(*found, timeline) : nullptr;
+}
+
+Result<BranchPoint> point_at(const state::ClusterConfig& config, const TenantId& tenant,
+                             const state::TimelineConfig& timeline, const std::string& time) {
+  const Result<Lsn> lsn = lsn_at(config, tenant, timeline, time);
+  if (lsn) return BranchPoint{timeline.id, *lsn, false, {}};
+  const state::TimelineConfig* history = earlier_history(config, tenant, timeline);
+  if (history == nullptr) return fail(lsn.error());
+  HELIUM_ASSIGN(const BranchPoint point, point_at(config, tenant, *history, time));
+  if (point.ancestor_id != history->id) return point;
+  // The history timeline yields its last commit for every later time too, even for one that `timeline` no longer
+  // retains. So only an earlier commit is a valid result.
+  const Timestamp now = std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
+  HELIUM_ASSIGN(const Lsn last_commit, lsn_at(config, tenant, *history, format_timestamp(now)));
+  if (point.lsn < last_commit && point.lsn <= timeline.start_lsn) return point;
+  return fail(lsn.error());
+}
+
 }  // namespace
 
 Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
@@ -82,6 +105,7 @@ Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const T
 
 Status wait_until_current(const state::ClusterConfig& config, const TenantId& tenant,
                           const state::TimelineConfig& timeline) {
+  if (timeline.branch.is_history()) return {};  // It has all the WAL that it will ever get.
   HELIUM_ASSIGN(const Lsn now, resolve_now(config, tenant, timeline));
   // If neither the safekeepers nor the pageserver have all WAL that is known to be committed, the safekeepers may have
   // been restored from an old backup. Such a restore is harmless here while the pageserver has all committed WAL.
@@ -93,10 +117,7 @@ Status wait_until_current(const state::ClusterConfig& config, const TenantId& te
 
 Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& ancestor, const PointInTime& point_in_time) {
-  if (!point_in_time.time.empty()) {
-    HELIUM_ASSIGN(const Lsn lsn, lsn_at(config, tenant, ancestor, point_in_time.time));
-    return BranchPoint{ancestor.id, lsn, false, {}};
-  }
+  if (!point_in_time.time.empty()) return point_at(config, tenant, ancestor, point_in_time.time);
   if (point_in_time.lsn.empty()) {
     HELIUM_ASSIGN(const Lsn now, resolve_checked_now(config, tenant, ancestor));
     // Soon after a restart, the pageserver may have this branch's WAL but not yet its ancestors'. It cannot branch
@@ -107,6 +128,9 @@ Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, cons
     return BranchPoint{ancestor.id, now, true, {}};
   }
   HELIUM_ASSIGN(const Lsn named, parse_lsn(point_in_time.lsn));
+  if (const state::TimelineConfig* history = earlier_history(config, tenant, ancestor);
+      history != nullptr && named < ancestor.start_lsn)
+    return choose_branch_point(config, tenant, *history, point_in_time);
   const Lsn lsn = std::max(pg::as_record_end(named), std::min(named, ancestor.start_lsn));
   const TenantTimelineId id{tenant, ancestor.id};
   HELIUM_ASSIGN(const PageserverTimeline seen, pageserver_timeline(config, id));
@@ -126,7 +150,7 @@ Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, cons
 Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& branch, const PointInTime& point_in_time) {
   HELIUM_ASSIGN(const BranchPoint point, choose_branch_point(config, tenant, branch, point_in_time));
-  return lease_point(config, tenant, branch, point);
+  return lease_point(config, tenant, *config.find_timeline({tenant, point.ancestor_id}), point);
 }
 
 Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
@@ -136,7 +160,7 @@ Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const Tenant
   HELIUM_ASSIGN(const auto lease, call_pageserver(config, "POST", timeline_path({tenant, branch.id}) + "/lsn_lease",
                                                   nlohmann::json{{"lsn", to_string(point.lsn)}}));
   HELIUM_ASSIGN(const Lsn lsn, lsn_field(lease, "lsn"));
-  return LeasedPoint{lsn, point.lsn < branch.start_lsn ? lsn : std::max(lsn, branch.start_lsn)};
+  return LeasedPoint{lsn, point.lsn < branch.start_lsn ? lsn : std::max(lsn, branch.start_lsn), branch.id};
 }
 
 }  // namespace helium::clients

@@ -13,7 +13,8 @@ struct PointInTime {
   std::string time;
 };
 
-// Resolves `point_in_time` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL.
+// Resolves `point_in_time` to a branch point on `ancestor`. It may wait for the pageserver to ingest WAL. A point
+// from before a recovery of the branch is on one of its history timelines (control/state/history_timelines.h).
 Result<BranchPoint> choose_branch_point(const state::ClusterConfig& config, const TenantId& tenant,
                                         const state::TimelineConfig& ancestor, const PointInTime& point_in_time);
 
@@ -23,6 +24,7 @@ struct LeasedPoint {
   // The LSN for renewing the lease. It differs from `lsn` if the branch began inside a transaction and `lsn` belongs to
   // its ancestor.
   Lsn renewal_lsn;
+  TimelineId timeline;  // The timeline to read, which may be a history timeline of the branch.
 };
 // Resolves `point_in_time` like choose_branch_point(), and leases the result.
 Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, const TenantId& tenant,

@@ -272,6 +272,7 @@ std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& co
 
 std::string describe_history_conflict(const state::ClusterConfig& config, const TenantId& tenant,
                                       const state::TimelineConfig& timeline) {
+  if (timeline.branch.is_history()) return "";
   const TenantTimelineId id{tenant, timeline.id};
   const Result<PageserverHistory> pageserver = pageserver_history(config, id);
   if (!pageserver || pageserver->known_commit_lsn <= timeline.start_lsn) return "";

@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 
 #include "control/state/names.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::control {
 namespace {
@@ -14,8 +16,12 @@ Status refuse_branch(const state::TimelineConfig& timeline, std::string_view pro
 }
 
 bool has_listed_children(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
-  return std::ranges::any_of(
-      tenant.timelines, [&](const auto& each) { return each.ancestor_id == timeline.id && each.branch.is_listed(); });
+  std::set<std::optional<TimelineId>> own;
+  for (const auto* each = &timeline; each != nullptr; each = state::predecessor_of(tenant, *each)) own.insert(each->id);
+  return std::ranges::any_of(tenant.timelines, [&](const auto& each) {
+    return own.contains(each.ancestor_id) && !own.contains(each.id) &&
+           state::current_timeline_of(tenant, each).branch.is_listed();
+  });
 }
 
 void lock_branch(Operation& operation, const char* action, const state::TimelineConfig& timeline) {
@@ -71,9 +77,11 @@ const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const 
   const state::TimelineConfig* candidate =
       timeline.parent_name.empty() ? nullptr : tenant.find_branch(timeline.parent_name);
   if (candidate != nullptr && candidate->branch.is_listed()) return candidate == &timeline ? nullptr : candidate;
-  for (candidate = &timeline; candidate->ancestor_id;) {
+  for (candidate = &state::first_timeline_of(tenant, timeline); candidate->ancestor_id;) {
     candidate = tenant.find_timeline(*candidate->ancestor_id);
-    if (candidate == nullptr || candidate->branch.is_listed()) return candidate;
+    if (candidate == nullptr) return nullptr;
+    const state::TimelineConfig& current = state::current_timeline_of(tenant, *candidate);
+    if (current.branch.is_listed()) return &current;
   }
   return nullptr;
 }
@@ -81,6 +89,8 @@ const state::TimelineConfig* parent_of(const state::TenantConfig& tenant, const 
 Status check_may_start(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   if (tenant.project.deleted || timeline.branch.deleted)
     return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
+  if (timeline.branch.is_history())
+    return refuse_branch(timeline, "only has the history from before a recovery, and cannot run an endpoint");
   if (timeline.branch.is_snapshot())
     return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
                          "Restore the snapshot to a branch first.");
@@ -252,8 +262,9 @@ Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation
 
 std::string parent_name_of(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
   if (!timeline.parent_name.empty()) return timeline.parent_name;
-  const state::TimelineConfig* ancestor = timeline.ancestor_id ? tenant.find_timeline(*timeline.ancestor_id) : nullptr;
-  return (ancestor != nullptr ? *ancestor : timeline).branch_name;
+  const std::optional<TimelineId>& ancestor_id = state::first_timeline_of(tenant, timeline).ancestor_id;
+  const state::TimelineConfig* ancestor = ancestor_id ? tenant.find_timeline(*ancestor_id) : nullptr;
+  return (ancestor != nullptr ? state::current_timeline_of(tenant, *ancestor) : timeline).branch_name;
 }
 
 void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, const std::set<std::string>& children) {
@@ -278,7 +289,7 @@ std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, stat
   std::vector<ExpiryTask> due;
   for (const state::TimelineConfig& each : tenant.timelines) {
     const state::Branch& branch = each.branch;
-    if (is_purge_due(branch) && !ancestors.contains(each.id)) due.push_back({true, each.id});
+    if ((is_purge_due(branch) || branch.is_history()) && !ancestors.contains(each.id)) due.push_back({true, each.id});
     if (!branch.deleted && branch.expires_at != 0 && branch.expires_at <= now.at) due.push_back({false, each.id});
   }
   return due;

@@ -16,6 +16,7 @@
 #include "control/core/quotas.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "control/backup/restore_record.h"
 
 namespace helium::control {
 namespace {
@@ -104,9 +105,13 @@ Status Housekeeper::tick() {
 void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) {
   const int64_t recovery_ms = int64_t{1000} * cluster.config.control.recovery_seconds;
   std::map<TenantId, std::vector<ExpiryTask>> due;
+  // A restored state may lack the last recoveries and changed expiries. Only a permanent deletion is certain.
+  const bool is_paused = backup::is_expiry_paused(cluster);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     due[tenant.id] = due_expiry_tasks(tenant, now, recovery_ms);
     std::erase_if(due[tenant.id], [&](const ExpiryTask& each) {
+      const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);
+      if (is_paused && !(timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return true;
       if (!each.is_purge) return state::has_outdated_expiry(cluster, tenant.find_timeline(each.timeline)->branch);
       return was_used_after_deletion(cluster, tenant, each.timeline);
     });

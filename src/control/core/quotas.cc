@@ -37,7 +37,7 @@ ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& t
     if (!each.project.deleted) ++counts.projects;
     if (each.id != tenant) continue;
     for (const state::TimelineConfig& timeline : each.timelines) {
-      if (!timeline.branch.deleted) ++counts.branches;
+      if (!timeline.branch.deleted && !timeline.branch.is_history()) ++counts.branches;
     }
   }
   return counts;

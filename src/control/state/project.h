@@ -36,11 +36,13 @@ struct Project {
   friend bool operator==(const Project&, const Project&) = default;
 };
 
+inline constexpr std::string_view kHistoryPrefix = "hist-";
+
 // The attributes that the API has for a branch. The name of a deleted branch or a snapshot must stay available for
 // other branches. For those, TimelineConfig::branch_name therefore holds the branch id, and `label` holds the name that
 // users see.
 struct Branch {
-  std::string id;  // "br-…" or "snap-…".
+  std::string id;  // "br-…", "snap-…", or "hist-…" (history_timelines.h).
   std::string label;
   UnixMillis created_at = 0, updated_at = 0, reset_at = 0, expires_at = 0;
   Instant deleted;
@@ -50,7 +52,8 @@ struct Branch {
   std::string annotation;        // The branch's annotation in the API, as JSON. Empty if it has none.
   std::string source_branch_id;  // For a snapshot, or a branch restored from one: the id of the original branch.
   bool is_snapshot() const { return id.starts_with("snap-"); }
-  bool is_listed() const { return !deleted && !is_snapshot(); }
+  bool is_history() const { return id.starts_with(kHistoryPrefix); }
+  bool is_listed() const { return !deleted && !is_snapshot() && !is_history(); }
   friend bool operator==(const Branch&, const Branch&) = default;
 };
 

@@ -78,6 +78,11 @@ Document file_document(const std::string& path, std::string_view content) {
   return {kFileKind, path, "", encode_columns(StoredFile{path, std::string(content)})};
 }
 
+Result<std::string> file_content(const Document& document) {
+  HELIUM_ASSIGN(StoredFile file, decode_columns<StoredFile>(document.body));
+  return std::move(file.content);
+}
+
 Status StateFiles::write_file(const std::string& path, const std::string& content) {
   // Do not bring back a cluster directory that is being removed.
   if (::access((dir_ / "control.db").c_str(), F_OK) != 0) return fail_errno("find control.db", errno);

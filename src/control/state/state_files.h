@@ -45,6 +45,9 @@ class StateFiles {
 // Returns the document of a file that already has this content.
 Document file_document(const std::string& path, std::string_view content);
 
+// Returns the content that such a document holds, or kCorrupt.
+Result<std::string> file_content(const Document& document);
+
 // These two functions call StateFiles for a loaded cluster.
 Result<std::string> load_file(const Cluster& cluster, const std::string& path);
 Status store_file(const Cluster& cluster, const std::string& path, const std::string& content);

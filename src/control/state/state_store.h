@@ -35,6 +35,10 @@ struct StateChanges {
 // A set of tenants. If it has no value, it stands for all tenants.
 using TenantScope = std::optional<std::set<TenantId>>;
 
+// Returns the configuration with all its tenants from a copy of the documents, which must be in the order of their
+// numbers. It does no I/O. Errors: kCorrupt and kTooNew.
+Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents);
+
 class StateStore {
  public:
   Status open(const std::filesystem::path& file, bool may_create) { return sqlite_.open(file, may_create); }

@@ -188,8 +188,10 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     cluster.dir.chmod(0o777)  # stock servers create their data directories here, as another user than root
     (cluster.dir / "node_modules").symlink_to(install_clients() if LONG in text else node_modules())
-    run_steps(steps, cluster, temp_dir, {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id,
-                                         "TEST_S3_SECRET": s3_server.secret})
+    variables = {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id, "TEST_S3_SECRET": s3_server.secret}
+    if "TEST_PORT_OFFSET" in text:  # the page runs a second cluster, in the directory "drill"
+        variables["TEST_PORT_OFFSET"] = str(make_cluster("cluster/drill", start=False).first_port - cluster.first_port)
+    run_steps(steps, cluster, temp_dir, variables)
     cache_initdb_images(cluster.repo / "pageserver_1" / "initdb_cache")
 
 

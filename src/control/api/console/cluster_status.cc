@@ -5,6 +5,7 @@
 #include "control/api/console/background.h"
 #include "control/api/views.h"
 #include "control/clients/health_check.h"
+#include "control/backup/state_upload.h"
 #include "control/clients/recovery_point.h"
 #include "control/core/operations/operation_store.h"
 #include "control/node/front.h"
@@ -50,9 +51,10 @@ json redundancy_view(const clients::StorageHealth& health) {
 
 json recovery_point_view(const state::Cluster& cluster) {
   const std::optional<std::chrono::milliseconds> wal_lag = clients::fetch_recovery_point(cluster).lag;
+  const std::optional<std::chrono::milliseconds> state_lag = backup::upload_status(cluster).lag;
   return {{"has_object_store", cluster.object_store().has_value()},
           {"wal_lag_seconds", wal_lag ? json(std::chrono::duration<double>(*wal_lag).count()) : json()},
-          {"state_lag_seconds", nullptr}};
+          {"state_lag_seconds", state_lag ? json(std::chrono::duration<double>(*state_lag).count()) : json()}};
 }
 
 // Returns up to 50 operations of all projects: the open ones, and then the newest.

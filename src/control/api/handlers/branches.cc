@@ -17,7 +17,7 @@ std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
   std::vector<const state::TimelineConfig*> found;
   for (const state::TimelineConfig& each : call.project().timelines) {
     const state::Branch& branch = each.branch;
-    if (branch.is_snapshot() || branch.is_purging || (branch.deleted && !with_deleted)) continue;
+    if (branch.is_snapshot() || branch.is_history() || branch.is_purging || (branch.deleted && !with_deleted)) continue;
     if (each.branch_name.contains(search) || branch.id.contains(search) || branch.label.contains(search))
       found.push_back(&each);
   }
@@ -193,7 +193,7 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   const Result<clients::BranchPoint> point =
       clients::choose_branch_point(config, tenant, ancestor, {lsn.text(), time.text()});
   if (!point) throw control::branch_point_error(config, tenant, point.error());
-  return {{random_id<TimelineId>(), ancestor.id, {std::nullopt, point->lsn, point->exact}},
+  return {{random_id<TimelineId>(), point->ancestor_id, {std::nullopt, point->lsn, point->exact}},
           std::move(stored),
           std::move(catalog),
           time.time()};

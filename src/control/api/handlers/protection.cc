@@ -3,6 +3,7 @@
 #include "common/auth/scram.h"
 #include "control/api/access/access.h"
 #include "control/api/views.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -11,10 +12,11 @@ namespace {
 const char* caller_kind(const Call& call) { return call.key.project.empty() ? "a member" : "a project key"; }
 std::string use_admin(const Call& call) { return call.key.project.empty() ? "Ask an admin" : "Use an owner key"; }
 
-// Returns the protected branch that the timeline is, or is a snapshot of. Null if there is none.
+// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
 const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  const state::TimelineConfig& current = state::current_timeline_of(tenant, timeline);
   const state::TimelineConfig* origin =
-      timeline.branch.is_snapshot() ? control::find_branch_by_id(tenant, timeline.branch.source_branch_id) : &timeline;
+      current.branch.is_snapshot() ? control::find_branch_by_id(tenant, current.branch.source_branch_id) : &current;
   return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
 }
 

@@ -8,6 +8,7 @@
 #include "control/core/operations/named_lock.h"
 #include "common/http/client.h"
 #include "common/wire/proxy_link.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::control {
 
@@ -124,7 +125,7 @@ Status store_catalog(state::Cluster& cluster, const Endpoint& primary, const Cat
 // Returns true for a protected branch and its snapshots. Even a snapshot taken before the branch became protected has
 // the branch's passwords.
 bool holds_protected_data(const state::TenantConfig& tenant, const TimelineId& id) {
-  const state::Branch& source = tenant.find_timeline(id)->branch;
+  const state::Branch& source = state::current_timeline_of(tenant, *tenant.find_timeline(id)).branch;
   const std::string& origin = source.is_snapshot() ? source.source_branch_id : source.id;
   return std::ranges::any_of(tenant.timelines, [&](const state::TimelineConfig& each) {
     return each.branch.id == origin && each.branch.is_protected;

@@ -14,6 +14,7 @@
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::control {
 namespace {
@@ -243,13 +244,17 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
   if (endpoint.api_settings.is_disabled)
     return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled", endpoint.name),
                 "Set its 'disabled' field to false through the API.");
+  const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
+  if (timeline == nullptr) return {};
+  const state::TenantConfig& tenant = *cluster.config.find_tenant(endpoint.tenant);
+  // A static endpoint may read a history timeline, under the rules of the branch whose history that is.
+  if (endpoint.mode == EndpointMode::kStatic) timeline = &state::current_timeline_of(tenant, *timeline);
   if (endpoint.is_point_in_time) {
-    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, endpoint.timeline});
-    if (const Endpoint* primary = primary_among(endpoints, endpoint.timeline))
+    const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, timeline->id});
+    if (const Endpoint* primary = primary_among(endpoints, timeline->id))
       HELIUM_TRY(check_may_start(cluster, *primary));
   }
-  const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
-  return timeline == nullptr ? Status() : check_may_start(*cluster.config.find_tenant(endpoint.tenant), *timeline);
+  return check_may_start(tenant, *timeline);
 }
 
 bool awaits_catalog(const state::Cluster& cluster, const Endpoint& endpoint) {

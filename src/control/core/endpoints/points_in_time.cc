@@ -20,9 +20,10 @@ std::string point_name(const state::TimelineConfig& branch, Lsn lsn) {
 // Rejects a point before the start of the branch, because access to a branch does not grant access to its parent's
 // history. The checks come first, because a lease costs the pageserver an upload to the object store.
 Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& tenant,
-                                const state::TimelineConfig& branch, const clients::PointInTime& moment) {
+                                const state::TimelineConfig& current, const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const clients::BranchPoint requested,
-                clients::choose_branch_point(cluster.config, tenant, branch, moment));
+                clients::choose_branch_point(cluster.config, tenant, current, moment));
+  const state::TimelineConfig& branch = *cluster.config.find_timeline({tenant, requested.ancestor_id});
   // Only an explicit LSN is checked against the start of the branch. A timestamp may validly resolve to the last commit
   // before the branch point, and the pageserver itself rejects earlier timestamps.
   if (moment.time.empty() && requested.lsn < branch.start_lsn) {

@@ -20,6 +20,8 @@
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
 #include "control/core/branch_rules.h"
+#include "control/state/history_timelines.h"
+#include "control/backup/state_upload.h"
 
 namespace helium::control {
 namespace {
@@ -118,10 +120,20 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   return check_stopped_cleanly(cluster, running);
 }
 
+// Returns the endpoints of a timeline or project, together with those that read the history timelines of its branch.
+std::vector<Endpoint> endpoints_with_history(const state::Cluster& cluster, const TenantTimelineId& id) {
+  std::vector<Endpoint> endpoints = endpoints_on(cluster, id);
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  while (timeline && (timeline = state::predecessor_of(*cluster.config.find_tenant(id.tenant), *timeline))) {
+    for (Endpoint& each : endpoints_on(cluster, {id.tenant, timeline->id})) endpoints.push_back(std::move(each));
+  }
+  return endpoints;
+}
+
 // Stops the point-in-time endpoints of a disabled primary's branch. Their clients were authenticated against that
 // primary's roles, so their sessions must end too.
 Status stop_point_in_time_endpoints(const state::Cluster& cluster, const Endpoint& disabled) {
-  std::vector<Endpoint> points = endpoints_on(cluster, {disabled.tenant, disabled.timeline});
+  std::vector<Endpoint> points = endpoints_with_history(cluster, {disabled.tenant, disabled.timeline});
   std::erase_if(points, [](const Endpoint& each) { return !each.is_point_in_time; });
   return force_stop_computes(cluster, points);
 }
@@ -211,6 +223,8 @@ bool is_still_served(const state::ClusterConfig& config, const TenantTimelineId&
 
 // Deletes the data of a timeline or a tenant, and then the endpoints that it still has.
 Status purge(state::Cluster& cluster, const TenantTimelineId& id, bool is_command) {
+  // A restore from an earlier state would expect the data, so the backup must know of the purge first.
+  HELIUM_TRY(backup::upload_state(cluster));
   if (Status deleted = delete_data(cluster, id, is_command ? clients::kBulkTimeout : clients::kCreateTimeout);
       !deleted) {
     // The pageserver also responds with "try again" when it refuses a deletion, for example during an import. A command
@@ -257,7 +271,7 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
       return has_fenced ? Status() : stopped;
     }
     case StepKind::kRemoveEndpoints: {
-      const Status removed = remove_endpoints(cluster, endpoints_on(cluster, id));
+      const Status removed = remove_endpoints(cluster, endpoints_with_history(cluster, id));
       HELIUM_TRY(fence_remaining_primaries(cluster, id));
       return removed;
     }

@@ -58,7 +58,8 @@ void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timel
 void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, const TimelineId& only) {
   std::erase_if(tenant.timelines, [&](const state::TimelineConfig& each) {
     if (only.is_valid() && each.id != only) return false;
-    if (!each.members.empty()) config.deletions.push_back({tenant.id, each.id});
+    // A history timeline has no members, but a surviving safekeeper may have its WAL.
+    if (!each.members.empty() || each.branch.is_history()) config.deletions.push_back({tenant.id, each.id});
     return true;
   });
   if (!only.is_valid()) config.remove_tenant(tenant.id);

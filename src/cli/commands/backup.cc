@@ -1,0 +1,205 @@
+// Implements `helium cluster key`, `restore` and `confirm`, and `helium timeline recover` and `adopt`.
+
+#include "cli/commands/backup.h"
+
+#include <chrono>
+#include <filesystem>
+
+#include "cli/arguments.h"
+#include "cli/text.h"
+#include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/io/durable_file.h"
+#include "control/backup/restore_record.h"
+#include "control/backup/state_upload.h"
+#include "control/clients/timelines.h"
+#include "control/node/front.h"
+#include "control/restore/branch_recovery.h"
+#include "control/restore/cluster_restore.h"
+
+namespace helium::cli {
+namespace {
+
+// A command waits only briefly for a store that has failed before.
+constexpr Timeout kStateUploadTimeout = std::chrono::seconds(5), kFailingStoreTimeout = std::chrono::seconds(1);
+
+Status print_cluster_key() {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
+  print_line("{}", backup::format_cluster_key(key));
+  return {};
+}
+
+struct ClusterRestoreArguments {
+  restore::RestoreOptions options;
+  std::string key_file;
+  bool is_dry_run = false;
+};
+
+void print_restore_report(const restore::RestoreReport& report) {
+  if (!report.branches.empty())
+    print_line("\n{}", format_table({"PROJECT", "BRANCH", "LAST COMMIT", "LSN", "OUTCOME"}, report.branches));
+  if (report.unknown_timelines.empty()) return;
+  print_line("These timelines are newer than the uploaded state. They are kept in the object store. After the restore, "
+             "make one a branch with\n'helium timeline adopt TIMELINE --tenant-id TENANT --branch-name NAME'.\n\n{}",
+             format_table({"TENANT", "TIMELINE", "LAST COMMIT", "LSN"}, report.unknown_timelines));
+}
+
+Status run_cluster_restore(ClusterRestoreArguments arguments) {
+  restore::RestoreOptions& options = arguments.options;
+  HELIUM_ASSIGN(const std::string key_text, read_text_file(arguments.key_file));
+  Result<backup::ClusterKey> key = backup::parse_cluster_key(key_text);
+  if (!key) return fail(std::move(key).error().context(fmt::format("read '{}'", arguments.key_file)));
+  options.key = *key;
+  // The daemons run in other working directories.
+  const auto make_absolute = [](std::string& path) {
+    if (path.empty()) return;
+    const std::filesystem::path absolute = std::filesystem::absolute(path).lexically_normal();
+    path = absolute.has_filename() ? absolute : absolute.parent_path();
+  };
+  StoreLocation& store = options.machine.store;
+  if (store.is_directory()) make_absolute(store.text);
+  make_absolute(store.s3.keys_file);
+  make_absolute(store.s3.ca_file);
+  if (options.machine.pg_distrib_dir) make_absolute(*options.machine.pg_distrib_dir);
+
+  HELIUM_ASSIGN(const restore::RestoreReport report,
+                arguments.is_dry_run ? restore::preview_restore(options) : restore::restore_cluster(options));
+  print_restore_report(report);
+  for (const std::string& problem : report.problems) print_line("problem: {}", problem);
+  if (!report.problems.empty())
+    return fail(ErrorCode::kCorrupt, "the backup is incomplete or damaged",
+                "If the cluster is running, it may have replaced those objects during the check, so try again.");
+  print_line("{}", arguments.is_dry_run
+                       ? "The backup is complete. Nothing was changed."
+                       : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
+                         "confirm'.\nUntil then, no branch expires and nothing deleted is purged.");
+  return {};
+}
+
+Status confirm_restore() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(backup::check_restore_is_finished(cluster));
+  HELIUM_ASSIGN(backup::RestoreRecord record, backup::load_restore_record(cluster));
+  if (record.step == backup::RestoreStep::kConfirmed) {
+    print_line("There is no restore to confirm");
+    return {};
+  }
+  HELIUM_TRY(cluster.state().put(
+      {backup::restore_document({.step = backup::RestoreStep::kConfirmed, .incarnation = record.incarnation})}));
+  print_line("The restore is confirmed. Branches expire and are purged again");
+  return {};
+}
+
+struct RecoverArguments {
+  std::string tenant_id, branch_name, timeline_id;
+  bool accepts_loss = false;
+};
+
+Status run_timeline_recover(state::Cluster& cluster, const RecoverArguments& arguments) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, arguments.tenant_id));
+  HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, arguments.branch_name));
+  HELIUM_TRY(restore::recover_branch(cluster, {tenant->id, branch->id}, arguments.accepts_loss));
+  print_line("Run 'helium start' to start the safekeepers and the branch's endpoints.");
+  return {};
+}
+
+Status run_timeline_adopt(state::Cluster& cluster, const RecoverArguments& arguments) {
+  HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(arguments.timeline_id));
+  Result<TenantId> tenant = parse_tenant_id(arguments.tenant_id);  // The state may not have this tenant.
+  if (!tenant) {
+    HELIUM_ASSIGN(const state::TenantConfig* known, clients::find_tenant(cluster.config, arguments.tenant_id));
+    tenant = known->id;
+  }
+  return restore::adopt_timeline(cluster, {*tenant, timeline}, arguments.branch_name);
+}
+
+void add_cluster_restore_command(CommandLine& line, CLI::App& group) {
+  static ClusterRestoreArguments arguments;
+  restore::MachineOptions& machine = arguments.options.machine;
+  CLI::App* command = add_action(line, group, "restore",
+                                 "Rebuild a lost cluster from its object store, in an empty cluster directory. If the "
+                                 "command is interrupted, run it again.",
+                                 [] { return run_cluster_restore(arguments); });
+  not_empty(command->add_option("--object-store", machine.store.text,
+                                "The cluster's object store: a directory, or s3://BUCKET/PREFIX."))
+      ->required();
+  add_s3_options(*command, machine.store.s3);
+  command->add_option("--key-file", arguments.key_file, "File with the output of 'helium cluster key'.")->required();
+  command->add_flag("--accept-loss", arguments.options.accepts_loss,
+                    "Restore although most safekeepers are lost. Commits that were not uploaded are then lost too.");
+  command->add_flag("--dry-run", arguments.is_dry_run,
+                    "Only check the backup, and print the last uploaded commit of each branch. This is safe while the "
+                    "cluster runs.");
+  command->add_flag("--skip-damaged", arguments.options.skips_damaged,
+                    "Restore what is intact although objects are missing or damaged.");
+  command->add_option("--pg-distrib-dir", machine.pg_distrib_dir,
+                      "Directory with the PostgreSQL installations on this machine. Default: that of the original.");
+  command
+      ->add_option("--port-offset", machine.port_offset,
+                   "Number to add to all ports of the cluster, for a drill on the original's machine.")
+      ->check(CLI::Range(-65535, 65535).description(""));
+}
+
+}  // namespace
+
+Status create_cluster_key(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const bool is_new, backup::ensure_cluster_key(cluster));
+  if (is_new && cluster.object_store())
+    print_line("Run 'helium cluster key', and store its output on another machine. It is the one secret to keep: with "
+               "it and the object store, 'helium cluster restore' brings the cluster back.");
+  return {};
+}
+
+Status upload_state_without_daemon() {
+  if (!own_cluster().is_known()) return {};
+  Result<state::Cluster> cluster = state::Cluster::open();
+  if (!cluster || node::find_daemon(node::front_daemons(*cluster).front())) return {};
+  const bool is_failing = backup::upload_status(*cluster).is_late();
+  return backup::upload_state_if_changed(std::move(*cluster), is_failing ? kFailingStoreTimeout : kStateUploadTimeout);
+}
+
+nlohmann::json state_backup_overview(const state::Cluster& cluster) {
+  const backup::UploadStatus upload = backup::upload_status(cluster);
+  const bool has_store = cluster.object_store().has_value();
+  const int64_t lag_seconds = upload.lag ? upload.lag->count() / 1000 : 0;
+  std::string text = !has_store          ? "not uploaded, because there is no object store"
+                     : upload.is_current ? "uploaded"
+                     : !upload.lag       ? "not uploaded yet"
+                                         : fmt::format("changes of the last {} s are not uploaded", lag_seconds + 1);
+  if (has_store && !upload.error.empty()) text += fmt::format(" ({})", upload.error);
+  return {{"status", text},
+          {"lag_seconds", has_store && upload.lag ? nlohmann::json(lag_seconds) : nlohmann::json()},
+          {"is_late", has_store && upload.is_late()},
+          {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
+}
+
+void add_backup_commands(CommandLine& line) {
+  CLI::App* group = add_group(line.app, "cluster", "Print the cluster key, and restore a lost cluster.");
+  add_action(line, *group, "key",
+             "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
+             print_cluster_key);
+  add_cluster_restore_command(line, *group);
+  add_action(line, *group, "confirm", "Confirm a restore, so that branches expire and are purged again.",
+             confirm_restore);
+
+  static RecoverArguments arguments;
+  CLI::App& timeline = *line.app.get_subcommand("timeline");
+  CLI::App* command =
+      add_action(line, timeline, "recover",
+                 "Continue a branch that has lost most of its safekeepers, from the WAL that is left. Without "
+                 "--accept-loss, only print what may be lost.",
+                 [] { return with_open_cluster(run_timeline_recover, arguments); });
+  command->add_option("branch", arguments.branch_name, "Name of the branch.")->required();
+  add_tenant_id_option(command, arguments.tenant_id);
+  command->add_flag("--accept-loss", arguments.accepts_loss,
+                    "Give up the commits that only the lost or stopped safekeepers have.");
+
+  command = add_action(line, timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
+                       [] { return with_open_cluster(run_timeline_adopt, arguments); });
+  command->add_option("timeline-id", arguments.timeline_id, "ID of the timeline.")->required();
+  add_tenant_id_option(command, arguments.tenant_id);
+  command->add_option("--branch-name", arguments.branch_name, "Name of the new branch.")->required();
+}
+
+}  // namespace helium::cli

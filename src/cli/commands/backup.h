@@ -1,0 +1,26 @@
+// The parts of `helium init`, `start`, `stop`, `status` and `doctor` that concern the backup of the control plane's
+// state.
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "control/state/cluster.h"
+
+namespace helium::cli {
+
+// Creates the cluster key if there is none, and then tells the operator to keep it.
+Status create_cluster_key(const state::Cluster& cluster);
+
+// Uploads the state if this process has opened a cluster, the state has changed, and helium_control, which would upload
+// it, does not run. It waits a few seconds at most.
+Status upload_state_without_daemon();
+
+// Returns {"status": text for people, "lag_seconds": number or null, "is_late": bool, "expiry_is_paused": bool}.
+nlohmann::json state_backup_overview(const state::Cluster& cluster);
+
+inline constexpr const char* kUnconfirmedRestore =
+    "the cluster was restored, so no branch expires and nothing deleted is purged. Check the branches, and then run "
+    "'helium cluster confirm'.";
+
+}  // namespace helium::cli

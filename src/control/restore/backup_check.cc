@@ -1,0 +1,124 @@
+#include "control/restore/backup_check.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+
+#include <cerrno>
+#include <nlohmann/json.hpp>
+
+#include "common/io/durable_file.h"
+#include "common/process/spawn.h"
+#include "common/wire/json_reader.h"
+#include "control/clients/timelines.h"
+#include "control/restore/parallel.h"
+#include "control/state/cluster.h"
+
+namespace helium::restore {
+namespace {
+
+// Returns the tenants in the store that `config` lacks, unless they are deleted or belong to another cluster that
+// shares the store. The second line of a tenant's newest claim names its owner (docs/formats/object_store.md).
+Result<std::vector<TenantId>> list_unknown_tenants(const state::ClusterConfig& config, ObjectStore& store) {
+  constexpr std::string_view kClaims = "claims/", kOwner = "\nowner ";
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list(kClaims));
+  std::map<TenantId, std::string> newest_claims;
+  for (const ObjectInfo& claim : claims) {
+    const Result<TenantId> id = parse_tenant_id(claim.key.substr(kClaims.size(), 32));
+    if (id && config.find_tenant(*id) == nullptr) newest_claims[*id] = claim.key;
+  }
+  std::vector<TenantId> unknown;
+  for (const auto& [id, key] : newest_claims) {
+    HELIUM_ASSIGN(const Bytes claim, store.get(key));
+    const size_t line = as_text(claim).find(kOwner);
+    if (line == std::string_view::npos) continue;
+    std::string_view owner = as_text(claim).substr(line + kOwner.size());
+    owner = owner.substr(0, owner.find_first_of("/\n"));
+    const bool is_pageserver_number = owner.size() < 32 && owner.find_first_not_of("0123456789") == owner.npos;
+    if (owner == config.cluster_id || is_pageserver_number) unknown.push_back(id);
+  }
+  return unknown;
+}
+
+Result<nlohmann::json> run_backup_check(const TenantId& tenant, const StoreLocation& location) {
+  HELIUM_ASSIGN(const std::filesystem::path program, state::sibling_program("pageserver"));
+  const Fd output(::memfd_create("output", MFD_CLOEXEC)), errors(::memfd_create("errors", MFD_CLOEXEC));
+  if (!output || !errors) return fail_errno("create a file in memory", errno);
+  process::SpawnOptions options;
+  options.argv = {program.string(), "--check-backup", to_string(tenant)};
+  append_arguments(location, options.argv);
+  options.stdout_fd = output.get();
+  options.stderr_fd = errors.get();
+  options.die_with_parent = true;
+  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
+  while (::waitpid(pid, nullptr, 0) < 0 && errno == EINTR) {
+  }
+  const auto read = [](const Fd& file) {
+    return read_text_file(fmt::format("/proc/self/fd/{}", file.get())).value_or("");
+  };
+  nlohmann::json report = nlohmann::json::parse(read(output), nullptr, false);
+  if (report.is_object() && report["timelines"].is_array()) return report["timelines"];
+  std::string reason = read(errors);
+  reason.erase(reason.find_last_not_of('\n') + 1);
+  return fail(ErrorCode::kIo, fmt::format("could not check the objects of tenant {}: {}", to_string(tenant),
+                                          reason.substr(reason.rfind('\n') + 1)));
+}
+
+Result<Recovery> decode_checked_timeline(const nlohmann::json& item) {
+  Recovery recovery{.kind = Recovery::Kind::kDamaged};
+  HELIUM_ASSIGN(recovery.timeline, wire::json_field(item, "timeline_id", parse_timeline_id));
+  if (const auto problems = item.value("problems", std::vector<std::string>()); !problems.empty()) {
+    recovery.problem =
+        problems.front() + (problems.size() > 1 ? fmt::format(" (and {} more)", problems.size() - 1) : "");
+    return recovery;
+  }
+  HELIUM_ASSIGN(recovery.end_timeline, wire::json_field(item, "end_timeline_id", parse_timeline_id));
+  HELIUM_ASSIGN(recovery.end_lsn, wire::json_field(item, "end_lsn", parse_lsn));
+  recovery.kind = recovery.end_timeline == recovery.timeline ? Recovery::Kind::kContinued : Recovery::Kind::kMovedBack;
+  recovery.last_commit_time = wire::json_field<std::string>(item, "last_commit_time").value_or("");
+  return recovery;
+}
+
+void compare_with_state(const state::ClusterConfig& config, const state::TenantConfig& tenant, BackupCheck& check) {
+  for (const state::TimelineConfig& timeline : tenant.timelines) {
+    if (timeline.branch.is_purging) continue;
+    const Recovery absent{.kind = timeline.creation ? Recovery::Kind::kNotCreated : Recovery::Kind::kDamaged,
+                          .timeline = timeline.id,
+                          .problem = fmt::format("the store has no object 'tenants/{}/index/{}/…'",
+                                                 to_string(tenant.id), to_string(timeline.id))};
+    const Recovery& found = check.timelines.try_emplace({tenant.id, timeline.id}, absent).first->second;
+    if (found.kind == Recovery::Kind::kDamaged)
+      check.problems.push_back(fmt::format("branch '{}' of project {}: {}", timeline.branch_name,
+                                           clients::project_label(config, tenant.id), found.problem));
+  }
+}
+
+}  // namespace
+
+Result<BackupCheck> check_backup(const state::ClusterConfig& config, const StoreLocation& location,
+                                 ObjectStore& store) {
+  HELIUM_ASSIGN(std::vector<TenantId> tenants, list_unknown_tenants(config, store));
+  for (const state::TenantConfig& tenant : config.tenants) {
+    if (!tenant.project.is_purging) tenants.push_back(tenant.id);
+  }
+  std::vector<nlohmann::json> reports(tenants.size());
+  HELIUM_TRY(for_each_project("Checking the objects", tenants.size(), [&](size_t index) -> Status {
+    HELIUM_ASSIGN(const auto indexes, store.list(fmt::format("tenants/{}/index/", to_string(tenants[index]))));
+    if (indexes.empty()) return {};
+    HELIUM_ASSIGN(reports[index], run_backup_check(tenants[index], location));
+    return {};
+  }));
+  BackupCheck check;
+  for (size_t index = 0; index < tenants.size(); ++index) {
+    for (const nlohmann::json& item : reports[index]) {
+      HELIUM_ASSIGN(const Recovery recovery, decode_checked_timeline(item));
+      check.timelines[{tenants[index], recovery.timeline}] = recovery;
+    }
+    if (const state::TenantConfig* tenant = config.find_tenant(tenants[index]))
+      compare_with_state(config, *tenant, check);
+  }
+  return check;
+}
+
+}  // namespace helium::restore

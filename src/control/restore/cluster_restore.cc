@@ -1,0 +1,351 @@
+#include "control/restore/cluster_restore.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <thread>
+
+#include "common/base/failpoint.h"
+#include "common/base/output.h"
+#include "common/base/timestamp.h"
+#include "common/io/durable_file.h"
+#include "common/object_store/marker.h"
+#include "common/object_store/open_store.h"
+#include "control/backup/restore_record.h"
+#include "control/backup/state_archive.h"
+#include "control/backup/state_upload.h"
+#include "control/clients/assignment.h"
+#include "control/clients/timelines.h"
+#include "control/core/operations/operation_store.h"
+#include "control/node/daemons.h"
+#include "control/restore/backup_check.h"
+#include "control/restore/parallel.h"
+#include "control/restore/storage_recovery.h"
+#include "control/state/sqlite/sqlite_record_store.h"
+#include "control/state/state_files.h"
+#include "control/state/work_lock.h"
+
+namespace helium::restore {
+namespace {
+
+namespace fs = std::filesystem;
+using backup::RestoreStep;
+using Rows = std::vector<std::vector<std::string>>;
+
+// --- Reports ---
+
+std::string time_text(Timestamp time) { return format_timestamp(time).erase(19, 7); }  // Omits the microseconds.
+
+std::string commit_time_text(const Recovery& recovery) {
+  const Result<Timestamp> time = parse_timestamp(recovery.last_commit_time);
+  return time ? format_timestamp(*time) : "-";
+}
+
+std::string end_lsn_text(const Recovery& recovery) {
+  return recovery.end_lsn.is_valid() ? to_string(recovery.end_lsn) : "-";
+}
+
+// `config` must not have the recovery applied yet.
+void add_branch_row(const state::ClusterConfig& config, const TenantId& tenant, const Recovery& recovery,
+                    const std::string& outcome, Rows& rows) {
+  const state::TimelineConfig& timeline = *config.find_timeline({tenant, recovery.timeline});
+  const state::Branch& branch = timeline.branch;
+  if (branch.is_history() || branch.is_purging) return;
+  const std::string name = branch.is_listed() ? timeline.branch_name
+                                              : fmt::format("{} ({})", branch.label.empty() ? branch.id : branch.label,
+                                                            branch.deleted ? "deleted" : "snapshot");
+  rows.push_back(
+      {clients::project_label(config, tenant), name, commit_time_text(recovery), end_lsn_text(recovery), outcome});
+}
+
+RestoreReport report_check(const state::ClusterConfig& config, const BackupCheck& check) {
+  RestoreReport report{.branches = {}, .unknown_timelines = {}, .problems = check.problems};
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      const auto found = check.timelines.find({tenant.id, timeline.id});
+      if (found == check.timelines.end()) continue;
+      const Recovery& recovery = found->second;
+      const bool is_intact = recovery.kind == Recovery::Kind::kContinued;
+      add_branch_row(config, tenant.id, recovery, is_intact ? "can be restored" : describe_outcome(recovery),
+                     report.branches);
+    }
+  }
+  for (const auto& [id, recovery] : check.timelines) {
+    if (config.find_timeline(id) == nullptr)
+      report.unknown_timelines.push_back(
+          {to_string(id.tenant), to_string(id.timeline), commit_time_text(recovery), end_lsn_text(recovery)});
+  }
+  return report;
+}
+
+// --- Checks that change nothing ---
+
+Result<std::shared_ptr<ObjectStore>> open_existing_store(const StoreLocation& location) {
+  if (std::error_code ignored; location.is_directory() && !fs::is_directory(location.text, ignored))
+    return fail(ErrorCode::kNotFound, fmt::format("the object store '{}' does not exist", location.text),
+                "Pass the store's directory, or s3://BUCKET/PREFIX.");
+  return open_store(location);
+}
+
+// The directory may have surviving safekeepers, the object store, and what an interrupted restore has left.
+Status check_restore_directory(const state::Cluster& cluster) {
+  std::error_code error;
+  for (fs::directory_iterator entry(cluster.dir(), error), end; !error && entry != end; entry.increment(error)) {
+    const std::string name = entry->path().filename();
+    if (name == "safekeepers" || name == "object_store" || name == "marker" || name == "lost+found" ||
+        name.starts_with("control.db."))
+      continue;
+    return fail(ErrorCode::kExists,
+                fmt::format("directory '{}' is not empty (it contains '{}')", cluster.display_path(), name),
+                "Restore into an empty directory. Set HELIUM_REPO_DIR to choose one.");
+  }
+  return {};
+}
+
+// Returns how many active safekeepers have a directory with at least one tenant.
+size_t count_surviving_safekeepers(const state::Cluster& cluster, const state::ClusterConfig& config) {
+  const auto has_a_tenant = [&](uint64_t id) {
+    return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
+      std::error_code ignored;
+      return fs::is_directory(cluster.safekeeper_files(id).dir / to_string(tenant.id), ignored);
+    });
+  };
+  return static_cast<size_t>(std::ranges::count_if(config.active_safekeepers(), has_a_tenant));
+}
+
+Status check_loss_is_accepted(const state::Cluster& cluster, const state::ClusterConfig& config,
+                              const RestoreOptions& options, const std::optional<MarkerRecord>& marker) {
+  const size_t survivors = count_surviving_safekeepers(cluster, config), all = config.active_safekeepers().size();
+  if (survivors > 0 && options.machine.port_offset != 0)
+    return fail(ErrorCode::kInvalid, "--port-offset cannot be combined with directories of safekeepers",
+                "Those directories contain the safekeepers' ports. Omit the option.");
+  if (options.accepts_loss || survivors > all / 2 || config.tenants.empty()) return {};
+  return fail(ErrorCode::kInvalid,
+              fmt::format("'{}/safekeepers' has the directories of {} of {} safekeepers, so the commits that had not "
+                          "been uploaded{} would be lost, and so would all replication slots",
+                          cluster.display_path(), survivors, all,
+                          marker ? fmt::format(" when the cluster last ran ({})", time_text(marker->time)) : ""),
+              "Nothing was changed. Move the directories skN of most safekeepers there, or pass --accept-loss. "
+              "--dry-run shows the last uploaded commit of each branch.");
+}
+
+Status check_marker_is_unchanged(ObjectStore& store, const std::string& cluster_id,
+                                 const std::optional<MarkerRecord>& before) {
+  HELIUM_ASSIGN(const std::optional<MarkerRecord> now, read_marker(store, cluster_id));
+  if (!now || now == before) return {};
+  return fail(ErrorCode::kExists, fmt::format("the cluster is still running, in '{}' on its machine", now->dir),
+              "Nothing was changed. Stop it first. To try a restore while it runs, use --dry-run or a copy of the "
+              "object store.");
+}
+
+Status wait_until_original_is_gone(ObjectStore& store, const std::string& cluster_id, const MarkerRecord& marker) {
+  const std::chrono::milliseconds timeout = marker_silence_timeout(marker);
+  print_progress("Waiting {} s to be sure that the original cluster does not run ...", (timeout.count() + 999) / 1000);
+  for (const auto deadline = std::chrono::steady_clock::now() + timeout; std::chrono::steady_clock::now() < deadline;) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(250));
+    HELIUM_TRY(check_marker_is_unchanged(store, cluster_id, marker));
+  }
+  return {};
+}
+
+// Returns the documents that remain after all changes, in the order of their numbers.
+std::vector<state::Document> merge_changes(const std::vector<state::RecordChanges>& history) {
+  std::map<std::string, state::Document> by_key;
+  for (const state::RecordChanges& changes : history) {
+    for (const state::Document& removed : changes.removed) {
+      if (removed.kind.empty())
+        std::erase_if(by_key, [&](const auto& each) { return each.second.owner == removed.owner; });
+      else
+        by_key.erase(removed.kind + "/" + removed.id);
+    }
+    for (const state::Document& written : changes.written) by_key[written.kind + "/" + written.id] = written;
+  }
+  std::vector<state::Document> documents;
+  for (auto& [key, document] : by_key) documents.push_back(std::move(document));
+  std::ranges::sort(documents, {}, &state::Document::number);
+  return documents;
+}
+
+Status mark_started_purges(state::ClusterConfig& config, const std::vector<state::Document>& documents) {
+  for (const state::Document& document : documents) {
+    if (document.kind != control::kOperationKind) continue;
+    HELIUM_ASSIGN(const control::Operation operation, control::decode_operation(document.body));
+    mark_started_purge(config, operation);
+  }
+  return {};
+}
+
+struct Backup {
+  backup::DownloadedState state;
+  state::ClusterConfig config;
+};
+
+Result<Backup> download_backup(ObjectStore& store, const backup::ClusterKey& key) {
+  HELIUM_ASSIGN(backup::DownloadedState downloaded, backup::download_state(store, key));
+  const std::vector<state::Document> documents = merge_changes(downloaded.changes);
+  HELIUM_ASSIGN(state::ClusterConfig config, state::config_from_documents(documents));
+  HELIUM_TRY(mark_started_purges(config, documents));
+  print_line("Found cluster {} with {} project{}, as of {}", key.cluster_id, config.tenants.size(),
+             config.tenants.size() == 1 ? "" : "s", time_text(Timestamp(std::chrono::milliseconds(downloaded.time))));
+  return Backup{std::move(downloaded), std::move(config)};
+}
+
+// --- The steps. Each one ends by storing its RestoreStep. ---
+
+Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& options,
+                          const std::shared_ptr<ObjectStore>& store, Marker& marker) {
+  HELIUM_TRY(check_restore_directory(cluster));
+  // Read the marker first. If it is unchanged at the end, the original has not run since the state was downloaded.
+  HELIUM_ASSIGN(const std::optional<MarkerRecord> original, read_marker(*store, options.key.cluster_id));
+  HELIUM_ASSIGN(Backup found, download_backup(*store, options.key));
+  HELIUM_TRY(check_loss_is_accepted(cluster, found.config, options, original));
+  HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
+  if (original && original != marker.newest_local().value_or(std::nullopt))
+    HELIUM_TRY(wait_until_original_is_gone(*store, options.key.cluster_id, *original));
+  HELIUM_TRY(check_machine(found.config));
+  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store));
+  if (!check.problems.empty() && !options.skips_damaged) {
+    return fail(ErrorCode::kCorrupt, fmt::format("the backup is incomplete or damaged: {}", check.problems.front()),
+                "Nothing was changed. --dry-run lists all problems. Put the objects back, or pass --skip-damaged to "
+                "restore what is intact.");
+  }
+  HELIUM_TRY(check_marker_is_unchanged(*store, options.key.cluster_id, original));
+
+  HELIUM_TRY(make_dirs(cluster.dir()));
+  hit_cli_failpoint();
+  HELIUM_ASSIGN(const uint32_t incarnation, marker.take_over());
+  hit_cli_failpoint();
+  const backup::RestoreRecord record{.step = RestoreStep::kDownloaded,
+                                     .incarnation = incarnation,
+                                     .unknown_timelines = report_check(found.config, check).unknown_timelines};
+  // The record must be in control.db from the first moment, because it prevents a start.
+  const state::RecordChanges& last = found.state.changes.back();
+  state::RecordChanges addition{.revision = last.revision + 1, .last_number = last.last_number + 1};
+  addition.written.emplace_back(backup::restore_document(record)).number = addition.last_number;
+  found.state.changes.push_back(std::move(addition));
+  HELIUM_TRY(state::create_control_db(cluster.dir() / "control.db", found.state.changes));
+  hit_cli_failpoint();
+  return {};
+}
+
+Status configure(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_TRY(adapt_config(config, options.machine, cluster.dir()));
+    HELIUM_ASSIGN(const std::vector<state::Document> operations, cluster.state().list_all(control::kOperationKind));
+    HELIUM_TRY(mark_started_purges(config, operations));
+    if (const auto warning = drop_missing_certificate(config.proxy)) print_progress("warning: {}", *warning);
+    // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
+    for (state::TenantConfig& tenant : config.tenants)
+      tenant.assignment = std::max(tenant.assignment, uint64_t{record.incarnation} << 32);
+    record.step = RestoreStep::kConfigured;
+    cluster.stage(backup::restore_document(record));
+    return {};
+  });
+}
+
+Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                                 const RestoreOptions& options) {
+  HELIUM_ASSIGN(state::Cluster own, state::Cluster::open());  // The attach stores its number, and other threads do too.
+  const Status attached = clients::attach_tenant(own, tenant.id, tenant.pageserver);
+  // A tenant that is absent from the store was being created or purged. Otherwise its timelines report the error.
+  if (!attached && attached.error().code != ErrorCode::kNotFound && !options.skips_damaged)
+    return fail(Error(attached.error()).context("project " + clients::project_label(cluster.config, tenant.id)));
+  if (tenant.project.is_purging) return std::vector<Recovery>();
+  return recover_tenant(cluster, tenant, {"restore", options.accepts_loss, options.skips_damaged});
+}
+
+Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
+  HELIUM_TRY(state::sync_state_files(cluster));
+  HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster)));
+  const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
+  std::vector<std::vector<Recovery>> recoveries(tenants.size());
+  HELIUM_TRY(for_each_project("Recovering", tenants.size(), [&](size_t index) -> Status {
+    HELIUM_ASSIGN(recoveries[index], attach_and_recover(cluster, tenants[index], options));
+    return {};
+  }));
+  return cluster.update([&](state::ClusterConfig& config) -> Status {
+    for (size_t index = 0; index < tenants.size(); ++index) {
+      for (const Recovery& recovery : recoveries[index]) {
+        add_branch_row(config, tenants[index].id, recovery, describe_outcome(recovery), record.branches);
+        // An earlier restore that did not finish may have created the successor.
+        std::erase_if(record.unknown_timelines, [&](const std::vector<std::string>& row) {
+          return recovery.has_successor() && row.at(1) == to_string(recovery.successor_id());
+        });
+      }
+      HELIUM_TRY(stage_recoveries(cluster, tenants[index].id, recoveries[index]));
+    }
+    record.step = RestoreStep::kRecovered;
+    cluster.stage(backup::restore_document(record));
+    return {};
+  });
+}
+
+Status stop_storage(const state::Cluster& cluster) {
+  std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
+  std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());  // The broker stops last.
+  std::erase_if(daemons, [](const node::Daemon& each) { return !node::find_daemon(each); });
+  return node::stop_daemons(daemons, node::StopMode::kFast);
+}
+
+// No successor may get WAL before the store knows of it. Otherwise the next restore would derive the same id, and take
+// the timeline for an empty one.
+Status finish(state::Cluster& cluster, backup::RestoreRecord& record) {
+  HELIUM_TRY(backup::upload_state(cluster));
+  HELIUM_TRY(stop_storage(cluster));
+  return cluster.update([&](state::ClusterConfig&) -> Status {
+    record.step = RestoreStep::kFinished;
+    cluster.stage(backup::restore_document(record));
+    return {};
+  });
+}
+
+Status check_may_resume(const state::Cluster& cluster, const RestoreOptions& options,
+                        const backup::RestoreRecord& record, Marker& marker) {
+  if (record.step == RestoreStep::kConfirmed || backup::load_cluster_key(cluster) != options.key)
+    return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
+                "Nothing was changed. Restore into an empty directory. Set HELIUM_REPO_DIR to choose one.");
+  if (record.step >= RestoreStep::kConfigured && cluster.object_store()->text != options.machine.store.text)
+    return fail(ErrorCode::kInvalid,
+                fmt::format("'{}' has a restore from {}", cluster.display_path(), cluster.object_store()->text),
+                "Pass that object store to continue it, or restore into another directory.");
+  return record.step == RestoreStep::kFinished ? Status() : marker.check();
+}
+
+}  // namespace
+
+Result<RestoreReport> preview_restore(const RestoreOptions& options) {
+  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_existing_store(options.machine.store));
+  HELIUM_ASSIGN(const Backup found, download_backup(*store, options.key));
+  HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store));
+  return report_check(found.config, check);
+}
+
+Result<RestoreReport> restore_cluster(const RestoreOptions& options) {
+  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_existing_store(options.machine.store));
+  HELIUM_ASSIGN(const state::Cluster target, state::Cluster::locate());
+  Marker marker(store, Marker::options_for({options.key.cluster_id, target.dir().string()}, options.machine.store));
+  const bool resumes = target.exists();
+  if (!resumes) HELIUM_TRY(claim_and_download(target, options, store, marker));
+
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::WorkLock only_restore, state::lock_daemons(cluster));
+  HELIUM_ASSIGN(backup::RestoreRecord record, backup::load_restore_record(cluster));
+  if (resumes) {
+    HELIUM_TRY(check_may_resume(cluster, options, record, marker));
+    print_line("{}", record.step == RestoreStep::kFinished ? "The restore has already finished"
+                                                           : "Continuing the interrupted restore");
+  }
+  if (record.step == RestoreStep::kDownloaded) HELIUM_TRY(configure(cluster, options, record));
+  if (record.step == RestoreStep::kConfigured) {
+    if (Status recovered = recover_branches(cluster, options, record); !recovered) {
+      (void)stop_storage(cluster);
+      return fail(std::move(recovered).error());
+    }
+  }
+  if (record.step == RestoreStep::kRecovered) HELIUM_TRY(finish(cluster, record));
+  return RestoreReport{record.branches, record.unknown_timelines};
+}
+
+}  // namespace helium::restore

@@ -1,0 +1,35 @@
+// Rebuilds a cluster in an empty directory from its object store and its key (docs/operations/backup.md).
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "control/backup/cluster_key.h"
+#include "control/restore/restored_config.h"
+
+namespace helium::restore {
+
+struct RestoreOptions {
+  MachineOptions machine;
+  backup::ClusterKey key;
+  bool accepts_loss = false, skips_damaged = false;
+};
+
+struct RestoreReport {
+  // Project, branch, time of the last commit, LSN and outcome.
+  std::vector<std::vector<std::string>> branches;
+  // Tenant id, timeline id, time of the last commit and LSN of each timeline that only the object store has.
+  std::vector<std::vector<std::string>> unknown_timelines;
+  std::vector<std::string> problems{};  // Missing or damaged objects. Only preview_restore() returns any.
+};
+
+// Checks the backup, and reports what a restore without safekeepers would recover. It needs no cluster directory, and
+// claims and changes nothing.
+Result<RestoreReport> preview_restore(const RestoreOptions& options);
+
+// Restores into the cluster directory of this process, and leaves all daemons stopped. It blocks and prints its
+// progress. If it is interrupted, the same call continues the work. An error of the checks that come first, such as a
+// wrong key, a missing object or a running original, changes nothing.
+Result<RestoreReport> restore_cluster(const RestoreOptions& options);
+
+}  // namespace helium::restore

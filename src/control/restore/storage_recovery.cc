@@ -1,0 +1,302 @@
+#include "control/restore/storage_recovery.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <set>
+#include <thread>
+
+#include "common/base/output.h"
+#include "common/http/client.h"
+#include "common/wire/json_reader.h"
+#include "common/wire/membership_json.h"
+#include "common/wire/quorum.h"
+#include "control/clients/branch_point.h"
+#include "control/clients/history_check.h"
+#include "control/clients/pageserver_call.h"
+#include "control/clients/timelines.h"
+#include "control/core/operations/operation_store.h"
+#include "control/node/daemons.h"
+#include "control/state/history_timelines.h"
+#include "control/state/notice.h"
+
+namespace helium::restore {
+namespace {
+
+using Kind = Recovery::Kind;
+
+constexpr Timeout kStorageTimeout = std::chrono::seconds(60), kWalUploadTimeout = std::chrono::minutes(10);
+
+// Repeats a request while it fails with a temporary error, for at most kStorageTimeout.
+template <typename Request>
+auto retry_request(Request request) {
+  const auto deadline = std::chrono::steady_clock::now() + kStorageTimeout;
+  while (true) {
+    auto result = request();
+    if (result || !control::is_retryable(result.error()) || std::chrono::steady_clock::now() >= deadline) return result;
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  }
+}
+
+std::string describe_branch(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  return fmt::format("branch '{}' of project {}", config.find_timeline(id)->branch_name,
+                     clients::project_label(config, id.tenant));
+}
+
+// Returns the safekeeper's view of the timeline, or null if it has lost the timeline.
+Result<nlohmann::json> query_copy(const state::Cluster& cluster, uint64_t safekeeper_id, const TenantTimelineId& id,
+                                  IfStopped if_stopped) {
+  if (if_stopped == IfStopped::kCountAsLost) {
+    HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, safekeeper_id));
+    if (!node::find_daemon(daemon)) return nlohmann::json();
+  }
+  const Result<std::string> response = retry_request(
+      [&] { return clients::get_from_safekeeper(cluster.config, safekeeper_id, clients::timeline_path(id)); });
+  if (response) return nlohmann::json::parse(*response);
+  const ErrorCode code = response.error().code;
+  if (code == ErrorCode::kNotFound) return nlohmann::json();
+  if (code != ErrorCode::kCorrupt && code != ErrorCode::kInternal) return fail(response.error());
+  print_progress("warning: safekeeper {} cannot use its copy of {}: {}", safekeeper_id,
+                 describe_branch(cluster.config, id), response.error().description());
+  return nlohmann::json();
+}
+
+state::TimelineConfig with_members_of(state::TimelineConfig timeline, const WalCopies& copies) {
+  timeline.members.clear();
+  for (const wire::Member& member : copies.membership.members) timeline.members.push_back(member.id);
+  timeline.confirmed_by = timeline.members;
+  return timeline;
+}
+
+// The state of one timeline before anything is decided.
+struct Survey {
+  const state::TimelineConfig* timeline = nullptr;
+  clients::PageserverTimeline stored{};
+  WalCopies copies{};
+};
+
+class TenantRecovery {
+ public:
+  TenantRecovery(const state::Cluster& cluster, const state::TenantConfig& tenant, const RecoveryOptions& options)
+      : cluster_(cluster), config_(cluster.config), tenant_(tenant), options_(options) {}
+
+  Result<std::vector<Recovery>> run() {
+    // All survivors upload first, because the replay of a timeline also needs the WAL of its ancestors.
+    for (const state::TimelineConfig& timeline : tenant_.timelines) {
+      if (!timeline.branch.is_history() && !timeline.branch.is_purging)
+        HELIUM_TRY(skip_if_damaged(timeline, survey(timeline)));
+    }
+    for (const auto& [id, each] : surveys_) HELIUM_TRY(skip_if_damaged(*each.timeline, decide(each)));
+    std::vector<Recovery> ordered;
+    for (const state::TimelineConfig& timeline : tenant_.timelines) {
+      const auto found = recoveries_.find(timeline.id);
+      if (found == recoveries_.end()) continue;
+      if (found->second.kind == Kind::kNotCreated) move_lost_branch_point(timeline, found->second);
+      ordered.push_back(found->second);
+    }
+    return ordered;
+  }
+
+ private:
+  Status skip_if_damaged(const state::TimelineConfig& timeline, Status status) {
+    if (status) return status;
+    const ErrorCode code = status.error().code;
+    if (!options_.skips_damaged || code == ErrorCode::kInvalid || control::is_retryable(status.error()))
+      return fail(std::move(status).error().context(describe_branch(config_, {tenant_.id, timeline.id})));
+    recoveries_[timeline.id] = {.kind = Kind::kDamaged, .timeline = timeline.id, .problem = status.error().message};
+    return {};
+  }
+
+  Status survey(const state::TimelineConfig& timeline) {
+    const TenantTimelineId id{tenant_.id, timeline.id};
+    const auto stored = retry_request([&] { return clients::pageserver_timeline(config_, id); });
+    if (!stored && stored.error().code == ErrorCode::kNotFound && timeline.creation) {
+      recoveries_[timeline.id] = {.kind = Kind::kNotCreated, .timeline = timeline.id};
+      return {};
+    }
+    if (!stored) return fail(stored.error());
+    HELIUM_ASSIGN(const WalCopies copies, find_wal_copies(cluster_, tenant_.id, timeline, IfStopped::kFail));
+    if (!copies.is_complete) HELIUM_TRY(upload_surviving_wal(config_, id, copies));
+    surveys_[timeline.id] = {&timeline, *stored, copies};
+    return {};
+  }
+
+  bool is_complete(const TimelineId& id) const { return surveys_.contains(id) && surveys_.at(id).copies.is_complete; }
+
+  bool has_incomplete_ancestor(const state::TimelineConfig& timeline) const {
+    const state::TimelineConfig* ancestor =
+        timeline.ancestor_id ? tenant_.find_timeline(*timeline.ancestor_id) : nullptr;
+    return ancestor != nullptr && (!is_complete(ancestor->id) || has_incomplete_ancestor(*ancestor));
+  }
+
+  // Like replay_stored_wal(), but takes the WAL of complete ancestors from their safekeepers if the store lacks it.
+  Result<Recovery> replay(const TimelineId& id) {
+    std::set<TimelineId> awaited;
+    while (true) {
+      HELIUM_ASSIGN(Recovery recovery, replay_stored_wal(config_, {tenant_.id, id}, options_));
+      if (recovery.kind != Kind::kMovedBack || !is_complete(recovery.end_timeline)) return recovery;
+      // A complete ancestor that is still too short was itself put back in time, and the branch point is lost.
+      if (!awaited.insert(recovery.end_timeline).second) return recovery;
+      const Survey& ancestor = surveys_.at(recovery.end_timeline);
+      HELIUM_TRY(retry_request([&] {
+        return clients::wait_until_current(config_, tenant_.id, with_members_of(*ancestor.timeline, ancestor.copies));
+      }));
+    }
+  }
+
+  Status decide(const Survey& survey) {
+    const state::TimelineConfig& timeline = *survey.timeline;
+    const WalCopies& copies = survey.copies;
+    Recovery recovery{.timeline = timeline.id};
+    if (!copies.is_complete || has_incomplete_ancestor(timeline)) {
+      HELIUM_ASSIGN(recovery, replay(timeline.id));
+    }
+    if (recovery.kind != Kind::kMovedBack && copies.is_complete) {
+      recovery = {.timeline = timeline.id, .end_timeline = timeline.id, .end_lsn = copies.flush_lsn};
+      recovery.members = with_members_of(timeline, copies).members;
+      recovery.generation = copies.membership.generation;
+    } else if (recovery.kind == Kind::kContinued && copies.holders.empty() &&
+               recovery.end_lsn <= survey.stored.start_lsn && recovery.problem.empty()) {
+      // The branch point of a child also proves that there was WAL.
+      HELIUM_ASSIGN(const clients::PageserverHistory history,
+                    retry_request([&] { return clients::pageserver_history(config_, {tenant_.id, timeline.id}); }));
+      if (history.known_commit_lsn <= survey.stored.start_lsn) recovery.kind = Kind::kUnwritten;
+    }
+    recovery.start_lsn = survey.stored.start_lsn;
+    recovery.system_id = survey.stored.system_id;
+    const bool may_lack_commits = recovery.has_successor() || (recovery.kind == Kind::kUnwritten && timeline.has_wal());
+    if (may_lack_commits && !options_.accepts_loss) {
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("most of its safekeepers do not have its WAL, so commits after {} may be lost",
+                              to_string(recovery.end_lsn)),
+                  "Add the newest directories of more safekeepers, or run the command again with --accept-loss.");
+    }
+    if (recovery.has_successor()) HELIUM_TRY(create_successor(config_, tenant_.id, recovery));
+    recoveries_[timeline.id] = std::move(recovery);
+    return {};
+  }
+
+  void move_lost_branch_point(const state::TimelineConfig& timeline, Recovery& recovery) const {
+    const auto found = recoveries_.find(timeline.ancestor_id.value_or(TimelineId()));
+    if (found == recoveries_.end()) return;
+    const Recovery& ancestor = found->second;
+    if (ancestor.kind == Kind::kComplete || timeline.creation->ancestor_lsn <= ancestor.end_lsn) return;
+    recovery.end_timeline = ancestor.end_timeline;
+    recovery.end_lsn = ancestor.end_lsn;
+    recovery.last_commit_time = ancestor.last_commit_time;
+  }
+
+  const state::Cluster& cluster_;
+  const state::ClusterConfig& config_;
+  const state::TenantConfig& tenant_;
+  const RecoveryOptions& options_;
+  std::map<TimelineId, Survey> surveys_;
+  std::map<TimelineId, Recovery> recoveries_;
+};
+
+}  // namespace
+
+Result<WalCopies> find_wal_copies(const state::Cluster& cluster, const TenantId& tenant,
+                                  const state::TimelineConfig& timeline, IfStopped if_stopped) {
+  WalCopies copies;
+  copies.membership.generation = 0;
+  std::set<uint64_t> voters;
+  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
+    if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
+    HELIUM_ASSIGN(const nlohmann::json copy, query_copy(cluster, safekeeper.id, {tenant, timeline.id}, if_stopped));
+    if (copy.is_null()) continue;
+    HELIUM_ASSIGN(const Lsn commit_lsn, clients::lsn_field(copy, "commit_lsn"));
+    HELIUM_ASSIGN(const Lsn flush_lsn, clients::lsn_field(copy, "flush_lsn"));
+    HELIUM_ASSIGN(const wire::Membership membership,
+                  wire::decode_membership_json(copy.value("membership", nlohmann::json()).dump()));
+    copies.holders.push_back(safekeeper.id);
+    copies.commit_lsn = std::max(copies.commit_lsn, commit_lsn);
+    copies.flush_lsn = std::max(copies.flush_lsn, flush_lsn);
+    if (membership.generation > copies.membership.generation) copies.membership = membership;
+    if (!copy.value("filling", false)) voters.insert(safekeeper.id);
+  }
+  if (copies.holders.empty() || !is_quorum(copies.membership, voters)) return copies;
+  // The directories may be old copies, which lack WAL that the object store has.
+  const Status history = retry_request(
+      [&] { return clients::check_one_history(cluster.config, tenant, with_members_of(timeline, copies)); });
+  if (!history && history.error().code != ErrorCode::kExists) return fail(history.error());
+  copies.is_complete = history.has_value();
+  return copies;
+}
+
+Status upload_surviving_wal(const state::ClusterConfig& config, const TenantTimelineId& id, const WalCopies& copies) {
+  for (const uint64_t holder : copies.holders) {
+    const state::WaitNotice notice(fmt::format("safekeeper {} to upload {}", holder, describe_branch(config, id)));
+    const HostPort address{config.host, config.find_safekeeper(holder)->http_port};
+    Result<std::string> uploaded = retry_request([&] {
+      return http::expect_ok(
+          http::request(address, "POST", clients::timeline_path(id) + "/upload_wal", "", kWalUploadTimeout));
+    });
+    if (!uploaded)
+      return fail(std::move(uploaded).error().context(fmt::format("safekeeper {} could not upload its WAL", holder)));
+  }
+  return {};
+}
+
+Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id,
+                                   const RecoveryOptions& options) {
+  const state::WaitNotice notice("the pageserver to replay the WAL of " + describe_branch(config, id));
+  const nlohmann::json request{{"stop_at_gap", options.skips_damaged}};
+  while (true) {
+    HELIUM_ASSIGN(const nlohmann::json response, retry_request([&] {
+                    return clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/ingest_stored_wal",
+                                                    request, clients::kBulkTimeout);
+                  }));
+    HELIUM_ASSIGN(const Lsn end_lsn, clients::lsn_field(response, "end_lsn"));
+    const Lsn stored_lsn = clients::lsn_field(response, "stored_lsn").value_or(Lsn());
+    if (!response.value("done", false)) {
+      print_progress("{}: WAL up to {} of {} ...", describe_branch(config, id), to_string(end_lsn),
+                     to_string(stored_lsn));
+      continue;
+    }
+    HELIUM_ASSIGN(const TimelineId end_timeline, wire::json_field(response, "end_timeline_id", parse_timeline_id));
+    return Recovery{.kind = end_timeline == id.timeline ? Kind::kContinued : Kind::kMovedBack,
+                    .timeline = id.timeline,
+                    .end_timeline = end_timeline,
+                    .end_lsn = end_lsn,
+                    .last_commit_time = wire::json_field<std::string>(response, "last_commit_time").value_or(""),
+                    .problem = stored_lsn > end_lsn ? "the stored WAL has a gap" : "",
+                    .purpose = options.purpose};
+  }
+}
+
+Status create_successor(const state::ClusterConfig& config, const TenantId& tenant, const Recovery& recovery) {
+  HELIUM_ASSIGN(const clients::PageserverTimeline created, retry_request([&] {
+                  return clients::create_branch(config, {tenant, recovery.successor_id()},
+                                                {recovery.end_timeline, recovery.end_lsn, true, {}});
+                }));
+  if (created.start_lsn == recovery.end_lsn) return {};
+  return fail(ErrorCode::kInternal, fmt::format("the new timeline {} begins at {} instead of {}", to_string(created.id),
+                                                to_string(created.start_lsn), to_string(recovery.end_lsn)));
+}
+
+Result<std::vector<Recovery>> recover_tenant(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                             const RecoveryOptions& options) {
+  return TenantRecovery(cluster, tenant, options).run();
+}
+
+Status stage_recoveries(state::Cluster& cluster, const TenantId& tenant_id, const std::vector<Recovery>& recoveries) {
+  state::TenantConfig& tenant = *cluster.config.find_tenant(tenant_id);
+  HELIUM_ASSIGN(std::vector<control::Operation> operations, control::open_operations(cluster, tenant_id));
+  for (const Recovery& recovery : recoveries) {
+    HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(cluster, recovery.timeline));
+    state::TimelineConfig& timeline = apply_recovery(tenant, recovery);
+    if (recovery.kind != Kind::kComplete && recovery.end_lsn.is_valid())
+      control::stage_catalog(cluster, tenant_id, timeline, rewind_catalog(catalog, recovery.end_lsn));
+    if (recovery.has_successor()) cluster.stage({state::kCatalogKind, to_string(recovery.timeline)});
+    for (control::Operation& operation : operations) {
+      if (redirect_operation(operation, recovery)) control::stage_operation(cluster, operation);
+    }
+  }
+  return {};
+}
+
+}  // namespace helium::restore
