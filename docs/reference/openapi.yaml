@@ -1512,6 +1512,7 @@ paths:
                 provider_name: {type: string, description: The name of the identity provider.}
                 branch_id: {type: string, description: Limits the entry to this branch.}
                 jwt_audience: {type: string, description: The audience that tokens must have.}
+                role_names: {type: array, items: {type: string}, description: 'The roles that tokens may use. The default is `authenticated` and `anonymous`.'}
               required: [jwks_url, provider_name]
       responses:
         '201':
@@ -1523,6 +1524,68 @@ paths:
                 properties:
                   jwks: {$ref: '#/components/schemas/JwksEntry'}
                   operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/data-api/{database_name}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}, {$ref: '#/components/parameters/database_name'}]
+    get:
+      tags: [JWKS]
+      summary: Get the Data API of a database
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/DataApi'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [JWKS]
+      summary: Switch the Data API on
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                jwks_url: {type: string, description: Adds this JWKS for the branch.}
+                provider_name: {type: string, description: The name of the identity provider.}
+                jwt_audience: {type: string, description: The audience that tokens must have.}
+                add_default_grants: {type: boolean, description: Lets `authenticated` read and change all tables of the schema `public`.}
+                skip_auth_schema: {type: boolean, description: Does not create the schema `auth`.}
+                settings: {$ref: '#/components/schemas/DataApiSettings'}
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/DataApi'}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [JWKS]
+      summary: Replace the settings of the Data API
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                settings: {$ref: '#/components/schemas/DataApiSettings'}
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/DataApi'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [JWKS]
+      summary: Switch the Data API off
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object}
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/jwks/{jwks_id}:
@@ -2942,9 +3005,25 @@ components:
         last_used_at: {type: string, format: date-time, description: The time of its last use.}
         last_used_from_addr: {type: string, description: The client address of its last use.}
         created_at: {type: string, format: date-time, description: The time of creation.}
+    DataApiSettings:
+      type: object
+      properties:
+        db_schemas: {type: array, items: {type: string}, description: The exposed schemas. The first is the default.}
+        db_anon_role: {type: string, description: The role of requests without a token. They are refused if it is absent.}
+        db_max_rows: {type: integer, description: The most rows that a read returns from one table.}
+        jwt_role_claim_key: {type: string, description: The path of the claim that names the role.}
+        server_cors_allowed_origins: {type: string, description: 'The origins that may read responses, separated by commas.'}
+    DataApi:
+      type: object
+      properties:
+        url: {type: string, description: The URL for clients.}
+        status: {type: string, description: Always `active`.}
+        settings: {$ref: '#/components/schemas/DataApiSettings'}
     JwksEntry:
       type: object
       properties:
+        role_names: {type: array, items: {type: string}, description: The roles that tokens may use.}
+        fetch_error: {type: string, description: Why the keys could not be fetched the last time.}
         id: {type: string, description: The id.}
         project_id: {type: string, description: The project.}
         branch_id: {type: string, description: The branch to which the entry is limited.}

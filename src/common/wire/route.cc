@@ -55,6 +55,10 @@ bool Route::allows(const IpAddress& address) const {
          });
 }
 
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenIssuer, keys, audience, roles)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenAccess, issuers, data_apis, passwords)
+
 std::string encode_route(const Route& route) {
   nlohmann::json out{{"folder", route.dir},
                      {"project", route.project},
@@ -68,6 +72,7 @@ std::string encode_route(const Route& route) {
   if (!route.pending_roles.empty()) out["pending_roles"] = route.pending_roles;
   if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;
   if (route.past_for_all_roles) out["past_for_all_roles"] = true;
+  if (route.tokens != TokenAccess()) out["tokens"] = route.tokens;
   return out.dump() + "\n";
 }
 
@@ -87,6 +92,7 @@ Result<Route> parse_route(std::string_view text) {
     route.pending_roles = in.value("pending_roles", route.pending_roles);
     route.pending_databases = in.value("pending_databases", route.pending_databases);
     route.past_for_all_roles = in.value("past_for_all_roles", false);
+    route.tokens = in.value("tokens", TokenAccess());
     return route;
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kInvalid, fmt::format("could not parse route: {}", error.what()));

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "common/base/result.h"
+#include "common/wire/token_access.h"
 
 namespace helium::wire {
 
@@ -45,6 +46,7 @@ struct Route {
   // one of them must wait.
   std::vector<std::string> pending_roles{}, pending_databases{};
   bool past_for_all_roles = false;  // All roles, not only a database's owner, may connect to a past point in time.
+  TokenAccess tokens{};
 
   bool allows(const IpAddress& address) const;  // An entry that cannot be parsed matches no address.
   friend bool operator==(const Route&, const Route&) = default;

@@ -53,6 +53,7 @@ void Call::submit(const std::function<void(control::Operation&, state::Instant)>
   operation.action = "apply_config";
   const auto checked_plan = [&](control::Operation& new_operation, state::Instant now) {
     if (check_permissions) check_permissions();
+    planned_operation = &new_operation;
     plan(new_operation, now);
     stage_audit_entry(*this, new_operation);
     return Status();

@@ -35,6 +35,7 @@ struct Call {
   Timeout timeout = std::chrono::seconds(2);  // How long to wait for the operation before reporting it as running.
   std::string new_password;                   // The password of the role that this request creates or resets.
   RequestLogFields request{};
+  const control::Operation* planned_operation = nullptr;  // Valid only while the plan of submit() runs.
   // Rejects the request if the API key lacks permission. submit() calls it again under the cluster lock, because a
   // branch may have become protected since the first check.
   std::function<void()> check_permissions{};
@@ -109,6 +110,7 @@ Routes snapshot_routes();
 Routes schedule_routes();
 Routes consumption_routes();
 Routes jwks_routes();
+Routes data_api_routes();
 Routes log_routes();
 Routes sign_in_routes();
 Routes sso_routes();

@@ -16,6 +16,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/api/admission.h"
 #include "control/core/safekeeper_repair.h"
+#include "control/core/tokens/jwks_fetch.h"
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
 #include "control/api/console/background.h"
@@ -147,6 +148,8 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   tasks.push_back(repeat(1s, std::make_shared<backup::ContinuousUpload>(), [&engine](backup::ContinuousUpload& upload) {
     if (const auto cluster = engine.borrow_cluster()) upload.tick(**cluster);
   }));
+  tasks.push_back(
+      repeat(2s, std::make_shared<control::JwksRefresher>(engine), [](control::JwksRefresher& keys) { keys.tick(); }));
   return tasks;
 }
 

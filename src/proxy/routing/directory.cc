@@ -55,6 +55,11 @@ std::optional<wire::LinkRole> Directory::saved_role(const wire::Route& route, co
   return copy ? wire::find_in_roles_copy(*copy, route.timeline, hex_name) : std::nullopt;
 }
 
+std::optional<std::string> Directory::claims_key(const wire::Route& route) const {
+  const Result<std::string> key = read_at(endpoints_, "./" + route.dir + "/" + wire::kClaimsKeyFile);
+  return key && key->size() == wire::kClaimsKeyBytes ? std::optional(*key) : std::nullopt;
+}
+
 Result<Fd> Directory::connect_to_control(const char* socket_name) const { return connect_in(routes_, socket_name); }
 
 }  // namespace helium::proxy

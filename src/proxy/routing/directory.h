@@ -26,6 +26,8 @@ class Directory {
   // Looks up a role in the file of roles that the endpoint's agent saved when it suspended, so that a password can be
   // checked without waking the endpoint. Returns nullopt if that file is missing or unusable.
   std::optional<wire::LinkRole> saved_role(const wire::Route& route, const std::string& hex_name) const;
+  // Returns the content of the endpoint's wire::kClaimsKeyFile, or nullopt if the agent has not written it yet.
+  std::optional<std::string> claims_key(const wire::Route& route) const;
   Result<Fd> connect_to_control(const char* socket_name) const;
 
  private:

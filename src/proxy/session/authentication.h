@@ -31,6 +31,8 @@ struct Client {
   bool role_is_from_copy = false;
   auth::ScramVerifier verifier;
   auth::ScramKey key{};
+  bool has_token =
+      false;  // True if the proxy logs in for a request with a token, or an anonymous one (sql/token_login.h).
 };
 
 // Authenticates the connection and fills in `client`, partially if it fails. On success it does not send

@@ -59,6 +59,9 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
   // If superusers may not log in through the proxy, keep the fake SCRAM verifier that nonexistent roles get. Every
   // password then fails, so the superuser's password cannot be guessed over the network.
   if (role.is_superuser && !shared_.limits.allows_superusers) co_return ClientResult<void>();
+  // The same applies to a role for tokens. A session of that role could change the password that the proxy uses.
+  if (!client_.has_token && client_.route.tokens.passwords.contains(client_.greeting.role))
+    co_return ClientResult<void>();
   client_.role_is_from_copy = role.is_from_copy;
   const std::optional<auth::ScramVerifier> verifier = auth::parse_verifier(role.verifier);
   if (verifier && role.valid_until > static_cast<uint64_t>(std::time(nullptr))) client_.verifier = *verifier;

@@ -7,15 +7,20 @@
 #include "proxy/session/password_check.h"
 #include "proxy/sql/sql_request.h"
 #include "proxy/sql/sql_response.h"
-#include "proxy/sql/transaction.h"
+#include "proxy/sql/token_login.h"
 
 namespace helium::proxy {
 namespace {
 
 // Determines who sends the request, and fills in `client` as run_transaction() needs it.
-Task<ClientResult<void>> authenticate_request(Exchange& exchange, Client& client) {
+Task<ClientResult<void>> authenticate_request(Exchange& exchange, Client& client, TokenLogin& token) {
   HELIUM_CO_ASSIGN(ConnectionString uri, parse_connection_string(exchange.request.header("neon-connection-string")));
   client.greeting = std::move(uri.greeting);
+  if (!bearer_token(exchange.request).empty()) {
+    HELIUM_CO_TRY(token.find_route());
+    HELIUM_CO_TRY(co_await token.verify());
+    co_return co_await token.log_in();
+  }
   PasswordCheck check(exchange.worker, *exchange.connection, client);
   HELIUM_CO_TRY(co_await check.check_cleartext(uri.password));
   co_return check.accept();
@@ -34,7 +39,8 @@ Task<ClientResult<SqlRequest>> parse_body(Worker& worker, const std::string& bod
 }
 
 // Runs the statements of the request, and returns the body of the response.
-Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client, const std::string& body) {
+Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client, TokenLogin& token,
+                                        const std::string& body) {
   HELIUM_CO_ASSIGN(SqlRequest request, co_await parse_body(exchange.worker, body));
   SqlTransaction transaction;
   transaction.statements = std::move(request.statements);
@@ -61,7 +67,9 @@ Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client
       return refuse("53200", "too many large responses are in progress", too_large_hint);
     return {};
   };
-  HELIUM_CO_TRY(co_await run_transaction(exchange.worker, client, transaction));
+  Task<ClientResult<void>> run =
+      client.has_token ? token.run(transaction) : run_transaction(exchange.worker, client, transaction);
+  HELIUM_CO_TRY(co_await std::move(run));
   if (request.is_batch) json += "]}";
   co_return json;
 }
@@ -69,7 +77,8 @@ Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client
 Task<HttpResponse> respond_to_post(Exchange& exchange) {
   Connection& connection = *exchange.connection;
   Client client{connection.address};
-  ClientResult<void> admitted = co_await authenticate_request(exchange, client);
+  TokenLogin token(exchange, client);
+  ClientResult<void> admitted = co_await authenticate_request(exchange, client, token);
   if (admitted) admitted = connection.begin_session(client);
   if (!admitted) {
     connection.record_refusal(client.greeting.target.id, admitted.error());
@@ -80,7 +89,7 @@ Task<HttpResponse> respond_to_post(Exchange& exchange) {
   const HttpResult<std::string> body = co_await exchange.read_body(client.greeting.target.id);
   if (!body) co_return body.error();
   connection.usage().ingress_bytes.Increment(static_cast<double>(body->size()));
-  ClientResult<std::string> json = co_await execute(exchange, client, *body);
+  ClientResult<std::string> json = co_await execute(exchange, client, token, *body);
   if (!json) co_return sql_error_response(json.error());
   connection.usage().egress_bytes.Increment(static_cast<double>(json->size()));
   HttpResponse response;

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/http/target.h"
+#include "proxy/rest/rest_handler.h"
 #include "proxy/session/session.h"
 #include "proxy/sql/sql_handler.h"
 #include "proxy/web/exchange.h"
@@ -61,6 +62,7 @@ struct HttpRoute {
 constexpr HttpRoute kHttpRoutes[] = {
     {[](const Exchange& exchange) { return exchange.request.path() == "/v2"; }, serve_websocket},
     {[](const Exchange& exchange) { return exchange.request.path() == "/sql"; }, serve_sql},
+    {is_for_data_api, serve_data_api},
     {is_for_console, forward_to_control},
 };
 

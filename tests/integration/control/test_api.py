@@ -281,7 +281,7 @@ def test_a_schedule_takes_one_snapshot_for_all_missed_runs(api, main):
 
 
 def test_jwks_are_stored_and_ip_addresses_are_refused(api, main):
-    path, request_body = f"{main.project}/jwks", {"jwks_url": "https://auth.example.com:8443/keys?v=1", "provider_name": "ours"}
+    path, request_body = f"{main.project}/jwks", {"jwks_url": "https://auth.example.invalid:8443/keys?v=1", "provider_name": "ours"}
     for url in ("http://auth.example.com/", "https://169.254.169.254/", "https://[fe80::1]/", "https://2852039166/", "https://0xa9.0xfe/",
                 "https://localhost/", "https://a.localhost/", "https://a.com@10.0.0.1/", "https://a.com/\r\nHost: b", "https://a.com/" + "x" * 2000):
         api.expect_error(400, "POST", path, request_body | {"jwks_url": url})
@@ -364,7 +364,7 @@ def test_a_key_grants_access_only_to_its_scope(api, main):
     made = api("POST", "/api_keys", {"key_name": "other", "project_id": cluster.tenant_id})
     other, own = Api(cluster, made["key"]), f"/projects/{cluster.tenant_id}"
     assert [each["id"] for each in other("GET", "/projects")["projects"]] == [cluster.tenant_id]
-    jwks = api("POST", f"{main.project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "ours"})["jwks"]["id"]
+    jwks = api("POST", f"{main.project}/jwks", {"jwks_url": "https://keys.invalid/", "provider_name": "ours"})["jwks"]["id"]
     for request in (("GET", main.project), ("DELETE", main.path), ("GET", f"{own}/branches/{main.id}/roles"),
                     ("DELETE", f"{own}/jwks/{jwks}"), ("PUT", f"{own}/branches/{main.id}/backup_schedule", {"schedule": []}),
                     ("POST", f"{own}/branches", main.branch_request()), ("POST", f"{own}/endpoints/{main.endpoint_id}/suspend"),

@@ -144,7 +144,7 @@ def test_a_project_key_cannot_change_a_protected_branch_or_read_its_passwords(ap
                     ("PUT", f"{path}/backup_schedule", {"schedule": []}), ("DELETE", snapshot),
                     ("PATCH", snapshot, {"snapshot": {"expires_at": in_seconds(60)}}),
                     ("POST", f"{older.path}/set_as_default"),
-                    ("POST", f"{project}/jwks", {"jwks_url": "https://example.com/", "provider_name": "mine"}),
+                    ("POST", f"{project}/jwks", {"jwks_url": "https://keys.invalid/", "provider_name": "mine"}),
                     ("GET", f"{older.path}/roles/neondb_owner/reveal_password"),
                     ("GET", f"{uri}&branch_id={older.id}")):
         assert "protected" in key.expect_error(403, *request)

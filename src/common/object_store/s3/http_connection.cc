@@ -72,6 +72,10 @@ struct Transfer {
     transfer.transferred_bytes += size;
     return transfer.status ? size : CURL_READFUNC_ABORT;
   }
+  static curl_socket_t open_socket(void* self, curlsocktype, curl_sockaddr* address) {
+    if (!static_cast<Transfer*>(self)->request.allows_address(address->addr)) return CURL_SOCKET_BAD;
+    return ::socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+  }
   static int seek(void* self, curl_off_t offset, int /* always SEEK_SET */) {
     static_cast<Transfer*>(self)->body_offset = static_cast<uint64_t>(offset);
     return CURL_SEEKFUNC_OK;
@@ -154,6 +158,11 @@ Result<Response> HttpConnection::exchange(const Request& request, const std::fun
   set(CURLOPT_NOSIGNAL, 1L);
   for (const char* local_host : {"//127.", "//localhost:", "//[::1]"}) {
     if ((endpoint_ + ":").contains(local_host)) set(CURLOPT_PROXY, "");
+  }
+  if (request.allows_address) {
+    set(CURLOPT_PROXY, "");
+    set(CURLOPT_OPENSOCKETFUNCTION, &Transfer::open_socket);
+    set(CURLOPT_OPENSOCKETDATA, &transfer);
   }
   if (!ca_file_.empty()) {
     set(CURLOPT_CAINFO, ca_file_.c_str());

@@ -9,6 +9,8 @@
 
 #pragma once
 
+#include <sys/socket.h>
+
 #include <functional>
 #include <map>
 #include <memory>
@@ -34,6 +36,8 @@ struct Request {
   Fields headers;
   Body body;                               // Used for PUT and POST.
   uint64_t response_max_bytes = 16 << 20;  // A longer response body is an error.
+  // If set, a connection is opened only to an address for which this returns true, and no proxy is used.
+  std::function<bool(const sockaddr&)> allows_address{};
 };
 
 struct Response {

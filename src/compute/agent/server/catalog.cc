@@ -6,6 +6,7 @@
 
 #include "common/auth/scram.h"
 #include "compute/agent/postgres/drop_in_use.h"
+#include "compute/agent/server/token_functions.h"
 
 namespace helium::agent {
 namespace {
@@ -76,7 +77,10 @@ class CatalogChange {
 
   Status apply() {
     const std::string op = change_.value("op", "");
-    if (op == "put_role") return put_role();
+    if (op == "put_role") return put_role(true);
+    if (op == "put_token_role") return put_role(false);
+    if (op == "put_token_functions") return run_in_database(token_functions_sql());
+    if (op == "grant_public_schema") return grant_public_schema();
     if (op == "set_password") return set_password();
     if (op == "drop_role") return drop_role();
     if (op == "clear_passwords") return clear_passwords();
@@ -90,7 +94,7 @@ class CatalogChange {
   }
 
  private:
-  Status put_role() {
+  Status put_role(bool may_create_objects) {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
     std::string options;
     if (const std::string verifier = change_.value("verifier", ""); !verifier.empty()) {
@@ -101,6 +105,7 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool exists, has_rows("pg_authid WHERE rolname = " + role.literal()));
     HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
+    if (!may_create_objects) return run("CREATE ROLE " + role.identifier() + " LOGIN" + options);
     // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
     HELIUM_ASSIGN(const bool createrole_is_safe,
                   has_rows("current_setting('server_version_num') v WHERE v::int >= 160000"));
@@ -166,6 +171,27 @@ class CatalogChange {
                                   role.identifier(), database.identifier());
     for (const std::vector<std::string>& grant : grants)
       sql += fmt::format("GRANT {} TO {};", grant[0], role.identifier());
+    HELIUM_TRY(run_api_statement(connection, sql));
+    return {};
+  }
+
+  // Lets the role in "owner" use the present and future tables and sequences of the schema public. The grants are made
+  // as the database's owner, so they give away nothing that the owner could not.
+  Status grant_public_schema() {
+    HELIUM_ASSIGN(const SqlName role, role_name("owner"));
+    return run_in_database(fmt::format(
+        "SELECT set_config('role', pg_get_userbyid(datdba), true) FROM pg_database WHERE datname = current_database();"
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO {0};"
+        "GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO {0};"
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO {0};"
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO {0}",
+        role.identifier()));
+  }
+  Status run_in_database(const std::string& sql) {
+    HELIUM_ASSIGN(const SqlName database, database_name("name"));
+    HELIUM_ASSIGN(const bool exists, has_database(database));
+    if (!exists) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", database.identifier()));
+    HELIUM_ASSIGN(PgConnection connection, connect_without_logging(postgres_, database.text));
     HELIUM_TRY(run_api_statement(connection, sql));
     return {};
   }

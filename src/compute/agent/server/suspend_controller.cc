@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "compute/agent/server/token_functions.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "compute/agent/server/catalog.h"
@@ -35,6 +36,9 @@ SuspendController::~SuspendController() {
 Status SuspendController::start() {
   removed_copy_ = ::unlink(wire::kRolesCopy) == 0;
   ::unlink(wire::kCatalogCopy);
+  // A full disk must not prevent the start. Requests with a token then fail until the next one.
+  if (const Status created = ensure_claims_key(); !created)
+    log::info("could not create the key for claims", {{"error", created.error()}});
   if (::mkdir(wire::kSocketDir, 0700) != 0 && (errno != EEXIST || ::chmod(wire::kSocketDir, 0700) != 0)) {
     return fail_errno("create the socket directory", errno);
   }

@@ -1,15 +1,18 @@
-// Handlers for the JWKS that a project trusts. Helium only stores the list, for an external service that verifies
-// tokens before clients reach the databases. It never fetches the URLs.
+// Handlers for the JWKS that a project trusts. The proxy accepts tokens that are signed with their keys.
+#include "control/api/handlers/jwks.h"
+
 #include <regex>
 
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
+#include "control/core/tokens/jwks_fetch.h"
+#include "control/core/tokens/token_records.h"
 
 namespace helium::api {
 namespace {
 
-// The kind of the control.db documents that each store one JWKS, as the JSON that the API returns for it.
-constexpr const char* kJwksKind = "jwks";
+using control::kJwksKind;
+
 constexpr size_t kJwksMax = 20;
 
 std::string read_short_text(const Input& input) {
@@ -18,12 +21,13 @@ std::string read_short_text(const Input& input) {
   return text;
 }
 
-// Validates only the URL's syntax. Only the service that fetches it knows what the host name resolves to.
-std::string read_jwks_url(const Input& input) {
+// Validates only the URL's syntax. Its address is checked at each fetch.
+std::string read_jwks_url(const Call& call, const Input& input) {
+  static const std::regex kAnyUrl(R"(https?://[a-z0-9.-]+(:\d{1,5})?(/[!-~]*)?)");
   static const std::regex kUrlWithHostName(
       R"(https://([a-z0-9-]+\.)+(?!localhost\b)[a-z][a-z0-9-]*(:\d{1,5})?(/[!-~]*)?)");
   std::string url = read_short_text(input);
-  if (!std::regex_match(url, kUrlWithHostName))
+  if (!std::regex_match(url, call.cluster.config.control.jwks_networks.empty() ? kUrlWithHostName : kAnyUrl))
     input.reject("must be an https:// URL with a host name, not an IP address or localhost");
   return url;
 }
@@ -34,12 +38,20 @@ std::string jwks_id(const control::Operation& operation) {
   return control::uuid_from_seed(fmt::format("{} {}", operation.id, operation.created_at));
 }
 
+json jwks_view(Call& call, const state::Document& document) {
+  json view = json::parse(document.body);
+  const auto fetched =
+      or_throw(control::load_document<control::FetchedKeys>(call.cluster, control::kJwksKeysKind, document.id));
+  if (!fetched.error.empty()) view["fetch_error"] = fetched.error;
+  return view;
+}
+
 json load_jwks(Call& call, const std::string& id) {
   const Result<state::Document> found = call.cluster.state().find(kJwksKind, id);
   if (!found && found.error().code != ErrorCode::kNotFound) throw found.error();
   if (!found || found->owner != to_string(call.project().id))
     reject_request(control::kObjectNotFound, "JWKS not found");
-  return json::parse(found->body);
+  return jwks_view(call, *found);
 }
 
 // Requires an owner key if the JWKS applies to a protected branch. A JWKS without a branch applies to all branches.
@@ -52,39 +64,74 @@ void check_jwks_permissions(Call& call, const json& view) {
 json list_jwks(Call& call) {
   json views = json::array();
   for (const state::Document& each : or_throw(call.cluster.state().list(kJwksKind, to_string(call.project().id))))
-    views.push_back(json::parse(each.body));
+    views.push_back(jwks_view(call, each));
   return {{"jwks", views}};
 }
 
 void add_jwks(Call& call) {
-  call.body["role_names"].reject_if_set();
-  call.submit([&](control::Operation& operation, state::Instant now) {
-    if (list_jwks(call)["jwks"].size() >= kJwksMax)
-      reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax),
-                     "Delete one first.");
-    json view{{"id", jwks_id(operation)},
-              {"project_id", to_string(operation.tenant)},
-              {"jwks_url", read_jwks_url(call.body["jwks_url"])},
-              {"provider_name", read_short_text(call.body["provider_name"])},
-              {"created_at", rfc3339(now.at)},
-              {"updated_at", rfc3339(now.at)}};
-    if (const Input branch = call.body["branch_id"]) view["branch_id"] = call.branch(branch.text()).branch.id;
-    if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
-    check_jwks_permissions(call, view);
-    call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), control::json_text(view)});
+  std::vector<std::string> roles;
+  for (const Input& role : call.body["role_names"].items(10)) roles.push_back(read_role_name(role.required()));
+  if (roles.empty()) roles = {"authenticated", "anonymous"};
+  call.submit([&](control::Operation& operation, state::Instant) {
+    const Input branch = call.body["branch_id"];
+    stage_jwks(call, operation, branch ? call.branch(branch.text()).branch.id : "", roles);
   });
 }
 
-json added_jwks_response(Call& call) { return with_operation(call, "jwks", load_jwks(call, jwks_id(call.operation))); }
+json added_jwks_response(Call& call) {
+  activate_jwks(call);
+  return with_operation(call, "jwks", load_jwks(call, jwks_id(call.operation)));
+}
 
 json delete_jwks(Call& call) {
   json view = load_jwks(call, call.path["jwks"]);
   check_jwks_permissions(call, view);
-  or_throw(call.cluster.state().put({{kJwksKind, call.path["jwks"]}}));
+  or_throw(control::change_token_records(call.cluster, TenantId(call.project().id), [&] {
+    for (const char* kind : {kJwksKind, control::kJwksKeysKind}) call.cluster.stage({kind, call.path["jwks"]});
+  }));
   return view;
 }
 
 }  // namespace
+
+void stage_jwks(Call& call, const control::Operation& operation, const std::string& branch_id,
+                const std::vector<std::string>& role_names) {
+  if (list_jwks(call)["jwks"].size() >= kJwksMax)
+    reject_request(control::kNotAllowed, fmt::format("the project has reached its limit of {} JWKS", kJwksMax),
+                   "Delete one first.");
+  const Input provider = call.body["provider_name"];
+  json view{{"id", jwks_id(operation)},
+            {"project_id", to_string(operation.tenant)},
+            {"jwks_url", read_jwks_url(call, call.body["jwks_url"])},
+            {"provider_name", provider || !call.path.contains("database") ? read_short_text(provider) : "external"},
+            {"role_names", role_names},
+            {"created_at", rfc3339(state::unix_millis())}};
+  view["updated_at"] = view["created_at"];
+  if (!branch_id.empty()) view["branch_id"] = branch_id;
+  if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
+  check_jwks_permissions(call, view);
+  for (const std::string& role : role_names) check_token_role(call, branch_id, role);
+  call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), control::json_text(view)});
+}
+
+void activate_jwks(Call& call) {
+  const Status fetched = control::refresh_jwks(call.cluster, jwks_id(call.operation));
+  if (!fetched && fetched.error().code != ErrorCode::kNotFound) throw fetched.error();
+  or_throw(control::change_token_records(call.cluster, call.operation.tenant, [] {}));
+}
+
+void check_token_role(Call& call, const std::string& branch_id, const std::string& role) {
+  for (const state::TimelineConfig& timeline : call.project().timelines) {
+    if (!timeline.branch.is_listed() || (!branch_id.empty() && timeline.branch.id != branch_id)) continue;
+    const control::Catalog catalog = or_throw(control::load_catalog(call.cluster, timeline.id));
+    for (const auto& [name, database] : catalog.databases) {
+      if (database.owner == role)
+        reject_request(control::kNotAllowed,
+                       fmt::format("role '{}' owns the database '{}', so tokens cannot use it", role, name),
+                       "Choose a role that owns nothing.");
+    }
+  }
+}
 
 Routes jwks_routes() {
   return {

@@ -6,6 +6,7 @@
 #include "common/base/output.h"
 #include "control/core/documents.h"
 #include "control/core/operations/pending_work.h"
+#include "control/core/tokens/token_records.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/wire/proxy_link.h"
@@ -89,6 +90,7 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
       .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
       .pg_version = timeline.pg_version,
       .past_for_all_roles = allows_point_in_time_for_all_roles(tenant.project)};
+  route.tokens = load_token_access(cluster, tenant.id, timeline).value_or(wire::TokenAccess());
   if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {
     for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
     for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));

@@ -1,0 +1,121 @@
+#include "proxy/sql/token_login.h"
+
+#include <fmt/format.h>
+
+#include <ctime>
+
+#include "common/jwt/signature.h"
+#include "proxy/session/password_check.h"
+#include "proxy/sql/token_claims.h"
+
+namespace helium::proxy {
+namespace {
+
+constexpr size_t kTokenChecksWaitingMax = 256;
+
+struct VerifiedToken {
+  nlohmann::json claims;
+  std::string role;
+};
+
+Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const std::string& token,
+                                          const std::string& role, std::string_view role_claim) {
+  Error error{.code = ErrorCode::kInvalid, .message = "the token is not signed by a key that this branch trusts"};
+  for (const wire::TokenIssuer& issuer : access.issuers) {
+    if (issuer.keys.empty() || issuer.roles.empty()) continue;
+    Result<nlohmann::json> claims = jwt::verify_signature(token, nlohmann::json::parse(issuer.keys, nullptr, false));
+    if (!claims) continue;
+    std::string wanted = role.empty() ? claim_at(*claims, role_claim) : role;
+    if (wanted.empty()) wanted = issuer.roles.front();
+    if (Status valid = check_token_claims(*claims, issuer, std::time(nullptr)); !valid)
+      error = std::move(valid).error();
+    else if (std::ranges::count(issuer.roles, wanted) == 0)
+      error.message = fmt::format("the token may not use the role \"{}\"", printable(wanted));
+    else
+      return VerifiedToken{std::move(*claims), std::move(wanted)};
+  }
+  return fail(std::move(error));
+}
+
+std::unexpected<Refusal> unusable_token_role(const std::string& role) {
+  return refuse(kCannotConnectNow, fmt::format("the proxy cannot log in as the role \"{}\"", printable(role)),
+                "Create the role, or reset its password, through the API.");
+}
+
+}  // namespace
+
+std::string_view bearer_token(const HttpRequest& request) {
+  const std::string_view header = request.header("authorization");
+  return lower_case(header.substr(0, 7)) == "bearer " ? header.substr(7) : std::string_view();
+}
+
+ClientResult<void> TokenLogin::find_route() {
+  const Target& target = client_.greeting.target;
+  Result<wire::Route> route = exchange_.worker.shared.directory.route(target.id);
+  if (!route || route->dir.empty() || route->tokens.passwords.empty() || target.is_point_in_time())
+    return refuse(kNotAuthorized, "this endpoint does not exist, or accepts no tokens",
+                  "Check the endpoint's id, and add a JWKS to its project.");
+  client_.route = std::move(*route);
+  return {};
+}
+
+Task<ClientResult<void>> TokenLogin::verify(std::string_view role_claim) {
+  Worker& worker = exchange_.worker;
+  if (worker.hashes_waiting >= kTokenChecksWaitingMax)
+    co_return refuse(kTooManyConnections, "too many tokens are waiting to be checked");
+  const std::string token(bearer_token(exchange_.request));
+  Result<VerifiedToken> verified;
+  const std::function<void()> check = [&] {
+    verified = verify_client_token(client_.route.tokens, token, client_.greeting.role, role_claim);
+  };
+  ++worker.hashes_waiting;
+  co_await call_on(worker.hashing, check);
+  --worker.hashes_waiting;
+  if (!verified) co_return refuse(kNotAuthorized, verified.error().message);
+  claims_ = std::move(verified->claims);
+  client_.greeting.role = std::move(verified->role);
+  co_return ClientResult<void>();
+}
+
+Task<ClientResult<void>> TokenLogin::log_in() {
+  // Settings in the connection string would let a token's holder override those that the role's owner has chosen.
+  std::erase_if(client_.greeting.parameters, [](const auto& each) { return each.first == "options"; });
+  const std::string password = client_.route.tokens.passwords[client_.greeting.role];
+  if (password.empty()) co_return unusable_token_role(client_.greeting.role);
+  client_.has_token = true;
+  PasswordCheck check(exchange_.worker, *exchange_.connection, client_);
+  const ClientResult<void> checked = co_await check.check_cleartext(password);
+  if (!checked && checked.error().sqlstate == kWrongPassword) co_return unusable_token_role(client_.greeting.role);
+  co_return checked ? check.accept() : checked;
+}
+
+Task<ClientResult<std::string>> TokenLogin::read_claims_key() {
+  const Directory& directory = exchange_.worker.shared.directory;
+  if (std::optional<std::string> key = directory.claims_key(client_.route)) co_return std::move(*key);
+  // The agent creates the key when it first starts, so run a statement to wake the endpoint.
+  SqlTransaction wake;
+  wake.statements.emplace_back().text = "SELECT";
+  wake.on_result = [](size_t, char, std::string_view) { return ClientResult<void>(); };
+  HELIUM_CO_TRY(co_await run_transaction(exchange_.worker, client_, wake));
+  if (std::optional<std::string> key = directory.claims_key(client_.route)) co_return std::move(*key);
+  co_return refuse(kCannotConnectNow, "the endpoint has no key for the claims of tokens", "Restart the endpoint.");
+}
+
+Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
+  const size_t added = claims_.is_null() ? 0 : 1;
+  if (added > 0) {
+    HELIUM_CO_ASSIGN(const std::string key, co_await read_claims_key());
+    transaction.statements.insert(transaction.statements.begin(), claims_statement(claims_, key));
+  }
+  if (transaction.begin.empty()) transaction.begin = "BEGIN";
+  const auto on_result = std::move(transaction.on_result);
+  transaction.on_result = [&](size_t index, char type, std::string_view payload) -> ClientResult<void> {
+    if (type == 'C' && !is_allowed_with_token(payload))
+      return refuse(kInsufficientPrivilege,
+                    "a request with a token may run only SELECT, INSERT, UPDATE, DELETE and MERGE");
+    return index < added ? ClientResult<void>() : on_result(index - added, type, payload);
+  };
+  co_return co_await run_transaction(exchange_.worker, client_, transaction);
+}
+
+}  // namespace helium::proxy
