@@ -25,7 +25,7 @@ createRoot(document.getElementById('root')!).render(
       <ErrorBoundary>
         <App />
       </ErrorBoundary>
-      <Notifications limit={3} position="bottom-left" containerWidth={360} />
+      <Notifications limit={3} position="top-center" containerWidth={420} />
     </QueryClientProvider>
   </MantineProvider>,
 );

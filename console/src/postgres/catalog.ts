@@ -7,6 +7,8 @@ export interface TableColumn {
   name: string;
   type: string;
   typeOid: number;
+  /** Whether the type is a string type, so that the empty string is a valid value. */
+  isText: boolean;
   notNull: boolean;
   default: string | null;
   /** Whether PostgreSQL always computes the value, so that it cannot be edited. */
@@ -39,6 +41,7 @@ SELECT json_build_object(
       'oid', c.oid, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind, 'rowEstimate', c.reltuples,
       'columns', (SELECT coalesce(json_agg(json_build_object(
           'name', a.attname, 'type', format_type(a.atttypid, a.atttypmod), 'typeOid', a.atttypid::int8,
+          'isText', (SELECT typcategory = 'S' FROM pg_type WHERE oid = a.atttypid),
           'notNull', a.attnotnull, 'generated', a.attgenerated <> '' OR a.attidentity = 'a',
           'default', CASE WHEN a.attidentity <> '' THEN 'identity' ELSE pg_get_expr(d.adbin, d.adrelid) END,
           'isKey', coalesce(a.attnum = ANY (k.conkey), false), 'comment', col_description(c.oid, a.attnum)
@@ -53,7 +56,8 @@ SELECT json_build_object(
       AND NOT EXISTS (SELECT FROM pg_depend e
                       WHERE (e.classid, e.objid, e.deptype) = ('pg_class'::regclass, c.oid, 'e'))),
   'functions', (SELECT json_agg(DISTINCT p.proname) FROM pg_proc p
-    WHERE pg_function_is_visible(p.oid) AND NOT 'internal'::regtype = ANY (p.proargtypes)
+    WHERE p.pronamespace::regnamespace::text IN ('pg_catalog', 'public')
+      AND NOT 'internal'::regtype = ANY (p.proargtypes)
       AND p.oid NOT IN (SELECT oprcode FROM pg_operator UNION ALL SELECT castfunc FROM pg_cast)
       AND p.proname !~ '^_|(_?send|_in|_out)$'))`;
 

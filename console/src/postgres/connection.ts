@@ -15,6 +15,7 @@ import {
   frontend,
   readInt32,
 } from './protocol';
+import { quoteValue } from './quote';
 
 export class PostgresError extends Error {
   constructor(readonly notice: Notice) {
@@ -44,6 +45,8 @@ export class Connection {
   status: TransactionStatus = 'idle';
   /** The values that the server reported with ParameterStatus. */
   readonly settings = new Map<string, string>();
+  /** Whether the session reads one fixed moment of the branch, and never sees later commits. */
+  isFixedInTime = false;
   /** Why the connection ended, or undefined while it is open. */
   closeReason?: Error;
   onNotice?: (notice: Notice) => void;
@@ -78,8 +81,12 @@ export class Connection {
     return connection;
   }
 
-  /** Runs one statement to its end and returns all rows. */
-  async query(sql: string): Promise<QueryResult> {
+  /** Runs one statement to its end and returns all rows. `settings` apply until its transaction ends. */
+  async query(sql: string, settings: Record<string, string> = {}): Promise<QueryResult> {
+    const calls = Object.entries(settings).map(
+      ([name, value]) => `pg_catalog.set_config(${quoteValue(name)}, ${quoteValue(value)}, true)`,
+    );
+    if (calls.length > 0) await this.collect(`SELECT ${calls.join(', ')}`);
     const result = await this.collect(sql);
     await this.finish();
     return result;

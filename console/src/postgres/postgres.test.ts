@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { csvLine } from './csv';
+import { CsvFile, csvLine, escapeFormulas } from './csv';
 import { MessageReader, decodeColumns, decodeNotice, decodeRow, frontend } from './protocol';
 import { quoteName, quoteValue } from './quote';
 import { errorRange, splitStatements, statementAt } from './statements';
@@ -71,6 +71,23 @@ test('errors and the cursor are located in the script', () => {
 
 test('CSV keeps NULL and the empty string apart', () => {
   assert.equal(csvLine([null, '', 'a', 'a,"b"\n']), ',"",a,"a,""b""\n"\n');
+});
+
+test('formulas are escaped for spreadsheets, but numbers are not', () => {
+  for (const text of ['=1+1', '+A1', '-2+3', '@SUM(1)', '\t =1']) assert.equal(escapeFormulas(text)[0], "'");
+  assert.equal(escapeFormulas('a;=1'), "a;'=1");
+  for (const text of ['-1', '-1.5e-07', 'a=b', 'a@b', '2026-11-22']) assert.equal(escapeFormulas(text), text);
+});
+
+test('both CSV files have all rows', async () => {
+  const file = new CsvFile();
+  for (let row = 0; row < 25_000; row++) file.add([row === 12_000 ? '=1' : 'a', null]);
+  const [exact, escaped] = await Promise.all(
+    (['exact', 'escaped'] as const).map((kind) => new Blob(file.parts(kind)).text()),
+  );
+  assert.equal(file.rowsWithFormulas, 1);
+  assert.equal(exact, `${'a,\n'.repeat(12_000)}=1,\n${'a,\n'.repeat(12_999)}`);
+  assert.equal(escaped, exact.replace('=', "'="));
 });
 
 test('names and values are quoted where necessary', () => {

@@ -25,13 +25,16 @@ const typedPasswords = new Map<string, string>();
 
 async function connectWithTicket(target: Target, password: string | undefined) {
   const moment = target.at === '' ? {} : isLsn(target.at) ? { lsn: target.at } : { timestamp: target.at };
-  const { ticket } = await request<{ ticket: string }>(
+  const { ticket, lsn } = await request<{ ticket: string; lsn?: string }>(
     'POST',
     `projects/${target.projectId}/branches/${target.branchId}/sql_tickets`,
     { role_name: target.role, database_name: target.database, password, ...moment },
   );
   const url = `${location.origin.replace(/^http/, 'ws')}/v2`;
-  return Connection.open(url, { user: 'ticket', application_name: 'helium-console' }, `ticket=${ticket}`);
+  const parameters = { user: 'ticket', application_name: 'helium-console' };
+  const connection = await Connection.open(url, parameters, `ticket=${ticket}`);
+  connection.isFixedInTime = lsn !== undefined || target.at !== '';
+  return connection;
 }
 
 export async function connect(target: Target) {
@@ -88,8 +91,10 @@ export async function closeSharedSessions() {
   );
 }
 
-/** Runs a query that returns one JSON value. */
+/** Runs a query of the catalog that returns one JSON value. */
 export async function queryJson<T>(target: Target, sql: string): Promise<T> {
-  const { rows } = await withSession(target, (connection) => connection.query(sql));
+  // Otherwise the query could call a function that another role has put into the schema public.
+  const settings = { search_path: 'pg_catalog, pg_temp' };
+  const { rows } = await withSession(target, (connection) => connection.query(sql, settings));
   return JSON.parse(rows[0]?.[0] ?? 'null');
 }

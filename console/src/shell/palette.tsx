@@ -7,7 +7,7 @@ import { useProjects } from '../api/queries';
 import { CreateBranchDialog } from '../screens/branches/create_branch';
 import { CreateProjectDialog } from '../screens/projects/create_project';
 import { signOut } from '../screens/sign_in/session';
-import { openDialog } from '../ui/dialogs';
+import { closeDialogs, openDialog } from '../ui/dialogs';
 import { navigate, setParameters } from '../ui/url';
 import { THEMES } from './navigation';
 import { useScope } from './scope';
@@ -28,7 +28,10 @@ export function Palette() {
       keywords: kind,
       leftSection: <Icon />,
       rightSection: <span className="dim small">{kind}</span>,
-      onClick,
+      onClick() {
+        closeDialogs();
+        onClick();
+      },
     });
   }
   for (const screen of reachableScreens(scope)) add('Go to', screen.title, screen.icon, () => navigate(screen.url));

@@ -81,8 +81,11 @@ export function isAllowed(screen: Screen, { user, organization }: Scope) {
 export function reachableScreens(scope: Scope) {
   const { branch, organization, user } = scope;
   const query = user.organizations.length > 1 && organization ? `?org=${organization.id}` : '';
+  // The SQL editor and the table editor pass their database and role to each other.
+  const { database, role } = Object.fromEntries(new URLSearchParams(location.search));
+  const parametersOf = ({ path }: Screen) => (path === 'sql' || path === 'tables' ? { database, role } : {});
   return SCREENS.filter((screen) => isAllowed(screen, scope) && (branch || !isProjectScreen(screen))).map((screen) => ({
     ...screen,
-    url: isProjectScreen(screen) ? branchUrl(branch!, screen.path) : `/${screen.path}${query}`,
+    url: isProjectScreen(screen) ? branchUrl(branch!, screen.path, parametersOf(screen)) : `/${screen.path}${query}`,
   }));
 }

@@ -5,7 +5,7 @@ import { Suspense, useEffect, useMemo } from 'react';
 import { Link, useLocation } from 'wouter';
 import { useApi, useBranches } from '../api/queries';
 import type { Project, User } from '../api/types';
-import { Dialogs } from '../ui/dialogs';
+import { Dialogs, closeDialogs } from '../ui/dialogs';
 import { Empty, ErrorBoundary, Failure, Loaded, Loading } from '../ui/states';
 import { useParameters } from '../ui/url';
 import { Navigation } from './navigation';
@@ -41,6 +41,8 @@ function Frame({ user }: { user: User }) {
   useEffect(() => {
     document.title = [screen?.title, project?.name, 'Helium'].filter(Boolean).join(' · ');
   }, [screen, project?.name]);
+
+  useEffect(closeDialogs, [path]);
 
   /** Returns what the user sees instead of the screen, if it cannot be shown. */
   function obstacle() {

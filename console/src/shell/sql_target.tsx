@@ -117,7 +117,7 @@ export function TargetPickers({ target, access }: { target: Target; access: SqlA
         icon={Database}
         value={target.database}
         options={options(access.databases)}
-        onChange={(database) => setParameters({ database, role: '', table: '' })}
+        onChange={(database) => setParameters({ database, role: '', table: '', filters: '', sort: '', page: '' })}
       />
       <Picker
         label="Role"

@@ -26,6 +26,13 @@ export function openDialog(content: ReactNode) {
   });
 }
 
+/** Closes all dialogs. A dialog must not stay open above another screen or branch than the one that it acts on. */
+export function closeDialogs() {
+  for (const dialog of dialogs.get()) dialog.close();
+}
+
+addEventListener('popstate', closeDialogs);
+
 export function Dialogs() {
   const open = useStore(dialogs);
   return open.map(({ id, content, close }) => (
@@ -98,7 +105,11 @@ export function Form({
       {children}
       {action.error && <Note tone="bad">{capitalize(action.error.message)}</Note>}
       <div className="row" style={{ justifyContent: 'flex-end', marginTop: 4 }}>
-        {onCancel && <Button onClick={onCancel}>Cancel</Button>}
+        {onCancel && (
+          <Button disabled={action.isPending} onClick={onCancel}>
+            Cancel
+          </Button>
+        )}
         <Button
           type="submit"
           variant="filled"
@@ -128,7 +139,13 @@ export function FormDialog({
   const { close } = useContext(DialogContext);
   const [typed, setTyped] = useState('');
   async function submitAndClose(fields: Fields) {
-    await onSubmit(fields);
+    try {
+      await onSubmit(fields);
+    } catch (error) {
+      // Closing the dialog does not stop its action, so the user must still learn that it failed.
+      if (!dialogs.get().some((dialog) => dialog.close === close)) notify(capitalize((error as Error).message), 'red');
+      throw error;
+    }
     close();
   }
   return (

@@ -12,7 +12,7 @@ import {
   themeQuartz,
 } from 'ag-grid-community';
 import { AgGridReact } from 'ag-grid-react';
-import { useMemo } from 'react';
+import { useEffect, useMemo, useRef } from 'react';
 import type { Column, Row, Value } from '../postgres/protocol';
 import { isNumeric, typeName } from '../postgres/types';
 import { Dialog, openDialog } from './dialogs';
@@ -122,7 +122,7 @@ function defineColumn(column: GridColumn, index: number, { rows, sort, onSort }:
     editable: ({ data }) => Boolean(column.editable) && data?.state !== 'deleted',
     // A single-line field would drop the line breaks of a value.
     cellEditorSelector: ({ value }) =>
-      /\n|.{80}/.test(value ?? '')
+      /[\r\n]|.{80}/.test(value ?? '')
         ? { component: 'agLargeTextCellEditor', popup: true, params: { maxLength: 2 ** 30 } }
         : { component: 'agTextCellEditor' },
     sortable: onSort !== undefined,
@@ -133,7 +133,7 @@ function defineColumn(column: GridColumn, index: number, { rows, sort, onSort }:
 
 /** Give the element a new key when the columns change. */
 export function Grid(props: Props) {
-  const { columns, rows, onSort, onEdit, onSelect, onScrollToEnd } = props;
+  const { columns, rows, sort, onSort, onEdit, onSelect, onScrollToEnd } = props;
   const definitions = useMemo(() => {
     const numbers: ColDef<GridRow> = {
       colId: 'number',
@@ -149,6 +149,14 @@ export function Grid(props: Props) {
     return [...(onSelect ? [] : [numbers]), ...columns.map((column, index) => defineColumn(column, index, props))];
   }, [columns]);
 
+  // The header follows `sort` also when that changes through the URL.
+  const grid = useRef<AgGridReact<GridRow>>(null);
+  useEffect(() => {
+    const colId = String(columns.findIndex(({ name }) => name === sort?.column));
+    const state = sort ? [{ colId, sort: sort.descending ? ('desc' as const) : ('asc' as const) }] : [];
+    if (onSort) grid.current?.api?.applyColumnState({ state, defaultState: { sort: null } });
+  }, [sort?.column, sort?.descending]);
+
   function showValue(row: GridRow | undefined, columnId: string) {
     const column = columns[Number(columnId)];
     const value = row?.values[Number(columnId)];
@@ -163,6 +171,7 @@ export function Grid(props: Props) {
   return (
     <div className="fill">
       <AgGridReact<GridRow>
+        ref={grid}
         modules={MODULES}
         theme={theme}
         columnDefs={definitions}
@@ -177,12 +186,16 @@ export function Grid(props: Props) {
         enableCellTextSelection
         ensureDomOrder
         animateRows={false}
+        // The arrow keys move between cells. Tab leaves the grid, which would otherwise take thousands of presses.
+        tabToNextCell={({ editing, nextCellPosition }) => (editing && nextCellPosition) || false}
+        tabToNextHeader={() => false}
         onRowDataUpdated={({ api }) => onEdit && api.refreshCells({ force: true })}
         onSelectionChanged={({ api }) => onSelect?.(api.getSelectedRows().map((row) => row.id))}
         onCellEditRequest={({ data, column, oldValue, newValue }) =>
           (oldValue ?? '') !== (newValue ?? '') && onEdit?.(data, Number(column.getColId()), newValue ?? '')
         }
-        onSortChanged={({ api }) => {
+        onSortChanged={({ api, source }) => {
+          if (source === 'api') return;
           const sorted = api.getColumnState().find((state) => state.sort);
           onSort?.(sorted && { column: columns[Number(sorted.colId)]!.name, descending: sorted.sort === 'desc' });
         }}

@@ -41,7 +41,9 @@ export function BranchMenu({ branch }: { branch: Branch }) {
       <FormDialog
         title={`Expiry of ${branch.name}`}
         submit="Save"
-        onSubmit={(fields) => update({ expires_at: expiryOf(fields('lifetime')) ?? null })}
+        onSubmit={(fields) =>
+          fields('lifetime') === 'keep' || update({ expires_at: expiryOf(fields('lifetime')) ?? null })
+        }
       >
         <p>
           {branch.expires_at
@@ -49,7 +51,26 @@ export function BranchMenu({ branch }: { branch: Branch }) {
             : 'The branch does not expire.'}{' '}
           An expired branch can be recovered like a deleted one.
         </p>
-        <NativeSelect name="lifetime" label="Delete automatically" data={LIFETIMES} data-autofocus />
+        <NativeSelect
+          name="lifetime"
+          label="Delete automatically"
+          data={branch.expires_at ? [{ value: 'keep', label: 'At the same time as before' }, ...LIFETIMES] : LIFETIMES}
+          data-autofocus
+        />
+      </FormDialog>,
+    );
+
+  const makeDefault = () =>
+    openDialog(
+      <FormDialog
+        title={`Make ${branch.name} the default branch?`}
+        submit="Make it the default"
+        onSubmit={() => change('POST', `${path}/set_as_default`)}
+      >
+        <p>
+          Commands and API requests that name no branch will then use <b>{branch.name}</b> instead of{' '}
+          <b>{branches.find((each) => each.default)?.name}</b>.
+        </p>
       </FormDialog>,
     );
 
@@ -83,10 +104,7 @@ export function BranchMenu({ branch }: { branch: Branch }) {
         Set the expiry
       </Menu.Item>
       {!branch.default && (
-        <Menu.Item
-          leftSection={<Star />}
-          onClick={() => report(change('POST', `${path}/set_as_default`), `${branch.name} is the default branch.`)}
-        >
+        <Menu.Item leftSection={<Star />} onClick={makeDefault}>
           Make it the default
         </Menu.Item>
       )}

@@ -3,7 +3,7 @@ import { change, queryClient } from '../../api/client';
 import { branchPath } from '../../api/queries';
 import type { Branch } from '../../api/types';
 import { FormDialog, notify } from '../../ui/dialogs';
-import { formatBytes, formatDuration, formatTime, isoTime } from '../../ui/format';
+import { TIME_ZONE, formatBytes, formatDuration, formatTime, isoTime } from '../../ui/format';
 import { Note } from '../../ui/layout';
 import { setParameters } from '../../ui/url';
 import { useHistory, writesOf } from './history';
@@ -43,8 +43,8 @@ export function RestoreDialog({ branch, moment }: { branch: Branch; moment: numb
       }
     >
       <p>
-        All databases of the branch return to their state of <b>{formatTime(moment, true)}</b>. Open sessions end.
-        Connection strings stay the same.
+        All databases of the branch return to their state of <b>{formatTime(moment, true)}</b> ({TIME_ZONE}). Open
+        sessions end. Connection strings stay the same.
       </p>
       <Note tone="warn">
         The branch loses every change of the last {formatDuration(Math.max(0, Date.now() - moment))}

@@ -5,7 +5,7 @@ import { GitBranchPlus, RotateCcw, SkipBack, SkipForward, SquareTerminal, Table2
 import { Link } from 'wouter';
 import { branchUrl, useProjectScope } from '../../shell/scope';
 import { openDialog } from '../../ui/dialogs';
-import { capitalize, formatBytes, formatRelative, formatTime, isoTime } from '../../ui/format';
+import { TIME_ZONE, capitalize, formatBytes, formatRelative, formatTime, isoTime } from '../../ui/format';
 import { IconButton } from '../../ui/layout';
 import { TimeInput } from '../../ui/time_input';
 import { BranchMenu } from './branch_menu';
@@ -113,7 +113,9 @@ export function TimePanel({ range, moment, setMoment, zoomIn }: Props) {
         <span className="grow dim small truncate" role="status">
           {isTooEarly
             ? `The history of this branch begins at ${formatTime(retainedFrom)}.`
-            : moment === undefined && 'Drag the slider to go back in time.'}
+            : moment === undefined
+              ? 'Drag the slider to go back in time.'
+              : `Time zone: ${TIME_ZONE}`}
         </span>
         {isMember && !isTooEarly && (
           <>

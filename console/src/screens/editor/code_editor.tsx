@@ -5,7 +5,7 @@ import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
 import { HighlightStyle, bracketMatching, syntaxHighlighting } from '@codemirror/language';
 import { setDiagnostics } from '@codemirror/lint';
 import { searchKeymap } from '@codemirror/search';
-import { Compartment, EditorState } from '@codemirror/state';
+import { Compartment, EditorState, Transaction } from '@codemirror/state';
 import {
   EditorView,
   drawSelection,
@@ -44,14 +44,14 @@ const language = new Compartment();
 
 interface Props {
   viewRef: RefObject<EditorView | null>;
-  initialText: string;
+  text: string;
   catalog?: Catalog;
   error?: RunError;
   onChange(text: string): void;
   onCommand(command: Command): void;
 }
 
-export function CodeEditor({ viewRef, initialText, catalog, error, ...handlers }: Props) {
+export function CodeEditor({ viewRef, text, catalog, error, ...handlers }: Props) {
   const parent = useRef<HTMLDivElement>(null);
   const onChange = useEffectEvent(handlers.onChange);
   const onCommand = useEffectEvent(handlers.onCommand);
@@ -80,16 +80,26 @@ export function CodeEditor({ viewRef, initialText, catalog, error, ...handlers }
       language.of([]),
       placeholder('Write SQL, or a psql command such as \\dt'),
       EditorView.contentAttributes.of({ 'aria-label': 'SQL', tabindex: '0' }),
-      EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
+      EditorView.updateListener.of(({ docChanged, transactions, state }) => {
+        if (docChanged && !transactions.some((each) => each.annotation(Transaction.remote)))
+          onChange(state.doc.toString());
+      }),
     ];
-    const view = new EditorView({
-      parent: parent.current!,
-      state: EditorState.create({ doc: initialText, extensions }),
-    });
+    const view = new EditorView({ parent: parent.current!, state: EditorState.create({ doc: text, extensions }) });
     viewRef.current = view;
     view.focus();
     return () => view.destroy();
   }, []);
+
+  // Another window has changed the text of this tab.
+  useEffect(() => {
+    const view = viewRef.current!;
+    if (text !== view.state.doc.toString())
+      view.dispatch({
+        changes: { from: 0, to: view.state.doc.length, insert: text },
+        annotations: Transaction.remote.of(true),
+      });
+  }, [text]);
 
   useEffect(() => viewRef.current!.dispatch({ effects: language.reconfigure(sqlLanguage(catalog)) }), [catalog]);
 

@@ -6,7 +6,7 @@ import type { SqlAccess } from '../../api/types';
 import { type Target, targetKey } from '../../postgres/sessions';
 import { useProjectScope } from '../../shell/scope';
 import { WithSqlTarget } from '../../shell/sql_target';
-import { confirmLoss } from '../../ui/dialogs';
+import { confirmLoss, notify } from '../../ui/dialogs';
 import { IconButton } from '../../ui/layout';
 import { useStore } from '../../ui/store';
 import { setParameters, useParameters } from '../../ui/url';
@@ -50,7 +50,7 @@ function chooseTab(workspace: Workspace, target: Target, { tab: id, sql, databas
 }
 
 function Editor({ target, access }: { target: Target; access: SqlAccess }) {
-  const { user, project, branches } = useProjectScope();
+  const { user, project, branch, branches } = useProjectScope();
   const parameters = useParameters();
   const workspace = workspaceOf(user.id, project.id);
   const { tabs } = useStore(workspace);
@@ -63,7 +63,11 @@ function Editor({ target, access }: { target: Target; access: SqlAccess }) {
   }, [parameters]);
 
   /** A tab of a deleted branch moves to the current target, so that its text stays reachable. */
-  const select = (tab: Tab) => show(branches.some(({ id }) => id === tab.target.branchId) ? tab : { ...tab, target });
+  function select(tab: Tab) {
+    if (branches.some(({ id }) => id === tab.target.branchId)) return show(tab);
+    show({ ...tab, target });
+    notify(`The branch of ${tab.name} was deleted. The tab now runs on ${branch.name}.`, 'red');
+  }
 
   function close(tab: Tab) {
     function action() {

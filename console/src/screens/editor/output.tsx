@@ -2,17 +2,17 @@
 
 import { Button, Loader } from '@mantine/core';
 import { CircleCheck, Download } from 'lucide-react';
-import { useMemo, useState } from 'react';
+import { useEffect, useMemo, useState } from 'react';
 import type { Notice } from '../../postgres/protocol';
 import { MODIFIER_KEY } from '../../shell/navigation';
-import { download } from '../../ui/download';
 import { formatCount, formatDuration, plural } from '../../ui/format';
 import { Grid } from '../../ui/grid';
 import { Note, Tabs, Tag } from '../../ui/layout';
 import { Empty } from '../../ui/states';
 import { useStore } from '../../ui/store';
 import { PlanView } from './plan_view';
-import type { Result, TabSession } from './tab_session';
+import { saveCsv } from './save_csv';
+import { type Result, type TabSession, exportSource } from './tab_session';
 
 const SHORTCUTS = [
   ['Run the selection or everything', 'Enter'],
@@ -30,6 +30,7 @@ export function Output({ session }: { session: TabSession }) {
       <div className="empty dim" role="status">
         <Loader size="xs" color="var(--glow)" />
         {phase === 'connecting' ? 'Connecting…' : 'Running…'}
+        <Elapsed since={session.startedAt} />
       </div>
     );
   }
@@ -89,6 +90,20 @@ export function Output({ session }: { session: TabSession }) {
         !isOnlyError && <Messages messages={messages} />
       )}
     </section>
+  );
+}
+
+function Elapsed({ since }: { since: number }) {
+  const [now, setNow] = useState(Date.now);
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  const seconds = Math.floor((now - since) / 1000);
+  return (
+    <span className="small" aria-hidden="true" style={{ visibility: seconds < 1 ? 'hidden' : undefined }}>
+      {Math.floor(seconds / 60)}:{String(seconds % 60).padStart(2, '0')}
+    </span>
   );
 }
 
@@ -162,11 +177,11 @@ function Rows({ result, session }: { result: Result; session: TabSession }) {
     [shown],
   );
   const canFetch = cursor === 'open' && session.canFetch;
-  const canExportAll = cursor !== 'closed' && shown === rowCount;
+  const source = exportSource(result);
 
   async function exportCsv() {
-    const parts = await session.exportCsv(result);
-    if (parts) download('result.csv', parts, 'text/csv');
+    const file = await session.exportCsv(result);
+    if (file) saveCsv(file);
   }
 
   let summary = `First ${plural(shown, 'row')}`;
@@ -188,7 +203,11 @@ function Rows({ result, session }: { result: Result; session: TabSession }) {
         {cursor === 'closed' && <span>The cursor is closed. Run the query again for more rows.</span>}
         <div className="grow" />
         <Button variant="subtle" leftSection={<Download />} loading={phase === 'fetching'} onClick={exportCsv}>
-          {canExportAll ? 'Export CSV' : `Export these ${formatCount(shown)} rows`}
+          {source === 'partial'
+            ? `Export these ${formatCount(shown)} rows`
+            : source === 'new run'
+              ? 'Run again and export CSV'
+              : 'Export CSV'}
         </Button>
       </div>
     </>

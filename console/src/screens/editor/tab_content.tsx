@@ -63,6 +63,7 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
     }
     const statements = chosenStatements(view.current!, command === 'run');
     if (isBusy || statements.length === 0) return;
+    view.current!.focus(); // The button that has the focus is about to be replaced or disabled.
     const last = statements.at(-1)!;
     const sql =
       command === 'run' && view.current!.state.selection.main.empty
@@ -107,6 +108,11 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
         <div className="grow" />
         <TargetPickers target={tab.target} access={access} />
       </div>
+      {!workspace.isStored && (
+        <div className="transaction" data-tone="warn" role="status">
+          The browser's storage is full, so the text of your tabs will be lost when you close this page.
+        </div>
+      )}
       {transaction !== 'idle' && (
         <div className="transaction row" data-tone={transaction === 'open' ? 'warn' : 'bad'} role="status">
           <span className="grow">
@@ -136,7 +142,7 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
         <div style={{ flex: 'none', height: `${height}%` }}>
           <CodeEditor
             viewRef={view}
-            initialText={tab.sql}
+            text={tab.sql}
             catalog={catalog}
             error={error}
             onChange={(sql) => workspace.changeTab(tab.id, { sql })}

@@ -2,7 +2,7 @@
 
 import { queryClient } from '../../api/client';
 import { type Connection, PostgresError, type Sink, type TransactionStatus } from '../../postgres/connection';
-import { csvLine } from '../../postgres/csv';
+import { CsvFile } from '../../postgres/csv';
 import { type Column, type Notice, type Row, decodeRow } from '../../postgres/protocol';
 import { type Target, connect } from '../../postgres/sessions';
 import { type Statement, errorRange } from '../../postgres/statements';
@@ -18,10 +18,14 @@ const RESULTS_MAX = 50;
 // An open cursor holds locks and keeps the endpoint awake, so it is closed after this time without a fetch.
 const CURSOR_IDLE_MS = 30_000;
 
+// The commands of psql that only describe objects. Others, such as \connect, change the meaning of what follows them.
+const DESCRIBING_COMMAND = /^\\(d[A-Za-z+]*|(l|list|sf|sv|z)\+?|\?)(\s|$)/;
+
 export type RunMode = 'run' | 'explain' | 'analyze';
 
 export interface Result {
   id: number;
+  sql: string;
   columns?: Column[];
   rows: Row[];
   /** The number of rows that the server has sent. */
@@ -59,8 +63,28 @@ function noticeOf(error: unknown): Notice {
     : { severity: 'ERROR', code: '', message: (error as Error).message };
 }
 
+/** Runs `work` in a transaction or a subtransaction, and then rolls that back. */
+async function withRollback<T>(connection: Connection, work: () => Promise<T>) {
+  const isNested = connection.status !== 'idle';
+  await connection.query(isNested ? 'SAVEPOINT helium_console' : 'BEGIN');
+  try {
+    return await work();
+  } finally {
+    await connection.query(isNested ? 'ROLLBACK TO helium_console' : 'ROLLBACK');
+    if (isNested) await connection.query('RELEASE helium_console');
+  }
+}
+
+/** Says where exportCsv() gets the rows of a result. "partial" means that it can export only the rows in memory. */
+export function exportSource({ cursor, rows, rowCount, tag }: Result) {
+  if (rows.length === rowCount && cursor !== 'closed') return cursor === 'open' ? 'cursor' : 'memory';
+  return tag === 'SELECT' ? 'new run' : 'partial';
+}
+
 export class TabSession {
   readonly state = new Store<SessionState>({ phase: 'idle', transaction: 'idle', results: [], messages: [], runs: 0 });
+  /** When the latest run started, in milliseconds since 1970. */
+  startedAt = 0;
 
   private connection?: Connection;
   private results: Result[] = [];
@@ -70,6 +94,7 @@ export class TabSession {
   private closingCursor: Promise<void> = Promise.resolve();
   private isCancelled = false;
   private isClosed = false;
+  private hasLostTransaction = false;
 
   constructor(readonly target: Target) {}
 
@@ -85,6 +110,7 @@ export class TabSession {
   async run(statements: Statement[], mode: RunMode) {
     if (this.state.get().phase !== 'idle') return false;
     this.isCancelled = false;
+    this.startedAt = Date.now();
     [this.results, this.messages, this.held] = [[], [], { rows: 0, bytes: 0 }];
     this.publish({ phase: 'running', error: undefined, warning: undefined, runs: this.state.get().runs + 1 });
     let current: Statement | undefined;
@@ -92,11 +118,13 @@ export class TabSession {
     let mayChangeSchema = false;
     try {
       await this.closeCursor();
+      this.checkTransaction(statements[0]!);
       const connection = await this.connect();
       for (current of statements) {
         if (this.isCancelled) throw new Error('The run was cancelled before this statement.');
         const result: Result = {
           id: ++lastResultId,
+          sql: current.text,
           rows: [],
           rowCount: 0,
           cursor: 'finished',
@@ -119,8 +147,8 @@ export class TabSession {
       this.addMessage(notice);
     }
     this.publish({ phase: 'idle', error });
-    if (mayChangeSchema && this.connection?.status === 'idle')
-      void queryClient.invalidateQueries({ queryKey: ['sql', this.target] });
+    const refetchType = mayChangeSchema && this.connection?.status === 'idle' ? 'active' : 'none';
+    void queryClient.invalidateQueries({ queryKey: ['sql', this.target], refetchType });
     return error === undefined;
   }
 
@@ -133,17 +161,15 @@ export class TabSession {
     if (this.canFetch) return this.fetch(PAGE_ROWS);
   }
 
-  /** Returns the rows of a result as CSV, including those that its open cursor has not fetched yet. */
-  async exportCsv(shown: Result): Promise<BlobPart[] | undefined> {
-    const parts: BlobPart[] = [csvLine(shown.columns!.map((column) => column.name)), shown.rows.map(csvLine).join('')];
-    if (shown.cursor !== 'open' || shown.rowCount > shown.rows.length) return parts;
-    let lines: string[] = [];
-    const isComplete = await this.fetch(0, (body) => {
-      if (lines.push(csvLine(decodeRow(body))) < 10 * PAGE_ROWS) return;
-      parts.push(new Blob([lines.join('')])); // A browser can move a Blob to disk.
-      lines = [];
-    });
-    return isComplete ? [...parts, lines.join('')] : undefined;
+  /** Returns a result as CSV, including the rows that are not in memory. Returns undefined if that fails. */
+  async exportCsv(shown: Result) {
+    const source = exportSource(shown);
+    const file = new CsvFile();
+    const add = (body: Uint8Array) => file.add(decodeRow(body));
+    file.add(shown.columns!.map((column) => column.name));
+    if (source === 'new run') return (await this.runAgain(shown.sql, add)) ? file : undefined;
+    for (const row of shown.rows) file.add(row);
+    return source !== 'cursor' || (await this.fetch(0, add)) ? file : undefined;
   }
 
   cancel() {
@@ -158,7 +184,7 @@ export class TabSession {
     this.connection?.close();
   }
 
-  private async connect() {
+  private async connect(nextPhase: 'running' | 'fetching' = 'running') {
     if (this.connection && !this.connection.closeReason) return this.connection;
     const isReconnect = this.connection !== undefined;
     this.publish({ phase: 'connecting' });
@@ -172,17 +198,30 @@ export class TabSession {
       clearTimeout(this.cursor?.timer);
       this.cursor = undefined;
       const lostTransaction = connection.status !== 'idle' && this.state.get().phase === 'idle';
+      this.hasLostTransaction = lostTransaction;
       this.publish(
         lostTransaction ? { warning: `The session ended, so its transaction was rolled back: ${reason.message}` } : {},
       );
     };
-    this.publish({
-      phase: 'running',
-      warning: isReconnect
-        ? 'This is a new session. Settings and temporary tables of the previous one are gone.'
-        : undefined,
-    });
+    const warnings = [
+      isReconnect && 'This is a new session. Settings and temporary tables of the previous one are gone.',
+      connection.isFixedInTime &&
+        this.target.at === '' &&
+        'This tab shows the protected branch as it is now, and will not see later changes. A new tab will.',
+    ];
+    this.publish({ phase: nextPhase, warning: warnings.filter(Boolean).join(' ') || undefined });
     return connection;
+  }
+
+  /** Refuses the first run after a transaction was lost, because the user may expect that it can be rolled back. */
+  private checkTransaction(first: Statement) {
+    const wasLost = this.hasLostTransaction;
+    this.hasLostTransaction = false;
+    if (wasLost && !/^(begin|start|rollback)\b/i.test(first.text))
+      throw new Error(
+        'Nothing was run, because the session had ended and its transaction was rolled back. ' +
+          'The next run starts a new session, outside a transaction.',
+      );
   }
 
   private async execute(connection: Connection, sql: string, result: Result, isLast: boolean) {
@@ -198,21 +237,42 @@ export class TabSession {
 
   private async explain(connection: Connection, sql: string, result: Result, analyze: boolean) {
     const prefix = `EXPLAIN (${analyze ? 'ANALYZE, BUFFERS, ' : ''}FORMAT JSON) `;
-    const isNested = connection.status !== 'idle';
-    await connection.query(isNested ? 'SAVEPOINT helium_explain' : 'BEGIN');
     try {
-      result.plan = parsePlan((await connection.query(prefix + sql)).rows[0]?.[0] ?? '');
+      const { rows } = await withRollback(connection, () => connection.query(prefix + sql));
+      result.plan = parsePlan(rows[0]?.[0] ?? '');
       result.tag = 'EXPLAIN';
     } catch (error) {
       if (error instanceof PostgresError && error.notice.position) error.notice.position -= prefix.length;
       throw error;
-    } finally {
-      await connection.query(isNested ? 'ROLLBACK TO helium_explain' : 'ROLLBACK');
-      if (isNested) await connection.query('RELEASE helium_explain');
     }
   }
 
+  /** Passes all rows of a query to `row`. The transaction is read-only, so a query that writes is not repeated. */
+  private async runAgain(sql: string, row: Sink['row']) {
+    if (this.state.get().phase !== 'idle') return false;
+    this.publish({ phase: 'fetching', error: undefined });
+    let error: RunError | undefined;
+    try {
+      await this.closeCursor();
+      const connection = await this.connect('fetching');
+      await withRollback(connection, async () => {
+        await connection.query('SET TRANSACTION READ ONLY');
+        await connection.start(sql, 0, { row });
+        await connection.finish();
+      });
+    } catch (failure) {
+      error = { notice: noticeOf(failure) };
+    }
+    this.publish({ phase: 'idle', error });
+    return error === undefined;
+  }
+
   private async describe(connection: Connection, command: string, result: Result) {
+    if (!DESCRIBING_COMMAND.test(command))
+      throw new Error(
+        `The console cannot run ${command.split(/\s/)[0]}. ` +
+          "It has only psql's commands that describe objects, such as \\d.",
+      );
     const { describe, describeDataToString } = await import('psql-describe');
     const output: string[] = [];
     async function query(sql: string) {

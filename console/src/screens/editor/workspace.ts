@@ -34,7 +34,8 @@ const workspaces = new Map<string, Workspace>();
 const sessions = new Map<string, TabSession>();
 
 addEventListener('beforeunload', (event) => {
-  if ([...sessions.values()].some((session) => session.hasWork)) event.preventDefault();
+  const hasWork = [...sessions.values()].some((session) => session.hasWork);
+  if (hasWork || [...workspaces.values()].some((workspace) => !workspace.isStored)) event.preventDefault();
 });
 
 export function workspaceOf(userId: string, projectId: string) {
@@ -53,20 +54,39 @@ export function sessionOf(tab: Tab) {
 }
 
 export class Workspace extends Store<Contents> {
+  /** False if the browser refused the latest change, so that it lasts only until the page is closed. */
+  isStored = true;
+
   constructor(private readonly key: string) {
     super({ tabs: [], saved: [], history: [], ...JSON.parse(localStorage.getItem(key) ?? '{}') });
-    // Without this, two windows would overwrite each other's saved queries.
+    // Without this, two windows would overwrite each other's tabs and saved queries.
     addEventListener('storage', (event) => {
-      if (event.key !== key || !event.newValue) return;
-      const { saved, history } = JSON.parse(event.newValue) as Contents;
-      this.update({ saved, history });
+      const stored = event.key === key && this.isStored && localStorage.getItem(key);
+      if (stored) this.merge(JSON.parse(stored));
     });
   }
 
+  /**
+   * Takes over what another window has stored. The other window must not redirect or end a session of this one, so a
+   * known tab keeps its target, and a tab that is in use here stays open.
+   */
+  private merge({ tabs, saved, history }: Contents) {
+    const own = this.get();
+    const shared = tabs.map((tab) => ({
+      ...tab,
+      target: own.tabs.find(({ id }) => id === tab.id)?.target ?? tab.target,
+    }));
+    const inUse = own.tabs.filter(
+      ({ id }) => !tabs.some((tab) => tab.id === id) && (id === own.lastTabId || sessions.get(id)?.hasWork),
+    );
+    this.update({ tabs: [...shared, ...inUse], saved, history });
+  }
+
   addTab(target: Target, sql = '', name?: string) {
-    const { tabs } = this.get();
+    const { tabs, saved } = this.get();
     let number = 1;
-    while (tabs.some((tab) => tab.name === `Query ${number}`)) number++;
+    // Saving a tab replaces the saved query of the same name.
+    while ([...tabs, ...saved].some((each) => each.name === `Query ${number}`)) number++;
     const tab = { id: Math.random().toString(36).slice(2, 8), name: name ?? `Query ${number}`, sql, target };
     this.change({ tabs: [...tabs, tab] });
     return tab;
@@ -100,14 +120,15 @@ export class Workspace extends Store<Contents> {
     });
   }
 
-  /** Returns false if the browser could not store the change. It then lasts until the page is closed. */
+  /** Returns `isStored`. */
   change(changes: Partial<Contents>) {
-    this.update(changes);
     try {
-      localStorage.setItem(this.key, JSON.stringify(this.get()));
-      return true;
+      localStorage.setItem(this.key, JSON.stringify({ ...this.get(), ...changes }));
+      this.isStored = true;
     } catch {
-      return false;
+      this.isStored = false;
     }
+    this.update(changes);
+    return this.isStored;
   }
 }

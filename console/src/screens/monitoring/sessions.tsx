@@ -1,13 +1,15 @@
 import { Menu } from '@mantine/core';
 import { Ban, LockOpen, Unplug, Users } from 'lucide-react';
+import { useState } from 'react';
 import { queryClient } from '../../api/client';
-import { endpointPath, useApi } from '../../api/queries';
+import { endpointPath, useApi, useSqlAccess } from '../../api/queries';
 import type { Endpoint } from '../../api/types';
-import { withSession } from '../../postgres/sessions';
+import { queryJson, withSession } from '../../postgres/sessions';
+import { useProjectScope } from '../../shell/scope';
 import { confirmLoss } from '../../ui/dialogs';
 import { formatDuration } from '../../ui/format';
 import { Card, List, MoreMenu, Status, Tag } from '../../ui/layout';
-import { Empty, Loaded } from '../../ui/states';
+import { ActionButton, Empty, Loaded } from '../../ui/states';
 import { Suspended } from './suspended';
 
 interface Session {
@@ -35,6 +37,11 @@ interface Response {
   locks: Lock[];
 }
 
+/** The names of relations, by database and OID. */
+type RelationNames = Map<string | null, Record<string, string>>;
+
+const nameOf = (lock: Lock, names: RelationNames) => lock.relation_oid && names.get(lock.database)?.[lock.relation_oid];
+
 const REFRESH_MS = 3000;
 const ROWS_MAX = 200;
 
@@ -52,9 +59,7 @@ export function Sessions({ endpoint }: { endpoint: Endpoint }) {
         <Card title={`Sessions (${sessions.length})`}>
           <SessionList endpoint={endpoint} sessions={sessions} />
         </Card>
-        <Card title={`Locks (${locks.length})`}>
-          <LockList locks={locks} />
-        </Card>
+        <Locks key={endpoint.id} locks={locks} />
       </>
     );
   }
@@ -153,7 +158,34 @@ function SessionList({ endpoint, sessions }: { endpoint: Endpoint; sessions: Ses
   );
 }
 
-function LockList({ locks }: { locks: Lock[] }) {
+/** Only a session in a lock's database knows the name of its table, so the names are read on request. */
+function Locks({ locks }: { locks: Lock[] }) {
+  const { branch } = useProjectScope();
+  const role = useSqlAccess(branch).data?.default_role;
+  const [names, setNames] = useState<RelationNames>(new Map());
+  const unnamed = locks.filter((lock) => lock.database && lock.relation_oid && !nameOf(lock, names));
+
+  async function readNames() {
+    const found = new Map(names);
+    for (const database of new Set(unnamed.map((lock) => lock.database!))) {
+      const oids = locks.filter((lock) => lock.database === database).map((lock) => Number(lock.relation_oid));
+      const target = { projectId: branch.project_id, branchId: branch.id, database, role: role!, at: '' };
+      const sql = `SELECT json_object_agg(o, o::regclass::text) FROM unnest('{${oids}}'::oid[]) o`;
+      found.set(database, await queryJson(target, sql));
+      setNames(new Map(found));
+    }
+  }
+  return (
+    <Card
+      title={`Locks (${locks.length})`}
+      actions={role && unnamed.length > 0 && <ActionButton action={readNames}>Show the table names</ActionButton>}
+    >
+      <LockList locks={locks} names={names} />
+    </Card>
+  );
+}
+
+function LockList({ locks, names }: { locks: Lock[]; names: RelationNames }) {
   if (locks.length === 0) return <Empty icon={LockOpen} title="No session holds a lock" />;
   return (
     <List
@@ -167,9 +199,9 @@ function LockList({ locks }: { locks: Lock[] }) {
         { title: 'Mode', cell: ({ mode }) => mode },
         {
           title: 'Object',
-          cell: ({ type, relation_oid }) => (
+          cell: (lock) => (
             <>
-              {type} <code className="dim">{relation_oid}</code>
+              {lock.type} <code>{nameOf(lock, names) ?? lock.relation_oid}</code>
             </>
           ),
         },

@@ -6,6 +6,7 @@ import { formatTime } from '../../ui/format';
 import { Card, List, Page, Tag, type Tone } from '../../ui/layout';
 import { Empty, LoadMore, Loaded } from '../../ui/states';
 import { setParameters, useParameters } from '../../ui/url';
+import { describeAction } from './audit_actions';
 
 interface Entry {
   id: string;
@@ -114,10 +115,10 @@ export default function AuditLogScreen() {
                     cell: (entry) => <Tag tone={KINDS[entry.kind]?.tone}>{KINDS[entry.kind]?.label ?? entry.kind}</Tag>,
                   },
                   {
-                    title: 'Request',
+                    title: 'Action',
                     cell: ({ action, details }) => (
                       <>
-                        <code>{action}</code>
+                        <div title={action}>{describeAction(action)}</div>
                         <div className="dim small" title={`Request ${details.request_id}`}>
                           {describe(details)}
                         </div>

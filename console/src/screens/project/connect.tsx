@@ -5,13 +5,13 @@ import { Cpu, Database, Eye, EyeOff, UserRound } from 'lucide-react';
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { request } from '../../api/client';
-import { branchPath, useSqlAccess } from '../../api/queries';
+import { branchPath, useEndpoints, useSqlAccess } from '../../api/queries';
 import type { Address, SqlAccess } from '../../api/types';
 import { branchUrl, useProjectScope } from '../../shell/scope';
 import { CodeBlock, Tabs } from '../../ui/layout';
 import { Picker } from '../../ui/picker';
 import { ActionButton, Empty, Loaded } from '../../ui/states';
-import { CLIENTS, type Client, snippetsFor } from './connection_strings';
+import { CLIENTS, type Client, addressOf, snippetsFor } from './connection_strings';
 
 export function Connect() {
   const { branch } = useProjectScope();
@@ -28,18 +28,23 @@ export function Connect() {
           Create one under <Link href={branchUrl(branch, 'databases')}>Roles and databases</Link>.
         </Empty>
       );
-    return <Snippets key={branch.id} access={access} address={access.connection} />;
+    return <Snippets key={branch.id} access={access} primary={access.connection} />;
   }
   return <Loaded query={useSqlAccess(branch)}>{content}</Loaded>;
 }
 
-function Snippets({ access, address }: { access: SqlAccess; address: Address }) {
+function Snippets({ access, primary }: { access: SqlAccess; primary: Address }) {
   const { branch, canChange } = useProjectScope();
   const [client, setClient] = useState<Client>('psql');
   const [database, setDatabase] = useState(access.default_database);
   const [role, setRole] = useState(access.default_role ?? access.roles[0]!.name);
   const [pooled, setPooled] = useState(false);
   const [revealed, setRevealed] = useState<{ role: string; password: string }>();
+  const replicas = (useEndpoints(branch.project_id).data?.endpoints ?? []).filter(
+    (each) => each.branch_id === branch.id && each.type === 'read_only',
+  );
+  const [chosenId, setChosenId] = useState('');
+  const address = addressOf(replicas.find(({ id }) => id === chosenId)?.id ?? primary.endpoint_id, primary);
   const password = revealed?.role === role ? revealed.password : undefined;
   const canReveal = canChange(branch) && access.roles.some((each) => each.name === role && each.has_stored_password);
   const options = (items: { name: string }[]) => items.map(({ name }) => ({ value: name, label: name }));
@@ -64,6 +69,18 @@ function Snippets({ access, address }: { access: SqlAccess; address: Address }) 
           onChange={setDatabase}
         />
         <Picker label="Role" icon={UserRound} value={role} options={options(access.roles)} onChange={setRole} />
+        {replicas.length > 0 && (
+          <Picker
+            label="Endpoint"
+            icon={Cpu}
+            value={address.endpoint_id}
+            options={[
+              { value: primary.endpoint_id, label: 'Primary' },
+              ...replicas.map(({ id }) => ({ value: id, label: `Replica ${id}` })),
+            ]}
+            onChange={setChosenId}
+          />
+        )}
         <Checkbox
           size="xs"
           label="Connection pooling"

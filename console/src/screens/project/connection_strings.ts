@@ -18,6 +18,14 @@ const encode = (text: string) => encodeURIComponent(text).replaceAll("'", '%27')
 
 const CA_FILE = '${HELIUM_REPO_DIR:-.helium}/proxy/ca.crt';
 
+/** Returns the address of any endpoint of the cluster. Host names differ only in the endpoint's id. */
+export function addressOf(endpointId: string, known: Address): Address {
+  const [host, pooler_host] = [known.host, known.pooler_host].map((name) =>
+    name.replace(known.endpoint_id, endpointId),
+  );
+  return { ...known, endpoint_id: endpointId, host: host!, pooler_host: pooler_host! };
+}
+
 /** Returns blocks of text to copy: a command or code, or environment variables followed by code. */
 export function snippetsFor(client: Client, { address, database, role, password, pooled }: Login) {
   const user = `${encode(role)}:${encode(password)}`;

@@ -82,7 +82,8 @@ export function EndpointList({ endpoints }: { endpoints: Endpoint[] }) {
         },
       ]}
       actions={(endpoint) =>
-        branchOf(endpoint) && canChange(branchOf(endpoint)!) && <EndpointMenu endpoint={endpoint} />
+        branchOf(endpoint) &&
+        canChange(branchOf(endpoint)!) && <EndpointMenu endpoint={endpoint} branch={branchOf(endpoint)!} />
       }
     />
   );
@@ -122,12 +123,17 @@ function CreateDialog({ branch, hasPrimary }: { branch: Branch; hasPrimary: bool
   );
 }
 
-function EndpointMenu({ endpoint }: { endpoint: Endpoint }) {
+function EndpointMenu({ endpoint, branch }: { endpoint: Endpoint; branch: Branch }) {
   const path = endpointPath(endpoint);
   const isIdle = endpoint.current_state === 'idle';
   const endsSessions = 'Its sessions end, and their open transactions are rolled back.';
   const confirm = (verb: string, loss: string, action: () => unknown) =>
-    confirmLoss({ title: `${verb} ${endpoint.id}?`, loss, submit: verb, action });
+    confirmLoss({
+      title: `${verb} the ${endpoint.type === 'read_write' ? 'primary' : 'read replica'} of ${branch.name}?`,
+      loss,
+      submit: verb,
+      action,
+    });
   const edit = () =>
     openDialog(
       <FormDialog

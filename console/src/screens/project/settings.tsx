@@ -20,7 +20,7 @@ export default function SettingsScreen() {
     const seconds = Number(fields('retention'));
     const action = () => save({ name: fields('name'), history_retention_seconds: seconds });
     if (seconds >= retention) return action();
-    return confirmLoss({
+    void confirmLoss({
       title: 'Shorten the restore window?',
       loss:
         `History that is older than ${formatDuration(seconds * 1000)} will be deleted on all branches. ` +

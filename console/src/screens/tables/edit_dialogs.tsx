@@ -79,7 +79,10 @@ function commit(target: Target, statements: string[]) {
             'Somebody may have deleted that row.',
         );
     }
-    await connection.query('COMMIT');
+    await connection.query('COMMIT').catch((error: Error) => {
+      if (!connection.closeReason) throw error;
+      throw new Error('The connection was lost during the commit. Reload the rows to see whether it succeeded.');
+    });
   }).catch((error) => {
     if (!(error instanceof PostgresError) || error.notice.severity !== 'ERROR') throw error;
     throw new Error(`Nothing was saved: ${error.message}. ${error.notice.detail ?? ''}`);
@@ -95,7 +98,7 @@ export function ReviewDialog({
   statements: string[];
   afterCommit(): Promise<void>;
 }) {
-  const { branch } = useProjectScope();
+  const branch = useProjectScope().branches.find(({ id }) => id === target.branchId);
   const deletions = statements.filter((statement) => statement.startsWith('DELETE')).length;
   async function submit() {
     await commit(target, statements);
@@ -105,7 +108,7 @@ export function ReviewDialog({
   return (
     <FormDialog wide title="Review the changes" submit="Run and commit" danger={deletions > 0} onSubmit={submit}>
       <p>
-        These statements run in one transaction on <b>{branch.name}</b>.
+        These statements run in one transaction on <b>{branch?.name}</b>.
         {deletions > 0 && ` They delete ${plural(deletions, 'row')}, and the rows that foreign keys delete with them.`}
       </p>
       <CodeBlock text={statements.map((statement) => `${statement};`).join('\n')} />

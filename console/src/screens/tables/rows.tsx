@@ -2,13 +2,24 @@
 
 import { Button } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
-import { ChevronLeft, ChevronRight, Pencil, Plus, RefreshCw, Rows3, SquareTerminal, Trash2 } from 'lucide-react';
+import {
+  ChevronLeft,
+  ChevronRight,
+  Pencil,
+  Plus,
+  RefreshCw,
+  Rows3,
+  SquareTerminal,
+  Trash2,
+  Undo2,
+  X,
+} from 'lucide-react';
 import { useMemo, useState } from 'react';
 import { Link } from 'wouter';
 import type { Table } from '../../postgres/catalog';
 import { type Target, withSession } from '../../postgres/sessions';
 import { branchUrl, useProjectScope } from '../../shell/scope';
-import { openDialog } from '../../ui/dialogs';
+import { confirmLoss, openDialog } from '../../ui/dialogs';
 import { formatCount, plural } from '../../ui/format';
 import { Grid, type GridRow } from '../../ui/grid';
 import { IconButton } from '../../ui/layout';
@@ -17,9 +28,11 @@ import { setParameters, useParameters } from '../../ui/url';
 import { ReviewDialog, RowDialog } from './edit_dialogs';
 import { Filters } from './filters';
 import { usePendingEdits } from './pending_edits';
-import { type Edit, editStatements, parseFilters, selectSql } from './table_sql';
+import { type Edit, cellValue, editStatements, parseFilters, selectSql } from './table_sql';
 
 const PAGE_ROWS = 200;
+// A view can call a function that writes, and a link is enough to open a view.
+const READ_ONLY = { transaction_read_only: 'on' };
 
 export function TableRows({
   target,
@@ -45,7 +58,9 @@ export function TableRows({
     queryKey: ['sql', target, sql, page],
     // The additional row shows whether there is a next page.
     queryFn: () =>
-      withSession(target, (connection) => connection.query(`${sql} LIMIT ${PAGE_ROWS + 1} OFFSET ${offset}`)),
+      withSession(target, (connection) =>
+        connection.query(`${sql} LIMIT ${PAGE_ROWS + 1} OFFSET ${offset}`, READ_ONLY),
+      ),
     placeholderData: keepPreviousData,
   });
 
@@ -86,15 +101,41 @@ export function TableRows({
   const goToPage = (next: number) => setParameters({ page: next > 0 ? String(next + 1) : '' });
 
   async function afterCommit() {
-    await query.refetch();
     clearEdits();
+    await query.refetch();
   }
+
+  const discard = () =>
+    confirmLoss({
+      title: 'Discard the changes?',
+      loss: `${plural(statements.length, 'unsaved change')} to ${table.name} will be lost. The table stays as it is.`,
+      submit: 'Discard',
+      action: clearEdits,
+    });
 
   return (
     <>
       <div className="toolbar">
         <Filters table={table} filters={filters} />
+        {sort && (
+          <span className="filter">
+            <code className="truncate">
+              Sorted by {sort.column}
+              {sort.descending && ', descending'}
+            </code>
+            <IconButton
+              icon={X}
+              label="Remove the sorting"
+              onClick={() => setParameters({ sort: '', order: '', page: '' })}
+            />
+          </span>
+        )}
         <div className="grow" />
+        {selected.some((row) => edits.has(row.id)) && (
+          <Button leftSection={<Undo2 />} onClick={() => selected.forEach((row) => setEdit(row.id, undefined))}>
+            Undo
+          </Button>
+        )}
         {selected.length === 1 && (
           <Button leftSection={<Pencil />} onClick={() => openRow(selected[0]!)}>
             Edit
@@ -150,7 +191,9 @@ export function TableRows({
                   setParameters({ sort: next?.column, order: next?.descending ? 'desc' : '', page: '' })
                 }
                 onSelect={canEdit ? setSelectedIds : undefined}
-                onEdit={(row, column, value) => editRow(row, row.values.with(column, value))}
+                onEdit={(row, column, value) =>
+                  editRow(row, row.values.with(column, cellValue(table.columns[column]!, value)))
+                }
               />
             )
           }
@@ -161,7 +204,7 @@ export function TableRows({
           <span className="grow strong" role="status">
             {plural(statements.length, 'unsaved change')}
           </span>
-          <Button onClick={clearEdits}>Discard</Button>
+          <Button onClick={discard}>Discard</Button>
           <Button
             variant="filled"
             onClick={() =>

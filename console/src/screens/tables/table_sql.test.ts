@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Table } from '../../postgres/catalog';
-import { editStatements, parseFilters, selectSql } from './table_sql';
+import type { Table, TableColumn } from '../../postgres/catalog';
+import { cellValue, editStatements, parseFilters, selectSql } from './table_sql';
 
 const tableWith = (...keys: string[]) =>
   ({
@@ -29,6 +29,13 @@ test('edits name the old key and only the changed columns', () => {
 
 test('a row without a key is never changed', () => {
   assert.throws(() => editStatements(tableWith(), [{ original: ['a', '1', ''] }]));
+});
+
+test('an emptied cell is NULL, except in a column of strings', () => {
+  assert.deepEqual(
+    [true, false].map((isText) => cellValue({ isText } as TableColumn, '')),
+    ['', null],
+  );
 });
 
 test('a link cannot put SQL into a filter', () => {

@@ -1,6 +1,6 @@
 // Builds the statements that browse and edit a table.
 
-import type { Table } from '../../postgres/catalog';
+import type { Table, TableColumn } from '../../postgres/catalog';
 import type { Row, Value } from '../../postgres/protocol';
 import { quoteName, quoteTable, quoteValue } from '../../postgres/quote';
 
@@ -19,6 +19,9 @@ export interface Edit {
 }
 
 export const needsValue = (operator: Filter['operator']) => !operator.startsWith('is ');
+
+/** Returns the value for the text of an edited cell. An emptied cell is NULL, unless the column holds strings. */
+export const cellValue = (column: TableColumn, text: string) => (text === '' && !column.isText ? null : text);
 
 /** Reads the filters from a URL, which anybody may have written. It drops all that are not valid for the table. */
 export function parseFilters(json: string | undefined, table: Table): Filter[] {
