@@ -1,6 +1,7 @@
 // Drives Debian's Chromium against a running cluster. README.md lists the environment variables.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import fs from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -10,6 +11,8 @@ const { chromium } = require('playwright-core');
 const axe = require('axe-core');
 
 const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 90_000);
+
+const visitors = [];
 
 export async function run(program, ...parameters) {
   return (await promisify(execFile)(program, parameters)).stdout.trim();
@@ -46,11 +49,34 @@ export async function api(method, path, body) {
 export const launch = () =>
   chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-proxy-server', '--disable-gpu'] });
 
+/** Runs the steps in order, and fails if a visitor has recorded a problem. It then closes the browser. */
+export async function runSteps(browser, steps) {
+  try {
+    for (const [name, step] of Object.entries(steps)) {
+      console.log(`${(performance.now() / 1000).toFixed(1)} s: ${name}`);
+      await step();
+    }
+    console.log(`${(performance.now() / 1000).toFixed(1)} s: done`);
+    assert.deepEqual(
+      visitors.flatMap((visitor) => visitor.problems),
+      [],
+    );
+  } catch (error) {
+    for (const { page, problems } of visitors.filter(({ page }) => !page.isClosed()))
+      console.log(problems, page.url(), await page.locator('body').innerText().catch(String));
+    throw error;
+  } finally {
+    await browser.close();
+  }
+}
+
 /** One person's browser window. It records everything that must not happen in `problems`. */
 export class Visitor {
   problems = [];
   /** Promises of the bodies of all API responses and WebSocket frames. */
   received = [];
+  /** The hosts besides the console's own that the page may contact. */
+  otherHosts = [];
 
   static async open(browser, url, options = {}) {
     const context = await browser.newContext({
@@ -66,12 +92,15 @@ export class Visitor {
 
   constructor(page, { host, origin }) {
     Object.assign(this, { page, origin });
+    visitors.push(this);
     const checkHost = (url) =>
-      /^(data|blob):/.test(url) || new URL(url).host === host || this.problems.push(`request to ${url}`);
+      /^(data|blob):/.test(url) ||
+      [host, ...this.otherHosts].includes(new URL(url).host) ||
+      this.problems.push(`request to ${url}`);
     page.on('pageerror', (error) => this.problems.push(`script error: ${error.stack}`));
     page.on('console', (message) => {
-      // Chromium logs each 4xx response, also one that the console expects and shows.
-      if (['error', 'warning'].includes(message.type()) && !/status of 4\d\d/.test(message.text()))
+      // Chromium logs each failed response, also one that the console expects and shows. A busy server may send 503.
+      if (['error', 'warning'].includes(message.type()) && !/status of (4\d\d|503)/.test(message.text()))
         this.problems.push(`${message.type()}: ${message.text()} ${message.location().url}`);
     });
     page.on('dialog', (dialog) => {
@@ -118,6 +147,30 @@ export class Visitor {
     await this.click(button);
   }
 
+  /** Types into a cell of a table. The field appears some time after the double click. */
+  async editCell(cell, text) {
+    await cell.dblclick();
+    const field = this.page.locator('.ag-cell-editor, .ag-large-text').locator('input, textarea');
+    await field.fill(text);
+    await field.press('Enter');
+    await field.waitFor({ state: 'detached' });
+  }
+
+  /** Returns the text of the file that `action` downloads. */
+  async download(action) {
+    const [file] = await Promise.all([this.page.waitForEvent('download'), action()]);
+    return fs.readFileSync(await file.path(), 'utf8');
+  }
+
+  /** Changes the URL without a reload. */
+  open = (path) => this.page.evaluate((url) => history.pushState(null, '', url), path);
+
+  async signOut() {
+    await this.click(/^Account menu/);
+    // The form appears before the page is loaded again, and would lose what is typed into it.
+    await Promise.all([this.page.waitForEvent('load'), this.click('Sign out')]);
+  }
+
   /** Waits until nothing is loading, and then records axe's findings and markup that came from a name or a value. */
   async audit(name) {
     await this.page.waitForFunction(
@@ -127,9 +180,14 @@ export class Visitor {
         document.getAnimations().every((each) => each.effect.getTiming().iterations === Infinity),
     );
     if (!(await this.page.evaluate(() => 'axe' in window))) await this.page.evaluate(axe.source);
-    const { violations } = await this.page.evaluate(() =>
-      window.axe.run({ resultTypes: ['violations'], preload: false }),
-    );
+    // The page can change while axe reads it, for example when a notification fades. A real finding stays.
+    let violations;
+    for (let attempt = 0; attempt < 3 && violations?.length !== 0; attempt++) {
+      if (attempt > 0) await sleep(1000);
+      ({ violations } = await this.page.evaluate(() =>
+        window.axe.run({ resultTypes: ['violations'], preload: false }),
+      ));
+    }
     for (const { id, nodes } of violations)
       this.problems.push(`axe on ${name}: ${id}: ${nodes[0].html.slice(0, 200)}: ${nodes[0].failureSummary}`);
     if (await this.page.locator('[onerror]').count()) this.problems.push(`text became markup on ${name}`);

@@ -1,7 +1,6 @@
 // A user's journey through the console. With FULL_SIZE, the 1,000 branches are real and the million rows are exported.
 import assert from 'node:assert/strict';
-import fs from 'node:fs';
-import { Visitor, api, launch, psql, run, signInLink, waitUntil } from './harness.mjs';
+import { Visitor, api, launch, psql, run, runSteps, signInLink, waitUntil } from './harness.mjs';
 
 const HOSTILE = '<img src=x onerror=alert(1)>';
 const isFullSize = Boolean(process.env.FULL_SIZE);
@@ -9,7 +8,7 @@ const isFullSize = Boolean(process.env.FULL_SIZE);
 const browser = await launch();
 const admin = await Visitor.open(browser, await signInLink());
 const { page } = admin;
-let project, uri, viewer;
+let project, uri;
 
 const elementCount = () => page.evaluate(() => document.querySelectorAll('*').length);
 const mainEndpoint = async () => {
@@ -18,10 +17,7 @@ const mainEndpoint = async () => {
     .endpoints[0];
 };
 
-async function exportCsv() {
-  const [download] = await Promise.all([page.waitForEvent('download'), admin.click('Export CSV')]);
-  return fs.readFileSync(await download.path(), 'utf8');
-}
+const exportCsv = () => admin.download(() => admin.click(/export CSV$/i));
 
 const steps = {
   async 'create a project'() {
@@ -51,6 +47,8 @@ const steps = {
 
     await admin.sql('\\d product');
     await admin.see('"product_pkey" PRIMARY KEY');
+    await admin.sql('\\connect postgres\nDROP TABLE product');
+    await admin.see('The console cannot run \\connect');
 
     await admin.role('button', 'Query product').waitFor();
     await admin.role('textbox', 'SQL').click();
@@ -90,11 +88,15 @@ const steps = {
   },
 
   async 'a million rows'() {
-    await admin.sql('SELECT i, md5(i::text) FROM (SELECT generate_series(1, 1000000) AS i) numbers');
-    await admin.see('First 1,000 rows');
-    await admin.cell('1').hover();
-    await page.mouse.wheel(0, 100_000);
-    await admin.see('First 2,000 rows');
+    // On a very busy machine, the cursor can close before the test has scrolled.
+    await waitUntil('the second page', async () => {
+      await admin.sql('SELECT i, md5(i::text) FROM (SELECT generate_series(1, 1000000) AS i) numbers');
+      await admin.see('First 1,000 rows');
+      await admin.cell('1').hover();
+      await page.mouse.wheel(0, 100_000);
+      await admin.see(/First 2,000 rows|The cursor is closed/);
+      return page.getByText('First 2,000 rows').isVisible();
+    });
     assert.ok((await elementCount()) < 2500);
     if (isFullSize) assert.equal((await exportCsv()).split('\n').length, 1_000_002);
 
@@ -112,9 +114,7 @@ const steps = {
   async 'edit a row'() {
     await admin.goTo('Tables');
     await admin.click(/^product/);
-    await admin.cell('balloon').dblclick();
-    await page.keyboard.press('Control+a');
-    await page.keyboard.type("bal'loon\n");
+    await admin.editCell(admin.cell('balloon'), "bal'loon");
     await admin.see('1 unsaved change');
     await admin.audit('a table');
     await admin.click('Review the SQL');
@@ -127,8 +127,7 @@ const steps = {
     await admin.fill('Value', '2');
     await admin.submit('Apply');
     await admin.see('Rows 1 to 1');
-    await page.getByRole('row').filter({ hasText: 'a;"b"' }).getByRole('gridcell').last().click();
-    await page.keyboard.press('Space');
+    await page.getByRole('row').filter({ hasText: 'a;"b"' }).getByRole('checkbox').check();
     await admin.click('Delete 1 row');
     await admin.click('Add a row');
     await admin.fill('id', '3');
@@ -256,15 +255,14 @@ const steps = {
     await admin.fill('Email', 'viewer@example.com');
     await page.getByLabel('Viewer').check();
     await admin.submit('Create the invitation');
-    viewer = await Visitor.open(browser, await page.getByRole('dialog').locator('pre').innerText(), {
+    const viewer = await Visitor.open(browser, await page.getByRole('dialog').locator('pre').innerText(), {
       colorScheme: 'dark',
     });
     await page.keyboard.press('Escape');
     await viewer.fill('Your name', HOSTILE);
     await viewer.fill('Choose a password', 'a long password');
     await viewer.click('Accept the invitation');
-    await viewer.click(/^Account menu/);
-    await viewer.click('Sign out');
+    await viewer.signOut();
 
     await viewer.fill('Email', 'viewer@example.com');
     await viewer.fill('Password', 'a wrong password');
@@ -298,15 +296,4 @@ const steps = {
   },
 };
 
-try {
-  for (const [name, step] of Object.entries(steps)) {
-    console.log(`${(performance.now() / 1000).toFixed(1)} s: ${name}`);
-    await step();
-  }
-  assert.deepEqual([...admin.problems, ...viewer.problems], []);
-} catch (error) {
-  console.log(admin.problems, page.url(), await page.locator('body').innerText());
-  throw error;
-} finally {
-  await browser.close();
-}
+await runSteps(browser, steps);

@@ -15,7 +15,7 @@ await user.see('The projects of');
 
 const QUERY = `-- The best-selling products of the last 30 days
 SELECT p.name AS product, c.name AS category, count(*) AS orders,
-       sum(o.quantity * p.price) AS revenue, max(o.ordered_at) AS last_order
+       sum(o.quantity * p.price) AS revenue, min(o.ordered_at) AS first_order
 FROM purchase o
 JOIN product p ON p.id = o.product_id
 JOIN category c ON c.id = p.category_id
@@ -23,9 +23,8 @@ WHERE o.ordered_at > now() - interval '30 days'
 GROUP BY p.name, c.name
 ORDER BY revenue DESC;`;
 
-/** Changes the URL without a reload. */
 async function open(path, text) {
-  await page.evaluate((url) => history.pushState(null, '', url), path);
+  await user.open(path);
   if (text) await user.see(text);
 }
 const inShop = (path, text) => open(`/projects/${shop.id}${path}`, text);
@@ -50,6 +49,11 @@ const SCENES = {
     inShop('/sql')
       .then(() => user.sql(QUERY, 'Analyze'))
       .then(() => user.see('Planning')),
+  async export() {
+    await inShop('/sql');
+    await user.sql("SELECT '=1+1' AS note");
+    await user.click('Export CSV');
+  },
   async editor_error() {
     await inShop('/sql');
     await user.click('History');
@@ -65,12 +69,9 @@ const SCENES = {
   },
   async table() {
     await inShop('/tables?table=public.product');
-    await user
-      .role('gridcell', /, large$/)
-      .first()
-      .dblclick();
-    await page.keyboard.type('Red balloons, extra large\n');
+    await user.editCell(user.cell(/, large$/), 'Red balloons, extra large');
   },
+  review: () => inShop('/tables?table=public.product').then(() => user.click('Review the SQL')),
   row: () => inShop('/tables?table=public.product').then(() => user.click('Add a row')),
   structure: () => inShop('/tables?table=public.product&view=structure', 'product_pkey'),
   async branches() {
@@ -89,8 +90,10 @@ const SCENES = {
   charts: () => inShop('/monitoring', 'Transactions per second'),
   slow_queries: () => inShop('/monitoring?view=queries', 'Share of the time'),
   async sessions() {
-    for (const id of [1, 2]) void psql(uri, `UPDATE category SET name = name WHERE id = 1; SELECT ${id}, pg_sleep(12)`);
+    for (const id of [1, 2])
+      void psql(uri, `UPDATE category SET name = name WHERE id = 1; SELECT ${id}, pg_sleep(20)`).catch(() => {});
     await inShop('/monitoring?view=sessions', 'Blocked by');
+    await user.click('Show the table names');
   },
   logs: () => inShop('/monitoring?view=logs', 'database system'),
   endpoints: () => inShop('/endpoints', 'What keeps it awake'),

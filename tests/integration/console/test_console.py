@@ -9,10 +9,13 @@ from harness.cluster import BIN, ROOT
 from harness.control_plane import ControlPlaneCluster
 
 
+def node_modules(directory):
+    return subprocess.check_output([ROOT / "scripts" / "npm_packages", directory], text=True).strip()
+
+
 def run_script(cluster, name, *arguments, **variables):
-    modules = subprocess.check_output([ROOT / "scripts" / "npm_packages", "tests/browser"], text=True).strip()
     environment = os.environ | variables | {
-        "NODE_MODULES": modules,
+        "NODE_MODULES": node_modules("tests/browser"),
         "PATH": f"{BIN}:{os.environ['PATH']}",
         "HELIUM_REPO_DIR": str(cluster.repo),
         "HELIUM_API_URL": f"http://127.0.0.1:{cluster.api_port}/api/v2",
@@ -23,6 +26,17 @@ def run_script(cluster, name, *arguments, **variables):
 
 def test_a_journey_through_the_console(make_cluster_of, size):
     run_script(make_cluster_of(ControlPlaneCluster), "journey.mjs", FULL_SIZE=size("", "1"))
+
+
+@pytest.mark.long
+def test_the_editors_lose_and_damage_nothing(make_cluster_of):
+    run_script(make_cluster_of(ControlPlaneCluster), "editing.mjs")
+
+
+@pytest.mark.long
+def test_dialogs_and_single_sign_on_in_the_browser(make_cluster_of):
+    run_script(make_cluster_of(ControlPlaneCluster), "dialogs.mjs", node_modules("tests/identity_provider"),
+               node_modules("tests/guide_clients"))
 
 
 @pytest.mark.long
