@@ -60,7 +60,7 @@ TEST(EndpointSpec, AMissingFieldIsNamed) {
 
 TEST(EndpointSpec, ABadValueIsNamed) {
   const std::vector<std::pair<const char*, json>> spoils = {
-      {"pg_port", 0},
+      {"pg_port", -1},
       {"pg_port", 70000},
       {"pg_port", "55432"},
       {"pg_version", 13},
@@ -77,6 +77,14 @@ TEST(EndpointSpec, ABadValueIsNamed) {
     spoiled[field] = value;
     EXPECT_FALSE(parse_endpoint_spec(spoiled.dump())) << field << " = " << value.dump();
   }
+}
+
+TEST(EndpointSpec, PortZeroMeansThatThereIsOnlyAUnixSocket) {
+  json portless = good();
+  portless["pg_port"] = 0;
+  const Result<EndpointSpec> spec = parse_endpoint_spec(portless.dump());
+  ASSERT_TRUE(spec);
+  EXPECT_EQ(spec->pg_address.host, "");
 }
 
 TEST(EndpointSpec, TheSameSafekeeperTwiceIsRefused) {
