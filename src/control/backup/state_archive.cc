@@ -95,8 +95,10 @@ Result<state::Revision> StateWriter::upload(ObjectStore& store, const ClusterKey
   HELIUM_ASSIGN(const state::Revision revision, records.revision());
   if (is_in_store && revision == newest_->revision) return revision;
 
+  // A reader looks for a diff's full object in the diff's own incarnation.
   const bool may_use_diff =
-      is_in_store && revision > newest_->revision && now - full_->time < kFullUploadIntervalMs &&
+      is_in_store && incarnation <= full_->name.incarnation && revision > newest_->revision &&
+      now - full_->time < kFullUploadIntervalMs &&
       (newest_->name.is_full || newest_->text_size <= std::max(kSmallDiffSize, full_->text_size / kDiffFractionOfFull));
   HELIUM_ASSIGN(const state::RecordChanges changes, records.changes_since(may_use_diff ? full_->revision : 0));
   const StateObjectName last = names.empty() ? StateObjectName() : names.back();

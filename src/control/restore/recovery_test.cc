@@ -4,6 +4,8 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
+
 #include "control/core/branch_rules.h"
 #include "control/restore/restored_config.h"
 #include "control/state/history_timelines.h"
