@@ -1629,6 +1629,11 @@ paths:
                   plan: {type: string}
                   projects_limit: {type: integer}
                   branches_limit: {type: integer}
+                  last_name: {type: string, description: Always empty.}
+                  image: {type: string, description: Always empty.}
+                  auth_accounts: {type: array, items: {type: object}, description: Always empty.}
+                  active_seconds_limit: {type: integer, description: Always 0.}
+                  max_autoscaling_limit: {type: integer, description: Always 0.}
         default: {$ref: '#/components/responses/Error'}
     patch:
       tags: [Sign-in]
@@ -3116,7 +3121,11 @@ components:
       properties:
         id: {type: string, description: The id.}
         name: {type: string, description: The name.}
+        handle: {type: string, description: '`helium` for the default organization, and otherwise the id.'}
         plan: {type: string, description: Always `self_hosted`.}
+        managed_by: {type: string, description: Always `console`.}
+        created_at: {type: string, format: date-time, description: When it was created.}
+        updated_at: {type: string, format: date-time, description: The same as `created_at`.}
     Error:
       type: object
       properties:

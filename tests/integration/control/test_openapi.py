@@ -12,7 +12,8 @@ import yaml
 
 from harness import openapi
 
-# The routes under other tags concern users and their accounts. The tests of those features send their requests.
+# The routes under other tags concern users and their accounts. The tests of those features send their requests,
+# and harness/console.py checks the responses in the same way.
 TAGS = {"Projects", "Branches", "Endpoints", "Roles", "Databases", "Snapshots", "Operations", "Logs", "Usage", "API keys", "JWKS"}
 
 
@@ -59,6 +60,8 @@ def test_every_route_responds_as_described(api):
     request("PUT", f"{main}/backup_schedule", {"schedule": [{"frequency": "yearly", "retention_seconds": 3600}]})
     request("POST", f"{main}/logs/query", {})
     jwks = request("POST", f"{project}/jwks", {"jwks_url": "https://example.org/keys", "provider_name": "p"})["jwks"]["id"]
+    for method in ("POST", "PATCH"):
+        request(method, f"{main}/data-api/e", {"settings": {"db_max_rows": 10, "db_anon_role": "anonymous", "server_cors_allowed_origins": "*"}})
     snapshot = f"{project}/snapshots/{request('POST', f'{main}/snapshot')['snapshot']['id']}"
     request("PATCH", snapshot, {"snapshot": {"expires_at": in_hours(1)}})
     child_id = request("POST", f"{project}/branches", {"annotation_value": {"a": "b"}})["branch"]["id"]
@@ -80,7 +83,7 @@ def test_every_route_responds_as_described(api):
     for keys in ("/api_keys", f"/organizations/{organization}/api_keys"):
         key = request("POST", keys, {"key_name": "k", "project_id": ids["project_id"], "expires_at": in_hours(1)})
         request("DELETE", f"{keys}/{key['id']}")
-    for path in (f"{project}/jwks/{jwks}", f"{main}/databases/e", f"{main}/roles/r"):
+    for path in (f"{project}/jwks/{jwks}", f"{main}/data-api/e", f"{main}/databases/e", f"{main}/roles/r"):
         request("DELETE", path)
     request("PATCH", endpoint, {"endpoint": {"name": "n"}})
     for action in ("start", "restart", "suspend"):

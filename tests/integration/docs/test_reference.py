@@ -5,8 +5,7 @@ import json
 import re
 import runpy
 
-import jsonschema
-
+from harness import openapi
 from harness.cluster import BIN, ROOT
 
 DOCS = ROOT / "docs"
@@ -66,7 +65,8 @@ def property_names(node):
 
 
 def test_the_server_knows_every_field_of_the_openapi_file():
-    source = source_text("src/control/api")
+    # The agent builds the fields of sessions and slow queries in SQL, and the API passes them on.
+    source = source_text("src/control/api") + (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
 
 
@@ -76,9 +76,7 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     def request(method, template, body=None):
         status, response = api.send(method, template.format(**ids), body)
         assert status < 300, response
-        content = description["paths"][template][method.lower()]["responses"][str(status)]["content"]
-        schema = content["application/json"]["schema"] | {"components": description["components"]}
-        jsonschema.Draft4Validator(schema).validate(response)
+        openapi.validate(method, template, status, response, closed=True)
         return response
 
     ids = {"org_id": "org-helium-local-00000000", "role_name": "neondb_owner", "database_name": "neondb", "field_name": "source"}
@@ -87,6 +85,7 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     ids |= {"project_id": created["project"]["id"], "branch_id": created["branch"]["id"],
             "endpoint_id": created["endpoints"][0]["id"], "operation_id": created["operations"][0]["id"]}
     api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
+    request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):
         needs_console = operation.get("x-key") in ("none", "session")  # control/test_people.py covers these
         if method == "GET" and not needs_console and not any(each.get("required") for each in operation.get("parameters", ())):

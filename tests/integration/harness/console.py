@@ -32,7 +32,7 @@ class Console(Api):
     def send(self, method, path, body=None, headers=None):
         response, text = self.fetch(method, "/api/v2" + path, None if body is None else json.dumps(body), headers)
         content = json.loads(text or "null")
-        openapi.validate(method, path, response.status, content)
+        openapi.validate(method, path, response.status, content, closed=True)
         return response.status, content
 
     def sign_in(self, path="/console/sign_in", **body):
@@ -49,8 +49,9 @@ class Console(Api):
     def ticket(self, branch_path, **options):
         return self("POST", branch_path + "/sql_tickets", {"role_name": "neondb_owner", "database_name": "neondb"} | options)
 
-    def open_sql(self, ticket):
-        return Client(self.cluster.proxy_port).websocket().send_cleartext_login(f"ticket={ticket['ticket']}", user="ticket").ready()
+    def open_sql(self, ticket, **parameters):
+        client = Client(self.cluster.proxy_port).websocket()
+        return client.send_cleartext_login(f"ticket={ticket['ticket']}", user="ticket", **parameters).ready()
 
     def sql(self, branch_path, query, **options):
         """Runs SQL whose last statement returns one row, in a session of its own. Returns the row's first value."""

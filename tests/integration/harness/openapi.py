@@ -36,6 +36,12 @@ def route_of(method, path):
     return min(templates, key=lambda each: each.count("{"), default=None)
 
 
+def is_for_console(method, path):
+    """Returns True for the routes of the console and its users. Neon's description lacks most of them."""
+    template = route_of(method, path)
+    return bool(template and {"Console", "People", "Sign-in"} & set(description()["paths"][template][method.lower()]["tags"]))
+
+
 @functools.cache
 def validator(method, template, status, closed):
     components = description(closed)["components"]
