@@ -16,6 +16,7 @@ import psycopg
 import pytest
 
 from harness.cluster import HeliumError, parse_lsn, wait_until
+from harness.console import operator_console
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import cut_power, lose_machine, outcomes, restore_command, state_backup, wait_for_state_upload
@@ -254,6 +255,8 @@ def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_clus
     main.sql("INSERT INTO t VALUES (102)")
     assert main.value("SELECT count(*) FROM t") == 102
     cluster.helium("doctor")
+    sizes = operator_console(cluster)("GET", f"/projects/{cluster.tenant_id}/storage")["branches"]
+    assert [(each["name"], each["kind"]) for each in sizes] == [("main", "branch")]  # the old timeline is part of the branch
 
     # The machine is lost, but the disks of two safekeepers are not.
     wait_for_state_upload(cluster)

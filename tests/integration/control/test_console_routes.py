@@ -24,7 +24,7 @@ def test_the_files_are_served_with_a_strict_policy(api):
     response, script = browser.fetch("GET", path := re.search(r'src="(/assets/.*?\.js)"', page.decode())[1])
     assert "javascript" in response.getheader("Content-Type") and response.getheader("Content-Encoding") == "gzip"
     assert gzip.decompress(script) == (BIN.parent / "console" / path[1:]).read_bytes()
-    assert browser.fetch("GET", "/assets/%2E%2E/config.json")[0].status == 404
+    assert [browser.fetch("GET", f"/assets/{each}")[0].status for each in ("%2E%2E/config.json", "..%2Findex.html", "none.js")] == [400, 404, 404]
     assert browser.fetch("GET", "/", headers={"Host": "rebound.example.com"})[0].status in (404, 421)
 
 
@@ -71,21 +71,26 @@ def test_monitoring_shows_locks_and_queries_and_keeps_nothing_awake(api, console
     assert console("GET", branch.endpoint + "/slow_queries")["state"] == "disabled"
     console("POST", branch.endpoint + "/slow_queries/enable")
     with branch.connect() as holder:
-        holder.execute("BEGIN; LOCK t")
+        holder.execute("BEGIN; LOCK t; ALTER ROLE CURRENT_USER PASSWORD 'never shown'")
         waiter = console.open_sql(console.ticket(branch.path)).query("SELECT count(*) FROM t")
         (blocked,) = wait_until(lambda: [each for each in console("GET", branch.endpoint + "/sessions")["sessions"] if each["blocked_by"]], 180)
         assert (blocked["blocked_by"], blocked["query"]) == ([holder.info.backend_pid], "SELECT count(*) FROM t")
-        assert not console("GET", branch.endpoint + "/sessions")["locks"][0]["granted"]
+        sessions = console("GET", branch.endpoint + "/sessions")
+        assert not sessions["locks"][0]["granted"]
+        assert "BEGIN; LOCK t; ALTER ROLE CURRENT_USER PASSWORD [hidden]" in [each["query"] for each in sessions["sessions"]]
         wait_until(lambda: console("GET", branch.endpoint + "/metrics")["series"]["connections"][-1:] == [2], 180, interval=0.5)
-        holder.execute("COMMIT")
+        holder.execute("ROLLBACK")
     assert waiter.value() == "0"
     queries = console("GET", branch.endpoint + "/slow_queries")["queries"]
     assert "SELECT count(*) FROM t" in [each["query"] for each in queries] and {each["role"] for each in queries} == {"neondb_owner"}
+    assert "ALTER ROLE CURRENT_USER PASSWORD" in json.dumps(queries) and "never shown" not in json.dumps(queries)
 
     def poll_every_screen():
         for path in ("/metrics", "/sessions", "/slow_queries", ""):
             assert console.send("GET", branch.endpoint + path)[0] in (200, 503)
-        for path in (branch.path + "/history", branch.path + "/sql_access", branch.project + "/storage", "/cluster"):
+        for path in ("/history", "/sql_access", "/roles", "/databases", ""):
+            console("GET", branch.path + path)
+        for path in (branch.project + "/storage", "/cluster"):
             console("GET", path)
         return branch.state()
 
@@ -94,6 +99,7 @@ def test_monitoring_shows_locks_and_queries_and_keeps_nothing_awake(api, console
     assert poll_every_screen() == "idle" and console("GET", branch.endpoint + "/sessions")["state"] == "asleep"
     cluster = console("GET", "/cluster")
     assert all(each["is_up"] for each in cluster["daemons"]) and len(cluster["daemons"]) == 7 and cluster["operations"]
+    assert cluster["recovery_point"]["state_lag_seconds"] is not None
 
 
 def test_the_editor_role_opens_a_project_of_the_command_line(api, console):

@@ -1,5 +1,7 @@
 // Handlers for the charts, sessions and slow queries of an endpoint. They query PostgreSQL through the agent's own
 // session, which does not count as activity, and they never start an endpoint.
+#include <regex>
+
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
@@ -99,12 +101,24 @@ json endpoint_metrics(Call& call) {
   return view;
 }
 
+// Cuts each query before a password, as in ALTER ROLE or a connection string. PostgreSQL keeps these in the text.
+void hide_passwords_in_queries(json& rows) {
+  static const std::regex kPassword(R"(password(\s{1,200}((e|u&)?'|\$[a-z_]{0,63}\$)|=[^$]))", std::regex::icase);
+  for (json& row : rows) {
+    if (!row.contains("query") || !row["query"].is_string()) continue;
+    const std::string query = row["query"].get<std::string>();
+    if (std::smatch found; std::regex_search(query, found, kPassword))
+      row["query"] = found.prefix().str() + found.str().substr(0, std::string_view("password").size()) + " [hidden]";
+  }
+}
+
 // Returns the agent's lists for `topic`. `empty` has the same fields, for an endpoint that is not running.
 json statistics_response(Call& call, const std::string& topic, json empty) {
   const std::optional<json> found =
       or_throw(fetch_statistics(call.cluster, call.endpoint(call.path["endpoint"]), topic));
   empty["state"] = found ? "ok" : "asleep";
   if (found) empty.update(*found);
+  hide_passwords_in_queries(empty[topic]);
   return empty;
 }
 

@@ -1,6 +1,7 @@
 // Handlers for the write history and the size of branches. They send requests only to the pageserver.
 #include "control/api/views.h"
 #include "control/clients/pageserver_call.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -34,20 +35,30 @@ json project_storage(Call& call) {
   const state::TenantConfig& tenant = call.project();
   std::map<std::string, const state::TimelineConfig*> sorted;  // By cursor, which begins with the creation time.
   for (const state::TimelineConfig& each : tenant.timelines) {
-    if (!each.creation) sorted[fmt::format("{:015}-{}", each.branch.created_at, each.branch.id)] = &each;
+    if (each.creation || &state::current_timeline_of(tenant, each) != &each) continue;
+    sorted[fmt::format("{:015}-{}", each.branch.created_at, each.branch.id)] = &each;
   }
   json response{{"branches", json::array()}, {"pagination", json::object()}};
   bool is_reachable = true;
+  const auto fetch_size = [&](const state::TimelineConfig& timeline) -> json {
+    if (!is_reachable) return json::object();
+    const Result<json> fetched =
+        clients::call_pageserver(call.cluster.config, "GET", clients::timeline_path({tenant.id, timeline.id}) + "/size",
+                                 nullptr, std::chrono::seconds(5));
+    is_reachable = fetched || fetched.error().code != ErrorCode::kTimeout;
+    return fetched.value_or(json::object());
+  };
   auto it = sorted.upper_bound(call.query["cursor"].text());
   for (; it != sorted.end() && response["branches"].size() < limit; ++it) {
     const state::Branch& branch = it->second->branch;
-    json size = json::object();
-    if (is_reachable) {
-      const Result<json> fetched = clients::call_pageserver(
-          call.cluster.config, "GET", clients::timeline_path({tenant.id, it->second->id}) + "/size", nullptr,
-          std::chrono::seconds(5));
-      is_reachable = fetched || fetched.error().code != ErrorCode::kTimeout;
-      if (fetched) size = *fetched;
+    json size = fetch_size(*it->second);
+    // A recovered branch also occupies the timelines that it had before.
+    for (const state::TimelineConfig* earlier = state::predecessor_of(tenant, *it->second); earlier != nullptr;
+         earlier = state::predecessor_of(tenant, *earlier)) {
+      const json more = fetch_size(*earlier);
+      for (const char* name : {"physical_bytes", "history_bytes"}) {
+        if (size.contains(name)) size[name] = clients::number_field(size, name) + more.value(name, uint64_t{0});
+      }
     }
     json& view =
         response["branches"].emplace_back(json{{"branch_id", branch.id},
