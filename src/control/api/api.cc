@@ -222,13 +222,19 @@ http::Response serve_admin(control::Engine& engine, const http::Request& request
 
 http::Response serve_proxy(control::Engine& engine, const http::Request& request) {
   return serve_or_report_error("the proxy", [&](RequestLogFields& log_fields) -> http::Response {
-    const bool is_redeem = request.path == std::vector<std::string>{"redeem"};
-    if (request.method != "POST" || (request.path != std::vector<std::string>{"wake"} && !is_redeem))
-      reject_request(control::kObjectNotFound, "this socket accepts only POST /wake and POST /redeem");
+    const std::string action = request.method == "POST" && request.path.size() == 1 ? request.path[0] : "";
+    if (action != "wake" && action != "redeem" && action != "recheck")
+      reject_request(control::kObjectNotFound, "this socket accepts only POST /wake, POST /redeem and POST /recheck");
     const json body = parse_body(request.body);
-    if (is_redeem) return {200, control::json_text(redeem_sql_ticket({&body, ""}))};
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const Input input(&body, "");
+    if (action != "wake") {
+      log_fields.route = action;
+      Call call{engine, *cluster, anonymous_key(), {}, {nullptr, ""}, input};
+      if (action == "redeem") return {200, control::json_text(redeem_sql_ticket(call))};
+      recheck_sql_grant(call);
+      return {200, "{}"};
+    }
     const std::string id = input["id"].text();
     log_fields.route = "wake " + id;
     const control::RequestShares::Slot slot = admit_wake(*cluster, id);

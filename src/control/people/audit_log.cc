@@ -26,7 +26,7 @@ Status visit_entries(const state::Cluster& cluster, int64_t below, const std::fu
     HELIUM_ASSIGN(const auto documents, cluster.state().list(kAuditKind, "", kEntriesPerRead, below));
     if (documents.empty()) return {};
     for (const state::Document& each : documents) {
-      HELIUM_ASSIGN(AuditEntry entry, control::decode_document<AuditEntry>("audit entry", each.body));
+      HELIUM_ASSIGN(AuditEntry entry, decode_audit_entry(each.body));
       below = entry.id = each.number;
       if (!visit(std::move(entry))) return {};
     }
@@ -34,6 +34,12 @@ Status visit_entries(const state::Cluster& cluster, int64_t below, const std::fu
 }
 
 }  // namespace
+
+std::string encode_audit_entry(const AuditEntry& entry) { return control::json_text(entry); }
+
+Result<AuditEntry> decode_audit_entry(std::string_view text) {
+  return control::decode_document<AuditEntry>("audit entry", text);
+}
 
 AuditEntry command_entry(std::string action, std::map<std::string, std::string> details) {
   return {.kind = "change",
@@ -84,7 +90,7 @@ Status archive_audit_log(const state::Cluster& cluster,
   for (size_t first = 0; store && first < entries.size(); first += kEntriesPerObject) {
     const size_t end = std::min(first + kEntriesPerObject, entries.size());
     std::string lines;
-    for (size_t i = first; i < end; ++i) lines += control::json_text(entries[i]) + "\n";
+    for (size_t i = first; i < end; ++i) lines += encode_audit_entry(entries[i]) + "\n";
     // The name depends on the content, so an upload never replaces other entries, even from a restored control.db.
     const std::string name = fmt::format("audit/{}/{:013}-{}.jsonl", cluster.config.cluster_id, entries[first].time,
                                          digest_of(lines).substr(0, 16));

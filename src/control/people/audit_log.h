@@ -23,6 +23,10 @@ struct AuditEntry {
   std::map<std::string, std::string> details;  // Never contains a secret. Long values are cut when they are stored.
 };
 
+// Convert between an entry and its line in the object store, without the line end. Errors: kCorrupt.
+std::string encode_audit_entry(const AuditEntry& entry);
+Result<AuditEntry> decode_audit_entry(std::string_view text);
+
 // Returns the entry for a change that a `helium` command makes as the current user of the operating system.
 AuditEntry command_entry(std::string action, std::map<std::string, std::string> details);
 // Returns the entry as a new document, for a caller that commits it together with the change that it describes.

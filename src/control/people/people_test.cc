@@ -1,8 +1,12 @@
 // Goal: the rules of this library that need no cluster hold, including their limits in time.
 #include <gtest/gtest.h>
 
+#include "common/base/testing/source_dir.h"
+#include "common/io/durable_file.h"
 #include "control/people/attempt_limiter.h"
+#include "control/people/audit_log.h"
 #include "control/people/passwords.h"
+#include "control/people/sessions.h"
 #include "control/people/sql_tickets.h"
 #include "control/people/sso.h"
 
@@ -42,6 +46,24 @@ TEST(SqlTickets, ATicketWorksOnceAndExpires) {
   EXPECT_EQ(tickets.redeem(first, now + 29s).value().role, "ann");
   EXPECT_FALSE(tickets.redeem(first, now + 29s));
   EXPECT_FALSE(tickets.redeem(second, now + 30s));
+}
+
+TEST(AuditLog, TheGoldenFileIsReadAndWrittenUnchanged) {
+  const std::string line = read_text_file(source_path("tests/compat/audit_log_v1.jsonl")).value();
+  const AuditEntry entry = decode_audit_entry(line).value();
+  EXPECT_EQ(entry.time, 1790000000123);
+  EXPECT_EQ(entry.details.at("name"), "two\nlines");
+  EXPECT_EQ(encode_audit_entry(entry) + "\n", line);
+  EXPECT_EQ(decode_audit_entry(R"({"time": "now"})").error().code, ErrorCode::kCorrupt);
+}
+
+TEST(Sessions, TheConsoleUrlIsTheOriginThatABrowserSends) {
+  state::ClusterConfig config;
+  config.proxy.domain = "db.example.com";
+  config.proxy.listen.port = 5432;
+  EXPECT_EQ(console_url(config), "https://console.db.example.com:5432");
+  config.proxy.https_port = 443;
+  EXPECT_EQ(console_url(config), "https://console.db.example.com");
 }
 
 TEST(Oidc, EveryClaimOfAnIdTokenIsChecked) {

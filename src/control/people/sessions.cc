@@ -38,7 +38,11 @@ Result<SessionSecrets> start_session(const state::Cluster& cluster, const User& 
 }
 
 Result<Session> find_session(const state::Cluster& cluster, const SessionSecrets& secrets) {
-  HELIUM_ASSIGN(Session session, control::load_document<Session>(cluster, kSessionKind, session_id(secrets)));
+  return load_session(cluster, session_id(secrets));
+}
+
+Result<Session> load_session(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(Session session, control::load_document<Session>(cluster, kSessionKind, id));
   if (state::unix_millis() >= session.expires_at)
     return fail(control::kUnauthenticated, "the session has ended", "Sign in again.");
   return session;
@@ -79,7 +83,9 @@ Result<User> redeem_sign_in_link(const state::Cluster& cluster, const std::strin
 std::string console_url(const state::ClusterConfig& config) {
   const state::ProxyConfig& proxy = config.proxy;
   if (proxy.domain.ends_with("localhost")) return fmt::format("http://localhost:{}", proxy.listen.port);
-  return fmt::format("https://console.{}:{}", proxy.domain, proxy.listen.port);
+  // Browsers omit port 443 from the origin, and the redirect URI of single sign-on must equal that exactly.
+  const uint16_t port = proxy.https_port != 0 ? proxy.https_port : proxy.listen.port;
+  return fmt::format("https://console.{}{}", proxy.domain, port == 443 ? "" : fmt::format(":{}", port));
 }
 
 }  // namespace helium::people

@@ -28,6 +28,7 @@ Result<SessionSecrets> start_session(const state::Cluster& cluster, const User& 
                                      Session& session);
 // Errors: kUnauthenticated if the session is unknown or has expired.
 Result<Session> find_session(const state::Cluster& cluster, const SessionSecrets& secrets);
+Result<Session> load_session(const state::Cluster& cluster, const std::string& id);  // Errors: the same.
 Status end_session(const state::Cluster& cluster, const std::string& id);
 // Returns the documents that remove the user's sign-in links, and all the user's sessions but the one with id `except`.
 Result<std::vector<state::Document>> session_removals(const state::Cluster& cluster, const std::string& user,

@@ -18,6 +18,7 @@ struct SqlLogin {
   std::string id;              // The id of an endpoint, or of a branch if `lsn` or `timestamp` is set.
   std::string lsn, timestamp;  // At most one is set.
   std::string role, database, password;
+  std::string grant;  // Says who got the ticket and for what, so that the session can be checked while it is open.
 };
 
 class SqlTickets {

@@ -73,14 +73,17 @@ Result<User> admit_sso_user(const state::Cluster& cluster, const nlohmann::json&
   User user = known != users.end() ? *known : new_user("", "");
   user.issuer = issuer;
   user.subject = subject;
-  user.email = normalize_email(text_claim(claims, "email")).value_or("");
+  // Some providers send the flag as a string, and some never send it. An address that is known to be unverified is not
+  // stored, because its owner could be mistaken for the person who really has it.
+  const nlohmann::json verified = claims.value("email_verified", nlohmann::json());
+  const bool is_verified = verified == true || verified == "true";
+  user.email = is_verified || verified.is_null() ? normalize_email(text_claim(claims, "email")).value_or("") : "";
   user.name = (text_claim(claims, "name").empty() ? subject : text_claim(claims, "name")).substr(0, 200);
   user.sso_roles = roles_of_groups(settings, claims);
   std::vector<state::Document> changes;
   HELIUM_ASSIGN(const std::vector<Invitation> invitations, list_invitations(cluster));
   for (const Invitation& invitation : invitations) {
-    if (invitation.email == user.email && claims.value("email_verified", nlohmann::json()) == true)
-      changes.push_back(apply_invitation(invitation, user));
+    if (invitation.email == user.email && is_verified) changes.push_back(apply_invitation(invitation, user));
   }
   const bool has_role = user.is_operator || !user.roles.empty() || !user.sso_roles.empty();
   // A known user without a role is stored too, so that the user's keys and sessions lose the old roles.

@@ -178,6 +178,8 @@ class Authentication {
                        "could not redeem the ticket: " + granted.error().message);
     }
     HELIUM_CO_ASSIGN(client_.greeting, greeting_for_ticket(client_.greeting, *granted));
+    client_.grant = (*granted)["grant"];
+    target_.is_pooled = false;  // Only a session with its own backend has its grant checked.
     co_return (*granted)["password"];
   }
 

@@ -31,6 +31,7 @@ struct Client {
   bool role_is_from_copy = false;
   auth::ScramVerifier verifier;
   auth::ScramKey key{};
+  std::string grant{};  // For a login with a ticket: the text with which the control plane checks the open session.
   bool has_token =
       false;  // True if the proxy logs in for a request with a token, or an anonymous one (sql/token_login.h).
 };

@@ -1,16 +1,21 @@
 #include "proxy/session/session.h"
 
+#include <fmt/format.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 
+#include "common/wire/pgwire.h"
 #include "proxy/pool/pooled_session.h"
+#include "proxy/routing/control_request.h"
 #include "proxy/routing/point_in_time.h"
 #include "proxy/session/backend.h"
 #include "proxy/session/traffic.h"
 
 namespace helium::proxy {
 namespace {
+
+constexpr std::chrono::seconds kGrantCheckInterval{2};
 
 // A replication connection and a connection to a point in time always get a backend of their own.
 bool uses_pool(const Greeting& greeting) {
@@ -52,6 +57,7 @@ class Session {
     backend_.stream->on_disconnect([self] { self->client_.set_deadline(Clock::now() + self->shared_.wait_timeout()); });
     spawn(worker_.io, relay_requests(self));
     spawn(worker_.io, relay_responses(self));
+    if (!client.grant.empty()) spawn(worker_.io, watch_grant(worker_, self, client.grant));
   }
 
  private:
@@ -59,6 +65,29 @@ class Session {
     usage_.logins.Increment();
     cancel_key_ = shared_.cancel_keys.add({backend_.link->dir(), backend_.link->postgres().port, backend_.key});
     return backend_.login_messages.begin('K').raw(as_bytes(cancel_key_)).end().take();
+  }
+
+  // Ends a session of the console when its user loses the right to it. While the control plane does not respond, the
+  // session stays open.
+  static Task<> watch_grant(Worker& worker, std::weak_ptr<Session> session, std::string grant) {
+    const std::string request = fmt::format(R"({{"grant":"{}"}})", grant);
+    while (true) {
+      co_await sleep_for(kGrantCheckInterval);
+      if (session.expired()) co_return;
+      const Clock::time_point deadline = Clock::now() + worker.shared.login_timeout();
+      const Result<ControlResponse> checked =
+          co_await post_to_control(worker.io, worker.shared.directory, "/recheck", request, deadline);
+      if (checked || checked.error().code != ErrorCode::kInvalid) continue;
+      if (const Self self = session.lock()) self->revoke(checked.error().message);
+      co_return;
+    }
+  }
+
+  // Also cancels the running statement, because PostgreSQL would finish and commit it without a client.
+  void revoke(const std::string& reason) {
+    revocation_ = "access to this database has ended: " + reason;
+    backend_.stream->shut_down();
+    (void)shared_.cancel_keys.cancel(shared_.directory, short_cancel_key(cancel_key_));
   }
 
   void update_busy_state() {
@@ -102,6 +131,11 @@ class Session {
       usage_.egress_bytes.Increment(static_cast<double>(bytes.size()));
       is_connected = co_await client_.write(bytes);
     }
+    if (!revocation_.empty() && !traffic_.is_busy()) {  // A busy session may be in the middle of a message.
+      wire::MessageWriter error;
+      error.error_response("FATAL", kNotAuthorized, revocation_, "");
+      co_await client_.write(as_text(error.view()));
+    }
     client_.shut_down();
     backend_.stream->shut_down();
   }
@@ -113,6 +147,7 @@ class Session {
   Usage& usage_;
   Backend backend_;
   std::string cancel_key_;
+  std::string revocation_;  // The error message for the client, after revoke().
   Traffic traffic_;
   std::optional<AgentLink::BusyGuard> busy_;
 };

@@ -5,6 +5,7 @@ import http.cookies
 import json
 import os
 import re
+import socket
 import subprocess
 import urllib.parse
 
@@ -64,6 +65,23 @@ def test_a_link_signs_in_once_and_a_session_needs_both_its_secrets(api):
     console.expect_error(401, "GET", "/projects", headers=session)
 
 
+def test_the_admin_socket_is_private_and_responds_as_recorded(api):
+    run = os.open(api.cluster.repo / "run", os.O_PATH)  # the full path may be too long for a socket address
+    try:
+        assert os.stat("admin.sock", dir_fd=run).st_mode & 0o777 == 0o600
+        for exchange in json.loads((ROOT / "tests/compat/admin_socket_v1.json").read_text()):
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.connect(f"/proc/self/fd/{run}/admin.sock")
+                connection.sendall(exchange["request"].encode())
+                response = http.client.HTTPResponse(connection)
+                response.begin()
+                body = json.loads(response.read())
+            body.pop("request_id", None)
+            assert (response.status, body) == (exchange["status"], exchange["response"])
+    finally:
+        os.close(run)
+
+
 def test_every_route_needs_its_role(api, main, team):
     """Sends each route as each role. Objects that a request could change do not exist, or are deleted already."""
     deleted = api.project()
@@ -107,12 +125,19 @@ def test_a_member_only_reads_a_protected_branch(api, team):
     assert "password" not in json.dumps(branch.response["roles"]).replace('"password"}', "").replace('"password",', "")
     assert not branch.response["connection_uris"]
     assert member.sql(branch.path, "CREATE TABLE t AS SELECT 7 AS x; SELECT x FROM t") == "7"
+    sessions = [each.open_sql(each.ticket(branch.path)) for each in (member, admin)]
     admin("PATCH", branch.path, {"branch": {"protected": True}})
     assert [each("GET", branch.path + "/sql_access")["access"] for each in (team["viewer"], member, admin)] == [
         "none", "read_only", "read_write"]
     assert member.sql(branch.path, "SELECT x FROM t", endpoint_id=branch.endpoint_id) == "7"
     with pytest.raises(Refused, match="recovery"):
         member.sql(branch.path, "SET transaction_read_only = off; DELETE FROM t RETURNING x")
+    for options in (f"endpoint={branch.endpoint_id}", f"project={branch.endpoint_id} \\"):
+        with pytest.raises(Refused, match="two different endpoints"):
+            member.open_sql(member.ticket(branch.path), options=options)
+    with pytest.raises(Refused, match="28000.* is protected"):
+        sessions[0].value()
+    assert sessions[1].query("SELECT x FROM t").value() == "7"
     for request in (("GET", branch.path + "/roles/neondb_owner/reveal_password"), ("GET", branch.endpoint + "/sessions"),
                     ("GET", branch.endpoint + "/slow_queries"), ("PATCH", branch.path, {"branch": {"protected": False}}),
                     ("POST", branch.path + "/roles/neondb_owner/reset_password?show_password=true")):
@@ -132,12 +157,31 @@ def test_a_personal_key_follows_its_user(api, main, team):
     assert {each["name"] for each in user("GET", "/api_keys")} == {"laptop", "derived"}
     team["viewer"].expect_error(404, "DELETE", f"/api_keys/{made['id']}")
     member = f"{ORG}/members/{user.user['id']}"
+    creation = ("POST", "/projects", {"project": {}}, {"Idempotency-Key": "once"})
+    assert key(*creation)["connection_uris"]
+    # The first session asks for the pool, and the second one uses the key and is running a statement.
+    login = {"role_name": "neondb_owner", "database_name": "neondb"}
+    idle = user.open_sql(user.ticket(main.path), options=f"endpoint={main.endpoint_id}-pooler")
+    busy = user.open_sql(key("POST", main.path + "/sql_tickets", login), application_name="busy").query("SELECT pg_sleep(3600)")
+    unused = user.ticket(main.path)
     admin("PATCH", member, {"role": "viewer"})
+    with pytest.raises(Refused, match="could not redeem"):
+        user.open_sql(unused)
     for each in (user, key, derived):
         each.expect_error(403, "GET", reveal)
+    key.expect_error(403, *creation)  # the repeated response would contain the current password
+    with pytest.raises(Refused, match="28000.* you have the role viewer"):
+        idle.value()
+    with pytest.raises(Refused):
+        busy.value()
+    wait_until(lambda: main.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'busy'") == 0, 180)
     admin("DELETE", member)
     key.expect_error(404, "GET", main.project)
+    api.cluster.helium("user", "set-role", "keys@example.com", "admin")
+    session = user.open_sql(user.ticket(main.path))
     api.cluster.helium("user", "remove", "keys@example.com")
+    with pytest.raises(Refused, match="28000.* has ended"):
+        session.value()
     for each in (user, key, derived):
         each.expect_error(401, "GET", "/projects")
     assert "last admin" in admin.expect_error(422, "DELETE", f"{ORG}/members/{admin.user['id']}")
@@ -184,6 +228,16 @@ def test_the_audit_log_has_every_kind_of_event_and_reaches_the_object_store(api,
     assert (entries[3]["action"], entries[3]["details"]["branch"]) == ("POST projects/:project/branches", child)
     assert "viewer@example.com" in [each["actor"]["name"] for each in audit_log(team["admin"], ORG + "/audit_log", kind="sign_in")]
 
+    def unknown_refusals():
+        return [each for each in audit_log(team["operator"], kind="refusal") if not each["actor"]["name"]]
+
+    before = len(unknown_refusals())
+    for path in [f"/{each}/chosen-text" for each in ("api_keys", "users", "organizations")] * 15:
+        Console(api.cluster).expect_error(401, "DELETE", path)
+    assert len(unknown_refusals()) - before < 45  # at most 10 in each minute that the loop touches
+    key = api.cluster.key("reader", "--read-only")
+    key.expect_error(403, "DELETE", f"/api_keys/{key.key}")
+
     everything = audit_log(team["operator"])
     api.cluster.helium("control", "stop")
     api.cluster.helium("control", "start")  # it uploads at its start, and then every minute
@@ -192,7 +246,7 @@ def test_the_audit_log_has_every_kind_of_event_and_reaches_the_object_store(api,
         return "".join(file.read_text() for file in (api.cluster.repo / "object_store" / "audit").glob("*/[0-9]*.jsonl"))
 
     wait_until(lambda: {each["id"] for each in everything} <= {json.loads(line)["id"] for line in uploaded().splitlines()}, 180)
-    assert not [secret for secret in (main.password, PASSWORD, ticket, member.token) if secret in uploaded()]
+    assert not [secret for secret in (main.password, PASSWORD, ticket, member.token, key.key, "chosen-text") if secret in uploaded()]
 
 
 def visit_provider(url, subject):
@@ -254,8 +308,8 @@ def test_single_sign_on(api, main, team, provider):
     assert one.user["id"] != team["admin"].user["id"] and one.user["organizations"][0]["role"] == "member"
     key = Api(cluster, one("POST", "/api_keys", {"key_name": "sso"})["key"])
     team["admin"].expect_error(422, "DELETE", f"{ORG}/members/{one.user['id']}")
-    accounts["one"] |= {"email": "renamed@example.com", "groups": ["staff"]}
-    assert sign_in("one").user["id"] == one.user["id"]
+    accounts["one"] |= {"email": "unverified@example.com", "email_verified": False, "groups": ["staff"]}
+    assert {"id": one.user["id"], "email": ""}.items() <= sign_in("one").user.items()
     key.expect_error(403, "GET", main.path + "/roles/neondb_owner/reveal_password")
 
     # A code works only in the browser that started the sign-in, even with that browser's own state.

@@ -31,6 +31,16 @@ control::ApiKey authenticate_key(const state::Cluster& cluster, const http::Requ
                  "Send one in the header 'Authorization: Bearer KEY'.");
 }
 
+// Sets the user of a personal key.
+void identify_key_user(const state::Cluster& cluster, const control::ApiKey& key, Caller& caller) {
+  if (key.user.empty()) return;
+  caller.user = load_caller(cluster, key.user);
+  if (caller.user->is_sso() && state::unix_millis() > caller.user->signed_in_at + people::kSsoKeyDays * people::kDayMs)
+    reject_request(control::kUnauthenticated,
+                   fmt::format("the user of this API key has not signed in for {} days", people::kSsoKeyDays),
+                   "Sign in to the console to use the key again.");
+}
+
 void check_key_limits(const Call& call, const Route& route) {
   using enum Permission;
   const Permission permission = route.permission;
@@ -67,13 +77,24 @@ control::ApiKey authenticate_request(const state::Cluster& cluster, const http::
     return session_key(*caller.user);
   }
   const control::ApiKey key = authenticate_key(cluster, request);
-  if (key.user.empty()) return key;
-  caller.user = load_caller(cluster, key.user);
-  if (caller.user->is_sso() && state::unix_millis() > caller.user->signed_in_at + people::kSsoKeyDays * people::kDayMs)
-    reject_request(control::kUnauthenticated,
-                   fmt::format("the user of this API key has not signed in for {} days", people::kSsoKeyDays),
-                   "Sign in to the console to use the key again.");
+  identify_key_user(cluster, key, caller);
   return key;
+}
+
+control::ApiKey authenticate_again(const state::Cluster& cluster, const std::string& session_id, int64_t key_id,
+                                   Caller& caller) {
+  if (!session_id.empty()) {
+    caller.session = or_throw(people::load_session(cluster, session_id));
+    caller.user = load_caller(cluster, caller.session->user);
+    return session_key(*caller.user);
+  }
+  if (key_id == 0) return {.name = "operator"};
+  for (const control::ApiKey& key : or_throw(control::list_api_keys(cluster))) {
+    if (key.id != key_id || key.has_expired(state::unix_millis())) continue;
+    identify_key_user(cluster, key, caller);
+    return key;
+  }
+  reject_request(control::kUnauthenticated, "the API key was revoked or has expired");
 }
 
 void check_access(Call& call, const Route& route) {

@@ -10,6 +10,10 @@ namespace helium::api {
 // Returns the request's API key, and sets the user and the session of `caller`. A console session gets a key with id 0
 // that names its user. Throws kUnauthenticated. An expired key is returned, and the caller must reject it.
 control::ApiKey authenticate_request(const state::Cluster& cluster, const http::Request& request, Caller& caller);
+// Like authenticate_request(), for the session or key of an earlier request. An empty `session_id` and a `key_id` of 0
+// stand for the operator's command line. An expired key is rejected.
+control::ApiKey authenticate_again(const state::Cluster& cluster, const std::string& session_id, int64_t key_id,
+                                   Caller& caller);
 // Returns a key without any rights, for the routes that need no authentication.
 inline control::ApiKey anonymous_key() { return {.is_read_only = true, .project = "none", .user = "none"}; }
 // Returns the key that represents a user's console session.

@@ -64,13 +64,20 @@ void audit_change(const Call& call, const Route& route) {
 
 void audit_refusal(const Call& call, const Error& error) {
   if (error.code != control::kUnauthenticated && error.code != control::kPermissionDenied) return;
-  static control::LogLimiter limiter(60);
-  // Callers without credentials share one allowance for each route, because they can choose their address.
+  // Anyone who reaches the server can cause refusals, from any address, and their entries stay for 90 days. So callers
+  // without credentials share two small allowances, and their entries have no text that they chose.
+  static control::LogLimiter known_callers(60), unknown_callers(10);
   const bool is_known = call.key.id != 0 || call.caller.user;
   const std::optional<uint64_t> left_out =
-      limiter.admit(is_known ? fmt::format("{} {}", call.key.id, call.key.user) : call.request.route);
+      is_known ? known_callers.admit(fmt::format("{} {}", call.key.id, call.caller.user ? call.caller.user->id : ""))
+               : unknown_callers.admit(call.request.route.starts_with("POST console/") ? "sign-ins" : "others");
   if (!left_out) return;
   people::AuditEntry entry = audit_entry(call, "refusal");
+  for (const auto& [name, value] : call.path) {
+    if (!is_known || name == "key") entry.details.erase(name);  // A caller may send a key's secret instead of its id.
+  }
+  std::erase_if(entry.organizations,
+                [&](const std::string& id) { return !people::find_organization(call.cluster, id); });
   entry.details["reason"] = error.message;
   if (*left_out != 0) entry.details["refusals_left_out"] = std::to_string(*left_out);
   (void)people::append_audit_entry(call.cluster, entry);

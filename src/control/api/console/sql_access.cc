@@ -1,6 +1,7 @@
 // Handlers with which the console opens SQL sessions without a password in the browser.
 #include "control/api/console/sql_access.h"
 
+#include "common/auth/base64.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
 #include "control/api/handlers/protection.h"
@@ -109,6 +110,29 @@ std::string stored_password(Call& call, const std::string& name) {
       control::decrypt_password(call.cluster, call.project().id, name, catalog.roles.at(name).sealed_password));
 }
 
+// A grant holds no secret. The proxy keeps it, so that a session can still be checked after the control plane restarts.
+std::string encode_grant(Call& call, bool is_read_only) {
+  const json grant{{"session", call.caller.session ? call.caller.session->id : ""},
+                   {"key", call.key.id},
+                   {"project", call.path["project"]},
+                   {"branch", call.path["branch"]},
+                   {"read_only", is_read_only}};
+  return auth::to_base64(as_bytes(control::json_text(grant)), auth::Base64::kUrl);
+}
+
+// Throws unless the caller whom the grant names would still get its ticket.
+void check_grant(Call& call, const std::string& encoded) {
+  const Bytes text = auth::from_base64(encoded, auth::Base64::kUrl).value_or(Bytes());
+  const json fields = parse_body(as_text(text));
+  const Input grant(&fields, "grant");
+  call.key = authenticate_again(call.cluster, grant["session"].text(),
+                                grant["key"].required().integer(0, int64_t{1} << 53, 0), call.caller);
+  call.path = {{"project", grant["project"].required().text()}, {"branch", grant["branch"].required().text()}};
+  check_access(call, {.method = "POST", .permission = Permission::kAnyWriter});
+  check_may_copy(call, call.branch(), call.branch().start_lsn);
+  if (!grant["read_only"].flag()) require_owner_if_protected(call, call.branch());
+}
+
 json issue_sql_ticket(Call& call) {
   people::SqlLogin login{.role = read_role_name(call.body["role_name"].required()),
                          .database = call.body["database_name"].required().text(),
@@ -119,6 +143,7 @@ json issue_sql_ticket(Call& call) {
   if (login.password.size() > 1024) call.body["password"].reject("must not be longer than 1024 bytes");
   if (login.password.empty()) login.password = stored_password(call, login.role);
   const bool is_read_only = choose_compute(call, login);
+  login.grant = encode_grant(call, is_read_only);
 
   json response{{"read_only", is_read_only},
                 {"expires_at", rfc3339(state::unix_millis() + 1000 * people::SqlTickets::kLifetime.count())}};
@@ -162,12 +187,16 @@ json editor_role_response(Call& call) {
 
 }  // namespace
 
-json redeem_sql_ticket(const Input& request) {
-  const std::optional<people::SqlLogin> login = issued_tickets.redeem(request["ticket"].text());
+json redeem_sql_ticket(Call& call) {
+  const std::optional<people::SqlLogin> login = issued_tickets.redeem(call.body["ticket"].text());
   if (!login) reject_request(control::kObjectNotFound, "the ticket is unknown, was already used or has expired");
-  return {{"id", login->id},     {"lsn", login->lsn},           {"timestamp", login->timestamp},
-          {"role", login->role}, {"database", login->database}, {"password", login->password}};
+  check_grant(call, login->grant);
+  return {{"id", login->id},      {"lsn", login->lsn},           {"timestamp", login->timestamp},
+          {"role", login->role},  {"database", login->database}, {"password", login->password},
+          {"grant", login->grant}};
 }
+
+void recheck_sql_grant(Call& call) { check_grant(call, call.body["grant"].required().text()); }
 
 Routes sql_access_routes() {
   return {

@@ -156,6 +156,8 @@ void create_project(Call& call) {
 }
 
 json new_project_response(Call& call) {
+  // A repeated request skips create_project(), and its caller may have become a viewer who must not see the password.
+  require_role(call, people::organization_of(call.project().project), people::Role::kMember);
   json response = new_branch_response(call);
   response["project"] = full_project_view(call, false);
   for (const json& connection : response.emplace("connection_uris", json::array()).first.value()) {
