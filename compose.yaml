@@ -1,9 +1,9 @@
-# docker compose up -d --wait && docker compose exec helium helium psql        (docs/get-started/install.md)
+# docker compose up -d --wait && docker compose exec helium helium console     (docs/get-started/install.md)
 services:
   helium:
     build: .
     ports:
-      - 127.0.0.1:4432:4432  # the proxy
+      - 127.0.0.1:4432:4432  # the proxy and the console
       - 127.0.0.1:7480:7480  # the API
     volumes:
       - data:/var/lib/helium

@@ -81,6 +81,11 @@ Result<nlohmann::json> ApiClient::request(const std::string& method, const std::
     if (response.status == 204) return nlohmann::json();
     nlohmann::json content = nlohmann::json::parse(response.body, nullptr, false);
     if (response.status / 100 == 2 && !content.is_discarded()) return content;
+    if (response.status == 503 && !remote_) {
+      Error error = api_error(response.status, content);
+      error.hint = "Run 'helium start' if the cluster is stopped. 'helium doctor' shows what is wrong.";
+      return fail(std::move(error));
+    }
     const bool is_busy = response.status == 423 || response.status == 429;
     if (!is_busy || std::chrono::steady_clock::now() >= deadline) return fail(api_error(response.status, content));
     if (attempt == 4) print_progress("Waiting for other operations of the project ...");

@@ -102,6 +102,12 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
   HELIUM_TRY(check_new_address(after, before.control.listen, after.control.listen, after.proxy.listen));
   HELIUM_TRY(check_new_address(after, before.proxy.listen, after.proxy.listen, after.control.listen));
   HELIUM_TRY(state::check_ports_differ(after));
+  // Check the second port now, because the restart would end the proxy's sessions before it fails.
+  const state::ProxyConfig& old_proxy = before.proxy;
+  const std::set<uint16_t> held_ports{old_proxy.https_port, old_proxy.listen.port, old_proxy.listen.http_port,
+                                      before.control.listen.port, before.control.listen.http_port};
+  if (const uint16_t port = after.proxy.https_port; port != 0 && !held_ports.contains(port))
+    HELIUM_TRY(process::wait_for_port({after.proxy.listen.host, port}, "https-port", "Choose another port."));
   if (affects_proxy) HELIUM_TRY(check_new_certificate(after.proxy));
   if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");

@@ -138,6 +138,10 @@ Status wait_for_port(const HostPort& address, std::string_view purpose, std::str
   while (!is_port_free(address)) {
     const auto waited = std::chrono::steady_clock::now() - begin;
     const std::optional<PortUser> user = find_port_user(address.port);
+    if (!user && address.port < IPPORT_RESERVED && ::geteuid() != 0) {
+      return fail(ErrorCode::kInvalid, fmt::format("only root may open port {} for {}", address.port, purpose),
+                  "Choose a port above 1023, or lower the kernel's setting net.ipv4.ip_unprivileged_port_start.");
+    }
     const std::string user_description = describe(user);
     if (waited >= port_wait_timeout(user)) {
       return fail(ErrorCode::kExists,

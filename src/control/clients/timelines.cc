@@ -60,6 +60,17 @@ Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std
                   : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text));
 }
 
+// Returns the tenant if there is exactly one that is not deleted.
+std::optional<TenantId> only_tenant(const state::ClusterConfig& config) {
+  std::optional<TenantId> only;
+  for (const state::TenantConfig& each : config.tenants) {
+    if (each.project.deleted) continue;
+    if (only) return std::nullopt;
+    only = each.id;
+  }
+  return only;
+}
+
 }  // namespace
 
 Result<state::TenantConfig*> find_tenant(state::ClusterConfig& config, const std::string& text) {
@@ -67,13 +78,14 @@ Result<state::TenantConfig*> find_tenant(state::ClusterConfig& config, const std
   if (!text.empty()) {
     HELIUM_ASSIGN(id, resolve_tenant_id(config, text));
   }
+  if (!id) id = only_tenant(config);
   if (!id && config.tenants.empty()) {
     return fail(ErrorCode::kNotFound, "there is no tenant yet",
-                "Create one with 'helium tenant create --set-default'.");
+                "Create one with 'helium project create NAME' or 'helium tenant create --set-default'.");
   }
   if (!id) {
     return fail(ErrorCode::kNotFound, "no default tenant is set",
-                "Pass --tenant-id, or run 'helium tenant set-default TENANT_ID'.");
+                "Pass --tenant-id with a project's name or ID, or run 'helium tenant set-default PROJECT'.");
   }
   state::TenantConfig* tenant = config.find_tenant(*id);
   if (tenant == nullptr) {

@@ -101,7 +101,8 @@ Status check_may_start(const state::TenantConfig& tenant, const state::TimelineC
 
 Status check_unprotected(const state::TimelineConfig& timeline) {
   if (!timeline.branch.is_protected) return {};
-  return refuse_branch(timeline, "is protected", "Set its 'protected' field to false through the API first.");
+  return refuse_branch(timeline, "is protected",
+                       "Run 'helium branch unprotect' first, or set its 'protected' field to false through the API.");
 }
 
 Status check_not_moving(const state::TenantConfig& tenant) {

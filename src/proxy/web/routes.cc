@@ -52,6 +52,20 @@ bool is_for_console(const Exchange& exchange) {
          host == "[::1]";
 }
 
+// Returns the response to a request without TLS from another machine. A browser that opens the console is redirected.
+// It keeps the URL's fragment, so a sign-in link for localhost also works through a container's published port.
+HttpResponse tls_required_response(const Exchange& exchange) {
+  const HttpRequest& request = exchange.request;
+  HttpResponse response = http_error(403, "TLS is required. Use https:// or wss://.");
+  const std::string_view authority = request.header("host");
+  if (request.method == "GET" && request.header("accept").contains("text/html") && is_for_console(exchange) &&
+      !authority.contains('@') && request.target.starts_with('/')) {
+    response.status = 307;
+    response.headers.emplace_back("location", fmt::format("https://{}{}", authority, request.target));
+  }
+  return response;
+}
+
 struct HttpRoute {
   bool (*matches)(const Exchange&);
   // Either responds itself, or returns the response for an error.
@@ -69,7 +83,7 @@ constexpr HttpRoute kHttpRoutes[] = {
 Task<HttpResult<void>> serve_request(Exchange& exchange) {
   HELIUM_CO_TRY(co_await exchange.read_head());
   if (!exchange.connection->stream.has_tls() && !is_loopback(exchange.connection->address))
-    co_return std::unexpected(http_error(403, "TLS is required. Use https:// or wss://."));
+    co_return std::unexpected(tls_required_response(exchange));
   for (const HttpRoute& route : kHttpRoutes) {
     if (route.matches(exchange)) co_return co_await route.serve(exchange);
   }

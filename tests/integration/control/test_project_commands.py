@@ -129,8 +129,10 @@ def test_roles_and_databases_are_managed_by_name(remote):
 
 def test_the_commands_work_on_the_server_with_and_without_the_daemon(api, remote):
     cluster = api.cluster
+    assert "main" in cluster.helium("timeline", "list")  # the only project is the default
     cluster.helium("project", "create", "second", "--database", "app", "--history-retention", "1d")
     assert "shop, second" in cluster.expect_error("branch", "list")
+    assert "no default tenant" in cluster.expect_error("timeline", "list")
     assert "already exists" in cluster.expect_error("project", "rename", "second", "shop")
     cluster.helium("project", "set", "second", "--allowed-ips", "127.0.0.1, 10.0.0.0/8", "--branch-size-quota", "1GB")
     project = remote.json("project", "get", "second")

@@ -152,6 +152,9 @@ def test_tour_as_an_ordinary_user(ordinary_user):
     try:
         tour(cluster)
         assert not cluster.unexpected_log_lines()
+        assert "helium start" in cluster.expect_error("project", "create", "shop")
+        if int(pathlib.Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").read_text()) > 444:
+            assert "only root may open port 444" in cluster.expect_error("config", "set", "https-port", "444")
     finally:
         cluster.destroy()
 

@@ -146,6 +146,10 @@ def test_only_a_load_balancer_can_name_the_address_of_a_client(proxy):
     proxy.log_in(Client(proxy.port, "127.0.9.1").send(text).tls())
 
     assert response_to(Client(proxy.port, "127.0.9.1").send(text + request))[0] == 403
+    browser = Client(proxy.port, "127.0.9.1").send(text + b"GET /sign-in HTTP/1.1\r\nHost: localhost:1\r\nAccept: text/html\r\n\r\n")
+    redirect = http.client.HTTPResponse(browser.socket)
+    redirect.begin()
+    assert (redirect.status, redirect.getheader("Location")) == (307, "https://localhost:1/sign-in")
     with pytest.raises(Refused, match="TLS is required"):
         Client(proxy.port, "127.0.9.1").send(text).begin_login("ann@ep-a")
     with pytest.raises(Refused, match="PROXY header"):

@@ -128,7 +128,8 @@ void create_project(Call& call) {
                                   : installed.back();
   const int version = static_cast<int>(input["pg_version"].integer(0, 99, default_version));
   if (!std::ranges::count(installed, version))
-    input["pg_version"].reject(fmt::format("must be {} on this server", fmt::join(installed, " or ")));
+    input["pg_version"].reject(fmt::format("must be {} on this server", fmt::join(installed, " or ")),
+                               "The server's operator can install other versions.");
   const Result<uint64_t> pageserver = clients::choose_pageserver(config);
   if (!pageserver) throw control::pageserver_outage(pageserver.error());
   if (const Status majority = clients::check_safekeeper_majority(config); !majority)
