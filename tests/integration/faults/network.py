@@ -23,8 +23,9 @@ class Network:
 
     def __init__(self, directory, routes, for_clients):
         program = pathlib.Path(__file__).with_name("proxy.py")
+        # Linux shares the processors among sessions, and each daemon has its own. The proxy would starve in the test's.
         self.process = subprocess.Popen([sys.executable, str(program), str(directory), json.dumps(routes), ",".join(for_clients)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
         self.lock = threading.Lock()
         self.ports = json.loads(self.process.stdout.readline())["ports"]
 

@@ -35,6 +35,7 @@ import time
 CLIENTS = "clients"
 CHUNK = 256 * 1024
 BUFFERED_MAX = 1024 * 1024
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
 
 
 class SocketOwners:
@@ -87,15 +88,19 @@ class SocketOwners:
 
     @staticmethod
     def inode(address, listener):
-        """Returns the inode of the socket from `address` to `listener`. Sockets with different targets can share a
-        port."""
-        ends = [f":{port:04X}" for _, port in (address, listener)]
-        for table in ("tcp", "tcp6"):  # gRPC uses IPv6 sockets for IPv4 too
-            for line in pathlib.Path(f"/proc/net/{table}").read_text().splitlines()[1:]:
-                fields = line.split()
-                if fields[1].endswith(ends[0]) and fields[2].endswith(ends[1]) and fields[9] != "0":
-                    return fields[9]
-        return None
+        """Returns the inode of the socket from `address` to `listener`, or None if it is closed. See sock_diag(7).
+
+        Reading /proc/net/tcp instead is so slow that, on a busy machine, the daemons time out and reconnect faster than
+        the proxy accepts them. The kernel also finds the IPv6 sockets that gRPC uses for IPv4."""
+        ports = struct.pack("!HH", address[1], listener[1])
+        hosts = b"".join(socket.inet_aton(host).ljust(16, b"\0") for host, _ in (address, listener))
+        request = struct.pack("=BBxxi", socket.AF_INET, socket.IPPROTO_TCP, -1) + ports + hosts + struct.pack("=Iq", 0, -1)
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, NETLINK_SOCK_DIAG) as kernel:
+            kernel.send(struct.pack("=IHHII", 16 + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0) + request)
+            response = kernel.recv(4096)
+        if struct.unpack_from("=H", response, 4)[0] != SOCK_DIAG_BY_FAMILY or response[20:24] != ports:
+            return None
+        return struct.unpack_from("=I", response, 84)[0] or None
 
     def name(self, pid):
         try:

@@ -180,7 +180,7 @@ def test_connections_from_one_port_to_two_targets_are_distinguished(network):
         port = client.getsockname()[1]
         clients.append(client)
     for client in clients:
-        assert SocketOwners.inode(client.getsockname(), client.getpeername()) == str(os.fstat(client.fileno()).st_ino)
+        assert SocketOwners.inode(client.getsockname(), client.getpeername()) == os.fstat(client.fileno()).st_ino
     other.listener.close()
 
 
