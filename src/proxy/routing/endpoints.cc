@@ -46,6 +46,13 @@ ClientResult<wire::Route> Endpoints::route_of(const std::string& id) const {
 
 Task<Endpoints::Link> Endpoints::link_if_running(const wire::Route& route, Clock::time_point deadline,
                                                  AgentLink::Requester requester) {
+  const Link link = co_await open_link(route, deadline, requester);
+  if (!link || link->postgres().timeline != route.timeline) co_return nullptr;
+  co_return link;
+}
+
+Task<Endpoints::Link> Endpoints::open_link(const wire::Route& route, Clock::time_point deadline,
+                                           AgentLink::Requester requester) {
   if (route.gated || route.dir.empty()) co_return nullptr;
   if (!links_.contains(route.dir)) {
     Result<Fd> dir = shared_.directory.socket_dir(route.dir);
@@ -57,7 +64,7 @@ Task<Endpoints::Link> Endpoints::link_if_running(const wire::Route& route, Clock
   }
   const Link link = links_.at(route.dir);
   const bool is_open = co_await link->wait_until_open(deadline, requester);
-  if (!is_open || link->postgres().timeline != route.timeline) co_return nullptr;
+  if (!is_open) co_return nullptr;
   co_return link;
 }
 
@@ -67,13 +74,16 @@ Task<> Endpoints::run_link(Link link) {
 }
 
 Task<ClientResult<Endpoints::Link>> Endpoints::connect(const Target& target, Clock::time_point deadline) {
-  std::string reason = "timed out waiting for it to start", woken_dir;
+  std::string reason = "timed out waiting for it to start", woken_dir, woken_for_timeline;
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
     if (route.disabled) co_return refuse(kCannotConnectNow, disabled_message(target, route));
-    if (target.is_point_in_time()) route.dir = woken_dir;
-    const Link link = co_await link_if_running(route, deadline, AgentLink::Requester::kAuthenticated);
-    if (link) co_return link;
+    // A point in time from before a recovery is on an earlier timeline of the branch, which the control plane chooses.
+    // Its choice is valid while the branch stays on the same timeline.
+    if (target.is_point_in_time()) route.dir = woken_for_timeline == route.timeline ? woken_dir : "";
+    woken_for_timeline = route.timeline;
+    const Link link = co_await open_link(route, deadline, AgentLink::Requester::kAuthenticated);
+    if (link && (target.is_point_in_time() || link->postgres().timeline == route.timeline)) co_return link;
     if (!woken_dir.empty()) co_await sleep_for(kAgentRetryDelay);
     const Result<std::string> dir = co_await wake(target, deadline);
     woken_dir = dir.value_or("");

@@ -26,7 +26,7 @@ class Endpoints {
   Endpoints(asio::io_context& io, Shared& shared) : io_(io), shared_(shared) {}
 
   // Returns an open link to the agent of the target's compute. The compute must run the timeline that the target's
-  // route currently names. Wakes the endpoint if necessary.
+  // route currently names, unless the target is a point in time. Wakes the endpoint if necessary.
   Task<ClientResult<Link>> connect(const Target& target, Clock::time_point deadline);
   // Looks up a role by querying the endpoint's agent if it is running, or else in the file of roles that the agent
   // saved when the endpoint suspended. The endpoint is woken only if neither source is available.
@@ -51,6 +51,8 @@ class Endpoints {
   ClientResult<wire::Route> route_of(const std::string& id) const;
   // Returns the open link to the route's endpoint, or null if it is not running.
   Task<Link> link_if_running(const wire::Route& route, Clock::time_point deadline, AgentLink::Requester requester);
+  // Like link_if_running(), but accepts a compute on any timeline.
+  Task<Link> open_link(const wire::Route& route, Clock::time_point deadline, AgentLink::Requester requester);
   Task<> run_link(Link link);
   Task<std::optional<wire::LinkRole>> role_without_wake(const wire::Route& route, const std::string& hex_name,
                                                         Clock::time_point deadline);

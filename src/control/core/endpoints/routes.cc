@@ -12,6 +12,7 @@
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
 #include "control/core/operations/operation_store.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::control {
 namespace {
@@ -80,12 +81,14 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
                       const PendingWork& pending) {
   const std::vector<Endpoint> endpoints = routed_endpoints(timeline, registered, pending);
   const Endpoint* primary = primary_among(endpoints, timeline.id);
+  // A static endpoint on a history timeline is reachable under the rules of the branch whose history that is.
+  const state::Branch& branch = state::current_timeline_of(tenant, timeline).branch;
   wire::Route route{
       .project = to_string(tenant.id),
-      .branch = timeline.branch.id,
+      .branch = branch.id,
       .timeline = to_string(timeline.id),
       .roles_from = primary ? primary->id() : "",
-      .allowed_ips = allowed_ips(tenant.project, timeline.branch).get<std::vector<std::string>>(),
+      .allowed_ips = allowed_ips(tenant.project, branch).get<std::vector<std::string>>(),
       .disabled = primary && primary->api_settings.is_disabled,
       .gated = timeline.awaits_catalog || timeline.branch.is_closed || pending.replaced.contains(timeline.id),
       .pg_version = timeline.pg_version,
@@ -97,7 +100,7 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
   }
   bool is_complete = true;
   const auto put = [&](const std::string& id) {
-    if (tenant.project.deleted || !timeline.branch.is_listed()) return remove_route(cluster, id);
+    if (tenant.project.deleted || !branch.is_listed()) return remove_route(cluster, id);
     const Status written = replace_route(routes_dir(cluster) / (id + ".json"), wire::encode_route(route));
     if (written) return;
     is_complete = false;
@@ -144,8 +147,10 @@ void remove_route(const state::Cluster& cluster, const std::string& id) {
 void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (!timeline || !has_routes(cluster)) return;
-  publish_timeline(cluster, *cluster.config.find_tenant(id.tenant), *timeline, endpoints_on(cluster, id),
-                   pending_work_of(cluster, id.tenant));
+  const state::TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
+  const PendingWork pending = pending_work_of(cluster, id.tenant);
+  for (; timeline != nullptr; timeline = state::predecessor_of(tenant, *timeline))
+    publish_timeline(cluster, tenant, *timeline, endpoints_on(cluster, {tenant.id, timeline->id}), pending);
 }
 
 void publish_operation(const state::Cluster& cluster, const Operation& operation) {
