@@ -75,6 +75,28 @@ std::unexpected<Error> not_the_owner(const ObjectStore& store, const std::string
       "good, run 'helium tenant attach' to take the object store over.");
 }
 
+// Releases without markers named the cluster directory only in the pageservers' claims (docs/formats/object_store.md).
+// Returns kFenced if the newest claims of the cluster's tenants name other directories, and none names this one.
+Status check_claims_name_no_other_dir(ObjectStore& store, const ClusterIdentity& cluster) {
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> claims, store.list("claims/"));
+  const std::string owner_line = fmt::format("\nowner {}/", cluster.id);
+  std::string other_dir;
+  for (size_t i = 0; i < claims.size(); ++i) {
+    const std::string& key = claims[i].key;
+    if (i + 1 < claims.size() && claims[i + 1].key.starts_with(key.substr(0, key.rfind('/') + 1))) continue;
+    HELIUM_ASSIGN(const Bytes claim, store.get(key));
+    const size_t line = as_text(claim).find(owner_line);
+    if (line == std::string_view::npos) continue;
+    std::string_view owner = as_text(claim).substr(line + owner_line.size());
+    owner = owner.substr(0, owner.find('\n'));
+    if (!owner.contains(' ')) continue;
+    other_dir = decode_dir(owner.substr(owner.find(' ') + 1));
+    if (other_dir == cluster.dir) return {};
+  }
+  if (other_dir.empty()) return {};
+  return not_the_owner(store, fmt::format("the cluster in '{}' owns it", other_dir));
+}
+
 class FencedStore final : public ObjectStore {
  public:
   FencedStore(std::shared_ptr<ObjectStore> store, std::shared_ptr<Marker> marker)
@@ -224,7 +246,11 @@ Result<std::optional<MarkerRecord>> Marker::newest_local() const {
 Result<std::optional<MarkerRecord>> Marker::read_if_owner() const {
   // Read the store before the disk. Each of our records is on the disk before it is in the store.
   HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, options_.cluster.id));
-  if (!current) return current;
+  if (!current) {
+    HELIUM_ASSIGN(const std::vector<MarkerVersion> own, local_versions());
+    if (own.empty() && !options_.is_store_inside) HELIUM_TRY(check_claims_name_no_other_dir(*store_, options_.cluster));
+    return current;
+  }
   const bool is_same_dir = options_.is_store_inside || current->dir == options_.cluster.dir ||
                            current->dir_identity == identity_of_dir(local_dir());
   if (!is_same_dir) return not_the_owner(*store_, fmt::format("the cluster in '{}' owns it", current->dir));

@@ -89,6 +89,22 @@ TEST(Marker, ACopyOfAStoppedClusterCanReadButChangesNothing) {
   EXPECT_TRUE(rig.process("copy", true)->check()) << "a store inside the directory is copied with it";
 }
 
+TEST(Marker, ACopyOfAClusterOfAnEarlierReleaseDoesNotBecomeTheOwner) {
+  MarkerRig rig;
+  const auto put_claim = [&](const std::string& key, const std::string& cluster, const std::string& dir) {
+    const std::string text =
+        fmt::format("helium claim 1\nowner {}/1 {}\n", cluster, encode_dir(rig.path(dir).string()));
+    ASSERT_TRUE(rig.store->put("claims/" + key, as_bytes(text), PutMode::kIfAbsent));
+  };
+  put_claim("a/00000001", "c1", "copy");
+  put_claim("a/00000002", "c1", "original");
+  put_claim("b/00000001", "c2", "copy");
+  rig.copy("original", "copy");
+  EXPECT_TRUE(is_fenced(rig.process("copy")->check()));
+  EXPECT_TRUE(rig.process()->check());
+  EXPECT_TRUE(is_fenced(rig.process("copy")->check()));
+}
+
 TEST(Marker, ARenamedDirectoryStaysTheOwner) {
   MarkerRig rig;
   ASSERT_TRUE(rig.process()->renew());

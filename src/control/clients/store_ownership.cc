@@ -7,6 +7,15 @@
 
 namespace helium::clients {
 
+Status check_store_is_not_foreign(const state::Cluster& cluster) {
+  const std::optional<StoreLocation> location = cluster.object_store();
+  if (!location || !cluster.identity().is_known()) return {};
+  const Result<std::shared_ptr<ObjectStore>> store = open_store(*location);
+  if (!store) return {};
+  const Status owned = Marker(*store, Marker::options_for(cluster.identity(), *location)).check();
+  return !owned && owned.error().code == ErrorCode::kFenced ? owned : Status();
+}
+
 Result<bool> take_over_store(const state::Cluster& cluster) {
   const std::optional<StoreLocation> location = cluster.object_store();
   if (!location || !cluster.identity().is_known()) return false;

@@ -9,6 +9,9 @@
 
 namespace helium::clients {
 
+// Returns kFenced if the marker names another cluster directory, and no other error.
+Status check_store_is_not_foreign(const state::Cluster& cluster);
+
 // Makes this cluster directory the owner of its object store if the marker (common/object_store/marker.h) names
 // another one or is damaged. The other directory then stops uploading. Returns true if the owner changed.
 Result<bool> take_over_store(const state::Cluster& cluster);

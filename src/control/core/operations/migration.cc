@@ -9,6 +9,7 @@
 #include "control/clients/assignment.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/pageserver_call.h"
+#include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
 #include "control/core/operations/operation_store.h"
@@ -228,6 +229,8 @@ Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
 Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target) {
   if (!cluster.object_store())
     return fail(ErrorCode::kInvalid, "cannot migrate a tenant, because this cluster has no object store");
+  // The attach takes the tenant from any owner, so a copy of the cluster would take it from the original.
+  HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
   HELIUM_TRY(clients::check_pageserver(cluster.config, target));
   HELIUM_ASSIGN(const state::TenantConfig* before, clients::find_tenant(cluster.config, to_string(id)));
   const bool source_serves = before->pageserver == target || upload_at_source(cluster.config, *before);
