@@ -145,6 +145,9 @@ Status start_safekeeper(uint64_t id) {
   {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
     HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
+    if (cluster.config.find_safekeeper(id)->role == state::SafekeeperRole::kRetired)
+      return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", id),
+                  "Run 'helium safekeeper list' to see the current ones. Its directory can be removed.");
     HELIUM_TRY(node::start_daemons({daemon}));
   }
   return clients::create_missed_timelines(cluster, id);

@@ -1,6 +1,8 @@
 #include "control/core/safekeeper_repair.h"
 
+#include <cstdlib>
 #include <set>
+#include <utility>
 
 #include "common/base/log.h"
 #include "control/clients/lost_safekeeper.h"
@@ -12,7 +14,8 @@ namespace {
 
 constexpr const char* kRepairKind = "safekeeper_repair";
 constexpr const char* kRepairId = "latest";
-// A disk that keeps losing data would otherwise make the control plane create safekeepers without end.
+// The two safekeepers of a replacement are left alone for this long. A disk that keeps losing data would otherwise make
+// the control plane create safekeepers without end, and an aborted replacement would begin again at once.
 constexpr state::UnixMillis kRepairIntervalMs = 10 * 60 * 1000;
 
 // The latest automatic replacement.
@@ -72,7 +75,8 @@ void SafekeeperRepair::observe(const state::Cluster& cluster, const clients::Sto
   if (!repair) return;
   if (!is_unfinished(cluster.config, *repair)) {
     const state::UnixMillis now = state::unix_millis();
-    if (!is_confirmed || std::abs(now - repair->started_at) < kRepairIntervalMs) return;
+    const bool is_repeated = lost == repair->old_id || lost == repair->new_id;
+    if (!is_confirmed || (is_repeated && std::abs(now - repair->started_at) < kRepairIntervalMs)) return;
     repair = Repair{.old_id = *lost, .started_at = now};
   }
   is_working_ = true;
