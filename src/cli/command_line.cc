@@ -153,9 +153,7 @@ int run(int argc, char** argv) {
   }
   // A command that has failed may have changed the state too. Its own error is the one to report.
   const Status uploaded = upload_state_without_daemon();
-  if (status && !uploaded)
-    fmt::print(stderr, "warning: {}. The next command or 'helium start' tries again.\n",
-               uploaded.error().description());
+  if (status) warn_if_not_uploaded(uploaded);
   if (status) return 0;
   std::fflush(stdout);
   fmt::print(stderr, "{} {}\n", error_prefix(), status.error().description());

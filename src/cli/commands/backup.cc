@@ -10,7 +10,9 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/io/durable_file.h"
+#include "common/object_store/open_store.h"
 #include "control/backup/restore_record.h"
+#include "control/backup/state_object.h"
 #include "control/backup/state_upload.h"
 #include "control/clients/timelines.h"
 #include "control/node/front.h"
@@ -25,6 +27,8 @@ constexpr Timeout kStateUploadTimeout = std::chrono::seconds(5), kFailingStoreTi
 
 Status print_cluster_key() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  // A cluster of an earlier release has no key yet.
+  if (!cluster.config.cluster_id.empty()) HELIUM_TRY(backup::ensure_cluster_key(cluster));
   HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
   print_line("{}", backup::format_cluster_key(key));
   return {};
@@ -67,9 +71,11 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
                 arguments.is_dry_run ? restore::preview_restore(options) : restore::restore_cluster(options));
   print_restore_report(report);
   for (const std::string& problem : report.problems) print_line("problem: {}", problem);
-  if (!report.problems.empty())
+  if (!report.problems.empty() && arguments.is_dry_run)
     return fail(ErrorCode::kCorrupt, "the backup is incomplete or damaged",
                 "If the cluster is running, it may have replaced those objects during the check, so try again.");
+  if (!report.problems.empty())
+    print_line("Those objects were skipped. A query that needs a missing layer fails, also on child branches.");
   print_line("{}", arguments.is_dry_run
                        ? "The backup is complete. Nothing was changed."
                        : "The cluster is restored. Run 'helium start', check your data, and then run 'helium cluster "
@@ -151,12 +157,26 @@ Status create_cluster_key(const state::Cluster& cluster) {
   return {};
 }
 
+void note_other_backup(const state::Cluster& cluster) {
+  if (!cluster.object_store()) return;
+  const Result<std::shared_ptr<ObjectStore>> store = open_store(*cluster.object_store());
+  if (!store || (*store)->list(backup::kStatePrefix).value_or(std::vector<ObjectInfo>()).empty()) return;
+  print_progress("note: this is a new, empty cluster, but the object store has the backup of another one. To bring "
+                 "that one back, remove '{}' and run 'helium cluster restore'.",
+                 cluster.display_path());
+}
+
 Status upload_state_without_daemon() {
   if (!own_cluster().is_known()) return {};
   Result<state::Cluster> cluster = state::Cluster::open();
   if (!cluster || node::find_daemon(node::front_daemons(*cluster).front())) return {};
   const bool is_failing = backup::upload_status(*cluster).is_late();
   return backup::upload_state_if_changed(std::move(*cluster), is_failing ? kFailingStoreTimeout : kStateUploadTimeout);
+}
+
+void warn_if_not_uploaded(const Status& uploaded) {
+  if (!uploaded)
+    print_progress("warning: {}. The next command or 'helium start' tries again.", uploaded.error().description());
 }
 
 nlohmann::json state_backup_overview(const state::Cluster& cluster) {

@@ -12,9 +12,14 @@ namespace helium::cli {
 // Creates the cluster key if there is none, and then tells the operator to keep it.
 Status create_cluster_key(const state::Cluster& cluster);
 
+// Prints a note if the object store of a new cluster has the backup of another one, which the user may want to restore.
+void note_other_backup(const state::Cluster& cluster);
+
 // Uploads the state if this process has opened a cluster, the state has changed, and helium_control, which would upload
 // it, does not run. It waits a few seconds at most.
 Status upload_state_without_daemon();
+// Takes the result of upload_state_without_daemon(), and prints a warning if it is an error.
+void warn_if_not_uploaded(const Status& uploaded);
 
 // Returns {"status": text for people, "lag_seconds": number or null, "is_late": bool, "expiry_is_paused": bool}.
 nlohmann::json state_backup_overview(const state::Cluster& cluster);

@@ -179,6 +179,7 @@ Status init_cluster(InitOptions options) {
   // Store the configuration last, because a directory counts as an initialized cluster as soon as it has one.
   HELIUM_TRY(cluster.store());
   warn_of_taken_ports(cluster);
+  note_other_backup(cluster);
   return create_cluster_key(cluster);
 }
 

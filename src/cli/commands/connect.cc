@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/arguments.h"
+#include "cli/commands/backup.h"
 #include "cli/psql_session.h"
 #include "common/base/text/percent_encoding.h"
 #include "control/state/keys.h"
@@ -91,6 +92,7 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
   if (!arguments.empty() && arguments.front() == "--") arguments.erase(arguments.begin());
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
+  warn_if_not_uploaded(upload_state_without_daemon());  // The exec skips the upload at the end of a command.
   // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
   HELIUM_ASSIGN(const Fd sockets,
                 open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));

@@ -15,7 +15,8 @@ state::Document restore_document(const RestoreRecord& record) {
   const nlohmann::json body{{"step", record.step},
                             {"incarnation", record.incarnation},
                             {"branches", record.branches},
-                            {"unknown_timelines", record.unknown_timelines}};
+                            {"unknown_timelines", record.unknown_timelines},
+                            {"problems", record.problems}};
   return {kBackupKind, kRestoreId, "", body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
 }
 
@@ -30,6 +31,7 @@ Result<RestoreRecord> load_restore_record(const state::Cluster& cluster) {
     body.at("incarnation").get_to(record.incarnation);
     body.at("branches").get_to(record.branches);
     body.at("unknown_timelines").get_to(record.unknown_timelines);
+    record.problems = body.value("problems", record.problems);
     return record;
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode the record of the restore: {}", error.what()));

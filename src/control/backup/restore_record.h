@@ -26,6 +26,7 @@ struct RestoreRecord {
   uint32_t incarnation = 0;
   // The branches with what became of them, and the timelines that the state does not know. Each row is a list of texts.
   std::vector<std::vector<std::string>> branches{}, unknown_timelines{};
+  std::vector<std::string> problems{};  // The missing and damaged objects that the restore was told to skip.
 };
 
 state::Document restore_document(const RestoreRecord& record);

@@ -51,22 +51,28 @@ TimelineHealth evaluate_wal_copies(const TimelineSample& first, const TimelineSa
   TimelineHealth health;
   std::vector<std::string> reasons;
   size_t voters = 0;
-  bool is_copy_lost = false;
+  size_t lost_copies = 0;
   for (const auto& [id, copy] : latest.copies) {
     voters += is_present_copy(copy);
-    is_copy_lost |= copy.state == WalCopy::State::kMissing || copy.state == WalCopy::State::kDamaged;
+    lost_copies += copy.state == WalCopy::State::kMissing || copy.state == WalCopy::State::kDamaged;
     if (is_present_copy(copy) && !is_copy_stalled(id, first, latest))
       ++health.wal_copies;
     else
       reasons.push_back(describe_absent_copy(id, copy.state));
   }
   const size_t members = latest.copies.size();
-  if (voters <= members / 2) {
+  // A replacement needs a majority that has the WAL.
+  if (lost_copies > 0 && members - lost_copies <= members / 2) {
+    health.findings.push_back({HealthFinding::Kind::kNoQuorum, true,
+                               fmt::format("no quorum, so commits wait: {} of {} safekeepers have lost its WAL. Put "
+                                           "their directories back, or run 'helium timeline recover' for the branch",
+                                           lost_copies, members)});
+  } else if (voters <= members / 2) {
     health.findings.push_back({HealthFinding::Kind::kNoQuorum, true,
                                fmt::format("no quorum, so commits wait: {} of {} safekeepers can take WAL; {}", voters,
                                            members, fmt::join(reasons, "; "))});
   } else if (!reasons.empty()) {
-    health.findings.push_back({HealthFinding::Kind::kFewCopies, is_copy_lost,
+    health.findings.push_back({HealthFinding::Kind::kFewCopies, lost_copies > 0,
                                fmt::format("only {} of {} copies of the WAL are available: {}", health.wal_copies,
                                            members, fmt::join(reasons, "; "))});
   } else if (members < kTargetWalCopies) {

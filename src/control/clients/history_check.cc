@@ -85,10 +85,17 @@ std::string conflict_text(const state::ClusterConfig& config, const TenantId& te
                         to_string(verdict.commit_lsn))
           : fmt::format("That keeps all commits of the pageserver's history up to {}; any others are lost",
                         retained_lsn);
+  // The pageserver may have less WAL than the survivor or the object store.
+  const std::string if_lost =
+      verdict.safekeepers_end_lsn != timeline.start_lsn || config.object_store == "none"
+          ? ""
+          : fmt::format("If their disks are lost, use 'helium timeline recover {}{}' instead, which keeps more. ",
+                        timeline.branch_name, tenant_option(config, tenant));
   return fmt::format("the safekeepers of branch '{0}' were put back to an earlier state: {1}. Restore their newest "
                      "directories if you have them. Otherwise stop the branch's endpoints, and continue from the "
-                     "pageserver's data with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}",
-                     timeline.branch_name, what, retained_lsn, tenant_option(config, tenant), loss, kRestoredStatePage);
+                     "pageserver's data with 'helium timeline restore {0} --lsn {2}{3}'. {4}. {5}{6}",
+                     timeline.branch_name, what, retained_lsn, tenant_option(config, tenant), loss, if_lost,
+                     kRestoredStatePage);
 }
 
 std::string unregistered_text(const state::ClusterConfig& config, const TenantId& tenant_id,
@@ -98,7 +105,12 @@ std::string unregistered_text(const state::ClusterConfig& config, const TenantId
   const state::TimelineConfig* ancestor =
       tenant ? tenant->find_timeline(parse_timeline_id(ancestor_id).value_or(TimelineId())) : nullptr;
   std::string hint = "Register its ancestor first, or restore the newest control.db";
-  if (ancestor != nullptr) {
+  // After a restore or a recovery, the timeline's safekeepers may be gone, and only `adopt` handles that.
+  const auto was_restored = [](const state::TenantConfig& each) { return each.assignment >> 32 != 0; };
+  if (std::ranges::any_of(config.tenants, was_restored) || (ancestor != nullptr && ancestor->branch.is_history())) {
+    hint = fmt::format("Make it a branch with 'helium timeline adopt {} --branch-name NAME{}'", id,
+                       tenant_option(config, tenant_id));
+  } else if (ancestor != nullptr) {
     hint = fmt::format(
         "Register it with 'helium timeline branch --branch-name NAME --timeline-id {} --ancestor-branch-name {} "
         "--ancestor-start-lsn {}{}'",

@@ -14,6 +14,7 @@
 #include "control/clients/timelines.h"
 #include "control/restore/parallel.h"
 #include "control/state/cluster.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::restore {
 namespace {
@@ -65,10 +66,13 @@ Result<nlohmann::json> run_backup_check(const TenantId& tenant, const StoreLocat
                                           reason.substr(reason.rfind('\n') + 1)));
 }
 
-Result<Recovery> decode_checked_timeline(const nlohmann::json& item) {
+Result<Recovery> decode_checked_timeline(const state::TenantConfig* tenant, const nlohmann::json& item) {
   Recovery recovery{.kind = Recovery::Kind::kDamaged};
   HELIUM_ASSIGN(recovery.timeline, wire::json_field(item, "timeline_id", parse_timeline_id));
-  if (const auto problems = item.value("problems", std::vector<std::string>()); !problems.empty()) {
+  // A history timeline needs only its layers. An earlier restore may have given up its damaged WAL.
+  const state::TimelineConfig* known = tenant != nullptr ? tenant->find_timeline(recovery.timeline) : nullptr;
+  const bool is_intact = known != nullptr && known->branch.is_history() && item.value("has_intact_layers", false);
+  if (const auto problems = item.value("problems", std::vector<std::string>()); !problems.empty() && !is_intact) {
     recovery.problem =
         problems.front() + (problems.size() > 1 ? fmt::format(" (and {} more)", problems.size() - 1) : "");
     return recovery;
@@ -89,7 +93,8 @@ void compare_with_state(const state::ClusterConfig& config, const state::TenantC
                                                  to_string(tenant.id), to_string(timeline.id))};
     const Recovery& found = check.timelines.try_emplace({tenant.id, timeline.id}, absent).first->second;
     if (found.kind == Recovery::Kind::kDamaged)
-      check.problems.push_back(fmt::format("branch '{}' of project {}: {}", timeline.branch_name,
+      check.problems.push_back(fmt::format("branch '{}' of project {}: {}",
+                                           state::current_timeline_of(tenant, timeline).branch_name,
                                            clients::project_label(config, tenant.id), found.problem));
   }
 }
@@ -111,12 +116,12 @@ Result<BackupCheck> check_backup(const state::ClusterConfig& config, const Store
   }));
   BackupCheck check;
   for (size_t index = 0; index < tenants.size(); ++index) {
+    const state::TenantConfig* tenant = config.find_tenant(tenants[index]);
     for (const nlohmann::json& item : reports[index]) {
-      HELIUM_ASSIGN(const Recovery recovery, decode_checked_timeline(item));
+      HELIUM_ASSIGN(const Recovery recovery, decode_checked_timeline(tenant, item));
       check.timelines[{tenants[index], recovery.timeline}] = recovery;
     }
-    if (const state::TenantConfig* tenant = config.find_tenant(tenants[index]))
-      compare_with_state(config, *tenant, check);
+    if (tenant != nullptr) compare_with_state(config, *tenant, check);
   }
   return check;
 }

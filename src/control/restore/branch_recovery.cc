@@ -71,13 +71,17 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
     return set_closed(cluster, id, false);
   }
   HELIUM_TRY(upload_surviving_wal(cluster.config, id, copies));
-  HELIUM_ASSIGN(const Recovery recovery, replay_stored_wal(cluster.config, id, {.purpose = "recover"}));
+  std::vector<TimelineId> others;
+  for (const state::TimelineConfig& each : cluster.config.find_tenant(id.tenant)->timelines) {
+    if (each.id != id.timeline && !each.branch.is_history()) others.push_back(each.id);
+  }
+  HELIUM_ASSIGN(const Recovery recovery, replay_stored_wal(cluster.config, id, others, {.purpose = "recover"}));
   if (recovery.kind == Recovery::Kind::kMovedBack) {
     const state::TimelineConfig* ancestor = cluster.config.find_timeline({id.tenant, recovery.end_timeline});
     if (ancestor != nullptr && !ancestor->branch.is_history())
       return fail(ErrorCode::kInvalid,
                   fmt::format("the pageserver lacks WAL that the branch inherits from '{}'", ancestor->branch_name),
-                  "Recover that branch first, and then run this command again.");
+                  "If that branch has lost its safekeepers too, recover it first. Then run this command again.");
   }
   HELIUM_TRY(create_successor(cluster.config, id.tenant, recovery));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
@@ -150,6 +154,7 @@ Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool 
   if (!cluster.object_store())
     return fail(ErrorCode::kInvalid, "a recovery needs an object store, and this cluster has none",
                 "Continue from the pageserver's data with 'helium timeline restore BRANCH --lsn LSN'.");
+  HELIUM_TRY(clients::check_pageserver(cluster.config, id.tenant));
   HELIUM_ASSIGN(const WalCopies copies, find_wal_copies(cluster, id.tenant, timeline, IfStopped::kCountAsLost));
   const bool is_intact = copies.is_complete || (timeline.members.empty() && copies.holders.empty());
   if (is_intact && timeline.branch.is_closed) return set_closed(cluster, id, false);  // A recovery was interrupted.

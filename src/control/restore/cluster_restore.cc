@@ -219,7 +219,8 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   hit_cli_failpoint();
   const backup::RestoreRecord record{.step = RestoreStep::kDownloaded,
                                      .incarnation = incarnation,
-                                     .unknown_timelines = report_check(found.config, check).unknown_timelines};
+                                     .unknown_timelines = report_check(found.config, check).unknown_timelines,
+                                     .problems = check.problems};
   // The record must be in control.db from the first moment, because it prevents a start.
   const state::RecordChanges& last = found.state.changes.back();
   state::RecordChanges addition{.revision = last.revision + 1, .last_number = last.last_number + 1};
@@ -345,7 +346,7 @@ Result<RestoreReport> restore_cluster(const RestoreOptions& options) {
     }
   }
   if (record.step == RestoreStep::kRecovered) HELIUM_TRY(finish(cluster, record));
-  return RestoreReport{record.branches, record.unknown_timelines};
+  return RestoreReport{record.branches, record.unknown_timelines, record.problems};
 }
 
 }  // namespace helium::restore

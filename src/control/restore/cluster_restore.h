@@ -20,7 +20,7 @@ struct RestoreReport {
   std::vector<std::vector<std::string>> branches;
   // Tenant id, timeline id, time of the last commit and LSN of each timeline that only the object store has.
   std::vector<std::vector<std::string>> unknown_timelines;
-  std::vector<std::string> problems{};  // Missing or damaged objects. Only preview_restore() returns any.
+  std::vector<std::string> problems{};  // Missing or damaged objects. See `skips_damaged`.
 };
 
 // Checks the backup, and reports what a restore without safekeepers would recover. It needs no cluster directory, and

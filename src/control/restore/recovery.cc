@@ -124,7 +124,8 @@ std::string describe_outcome(const Recovery& recovery) {
   switch (recovery.kind) {
     case Recovery::Kind::kComplete: return "complete";
     case Recovery::Kind::kUnwritten: return "has no changes of its own";
-    case Recovery::Kind::kContinued: return "later commits are lost";
+    case Recovery::Kind::kContinued:
+      return "later commits are lost" + (recovery.problem.empty() ? "" : ", because " + recovery.problem);
     case Recovery::Kind::kMovedBack: return "its branch point is lost, so it begins at the end of its parent";
     case Recovery::Kind::kNotCreated: return "will be created";
     case Recovery::Kind::kDamaged: return "NOT RESTORED: " + recovery.problem;

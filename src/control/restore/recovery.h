@@ -28,7 +28,7 @@ struct Recovery {
   TimelineId end_timeline{};
   Lsn end_lsn{};
   std::string last_commit_time{};  // In RFC 3339 format. Empty if it is not known.
-  std::string problem{};           // For kDamaged.
+  std::string problem{};           // For kDamaged, and for WAL that ends early because of damage.
 
   // What storage knows, and the uploaded state may be too old to know.
   Lsn start_lsn{};

@@ -71,6 +71,15 @@ state::TimelineConfig with_members_of(state::TimelineConfig timeline, const WalC
   return timeline;
 }
 
+// A deleted branch gets its endpoints back if it is recovered, and they are stored under the id of its timeline.
+Status move_removed_endpoints(state::Cluster& cluster, const TenantId& tenant, const Recovery& recovery) {
+  const Result<state::Document> old = cluster.state().find(state::kRemovedEndpointsKind, to_string(recovery.timeline));
+  if (!old) return old.error().code == ErrorCode::kNotFound ? Status() : fail(old.error());
+  cluster.stage({state::kRemovedEndpointsKind, to_string(recovery.successor_id()), to_string(tenant), old->body});
+  cluster.stage({state::kRemovedEndpointsKind, old->id});
+  return {};
+}
+
 // The state of one timeline before anything is decided.
 struct Survey {
   const state::TimelineConfig* timeline = nullptr;
@@ -132,11 +141,16 @@ class TenantRecovery {
     return ancestor != nullptr && (!is_complete(ancestor->id) || has_incomplete_ancestor(*ancestor));
   }
 
-  // Like replay_stored_wal(), but takes the WAL of complete ancestors from their safekeepers if the store lacks it.
+  // Like replay_stored_wal(), but takes the WAL of complete ancestors from their safekeepers.
   Result<Recovery> replay(const TimelineId& id) {
+    std::vector<TimelineId> complete;
+    for (const auto* each = tenant_.find_timeline(id); each != nullptr;
+         each = tenant_.find_timeline(each->ancestor_id.value_or(TimelineId()))) {
+      if (is_complete(each->id)) complete.push_back(each->id);
+    }
     std::set<TimelineId> awaited;
     while (true) {
-      HELIUM_ASSIGN(Recovery recovery, replay_stored_wal(config_, {tenant_.id, id}, options_));
+      HELIUM_ASSIGN(Recovery recovery, replay_stored_wal(config_, {tenant_.id, id}, complete, options_));
       if (recovery.kind != Kind::kMovedBack || !is_complete(recovery.end_timeline)) return recovery;
       // A complete ancestor that is still too short was itself put back in time, and the branch point is lost.
       if (!awaited.insert(recovery.end_timeline).second) return recovery;
@@ -242,9 +256,11 @@ Status upload_surviving_wal(const state::ClusterConfig& config, const TenantTime
 }
 
 Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                   const RecoveryOptions& options) {
+                                   const std::vector<TimelineId>& excluded, const RecoveryOptions& options) {
   const state::WaitNotice notice("the pageserver to replay the WAL of " + describe_branch(config, id));
-  const nlohmann::json request{{"stop_at_gap", options.skips_damaged}};
+  nlohmann::json request{{"stop_at_gap", options.skips_damaged}};
+  for (const TimelineId& each : excluded)
+    request["exclude"].push_back(nlohmann::json{{"timeline_id", to_string(each)}});
   while (true) {
     HELIUM_ASSIGN(const nlohmann::json response, retry_request([&] {
                     return clients::call_pageserver(config, "POST", clients::timeline_path(id) + "/ingest_stored_wal",
@@ -263,7 +279,7 @@ Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const Ten
                     .end_timeline = end_timeline,
                     .end_lsn = end_lsn,
                     .last_commit_time = wire::json_field<std::string>(response, "last_commit_time").value_or(""),
-                    .problem = stored_lsn > end_lsn ? "the stored WAL has a gap" : "",
+                    .problem = stored_lsn > end_lsn ? "an object of its WAL is missing or damaged" : "",
                     .purpose = options.purpose};
   }
 }
@@ -291,7 +307,10 @@ Status stage_recoveries(state::Cluster& cluster, const TenantId& tenant_id, cons
     state::TimelineConfig& timeline = apply_recovery(tenant, recovery);
     if (recovery.kind != Kind::kComplete && recovery.end_lsn.is_valid())
       control::stage_catalog(cluster, tenant_id, timeline, rewind_catalog(catalog, recovery.end_lsn));
-    if (recovery.has_successor()) cluster.stage({state::kCatalogKind, to_string(recovery.timeline)});
+    if (recovery.has_successor()) {
+      cluster.stage({state::kCatalogKind, to_string(recovery.timeline)});
+      HELIUM_TRY(move_removed_endpoints(cluster, tenant_id, recovery));
+    }
     for (control::Operation& operation : operations) {
       if (redirect_operation(operation, recovery)) control::stage_operation(cluster, operation);
     }

@@ -35,9 +35,10 @@ struct RecoveryOptions {
   bool skips_damaged = false;
 };
 // Makes the pageserver replay the timeline's WAL from the object store. Returns a kContinued or kMovedBack recovery,
-// whose successor does not exist yet.
+// whose successor does not exist yet. It also replays the ancestors as far as necessary. `excluded` must have those
+// timelines among them all that may keep their safekeepers, because only a safekeeper knows the terms of all WAL.
 Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id,
-                                   const RecoveryOptions& options);
+                                   const std::vector<TimelineId>& excluded, const RecoveryOptions& options);
 Status create_successor(const state::ClusterConfig& config, const TenantId& tenant, const Recovery& recovery);
 
 // Recovers all timelines of an attached tenant, except history timelines and those that are being purged.

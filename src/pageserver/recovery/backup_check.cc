@@ -117,6 +117,7 @@ Result<BackupChecks> check_backup(const std::shared_ptr<ObjectStore>& store, con
       HELIUM_TRY(note_damage(fail(index.error()), check));
       continue;
     }
+    check.has_intact_layers = check.problems.empty();
     if (index->ancestor) ancestors[id] = *index->ancestor;
     check.end.lsn = index->disk_consistent_lsn;
     if (!index->samples.empty())
@@ -134,6 +135,7 @@ std::string format_backup_checks(const BackupChecks& checks) {
   for (const auto& [id, check] : checks) {
     timelines.push_back(to_json(id, check.end));
     timelines.back()["problems"] = check.problems;
+    timelines.back()["has_intact_layers"] = check.has_intact_layers;
   }
   return nlohmann::json{{"timelines", timelines}}.dump(2, ' ', false, nlohmann::json::error_handler_t::replace);
 }

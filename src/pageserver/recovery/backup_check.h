@@ -20,6 +20,7 @@ struct BackupCheck {
   // If the WAL after the layers has no commit, last_commit_time is the time at which the pageserver last noted new WAL.
   RecoveryEnd end;
   std::vector<std::string> problems;  // The missing and damaged objects of this timeline.
+  bool has_intact_layers = false;     // If true, the problems concern only the WAL after the layers, or an ancestor.
 };
 using BackupChecks = std::map<TimelineId, BackupCheck>;
 

@@ -14,13 +14,17 @@ namespace {
 Result<bool> ingest_objects(Timeline& timeline, StoredWalReader& reader, Lsn upto, const StoredWalRequest& request) {
   HELIUM_ASSIGN(const Lsn start, timeline.start_ingest());
   // The stored WAL must continue the WAL from which the layers were built (rule 6 in docs/internals/invariants.md).
-  HELIUM_ASSIGN(const std::optional<WalChunk> last_chunk, reader.last_chunk_after(start));
+  const auto unless_skipped = [&](auto object) {
+    if (!object && request.stop_at_gap && object.error().code == ErrorCode::kCorrupt) object.emplace();
+    return object;
+  };
+  HELIUM_ASSIGN(const std::optional<WalChunk> last_chunk, unless_skipped(reader.last_chunk_after(start)));
   if (last_chunk && !last_chunk->history.empty()) HELIUM_TRY(timeline.announce_history(last_chunk->history));
   pg::WalStreamDecoder decoder(start, timeline.pg_version());
   while (decoder.record_end_lsn() < upto) {
     if (decoder.record_end_lsn() > start && Clock::now() > request.deadline) return false;
     if (request.stop_at_gap && reader.has_gap_at(decoder.fed_lsn())) break;
-    HELIUM_ASSIGN(const std::optional<StoredWalReader::Piece> piece, reader.read(decoder.fed_lsn()));
+    HELIUM_ASSIGN(const std::optional<StoredWalReader::Piece> piece, unless_skipped(reader.read(decoder.fed_lsn())));
     if (!piece) break;
     decoder.feed(piece->wal);
     if (Status ingested = timeline.ingest_all(decoder); !ingested)
@@ -41,7 +45,7 @@ Result<StoredWalProgress> ingest_with_ancestors(Tenant& tenant, ObjectStore& sto
   }
   HELIUM_ASSIGN(StoredWalReader reader, StoredWalReader::open(store, timeline->id()));
   bool is_done = true;
-  if (timeline->last_record_lsn() < std::min(upto, reader.stored_lsn())) {
+  if (!request.excluded.contains(id) && timeline->last_record_lsn() < std::min(upto, reader.stored_lsn())) {
     HELIUM_TRY(entry.receiver->run_paused([&]() -> Status {
       HELIUM_ASSIGN(is_done, ingest_objects(*timeline, reader, upto, request));
       return {};

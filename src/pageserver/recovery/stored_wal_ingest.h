@@ -1,13 +1,15 @@
 // Ingests a timeline's WAL from the object store, for a recovery after its safekeepers were lost.
 //
-// The store has only committed WAL, so this is as safe as ingest from a safekeeper, and may be repeated. Ancestors
-// that have not reached the branch point are ingested first. The work is bounded by the WAL after the last uploaded
-// layer, and does not depend on the size of the data.
+// The store has only committed WAL, so the data is as safe as that from a safekeeper. The call may be repeated.
+// Ancestors that have not reached the branch point are ingested first. The work is bounded by the WAL after the last
+// uploaded layer, and does not depend on the size of the data.
 //
 // The function blocks and is thread safe. It returns kCorrupt with the object's name if an object is missing or
 // damaged. The records before that object stay ingested.
 
 #pragma once
+
+#include <set>
 
 #include "common/object_store/object_store.h"
 #include "pageserver/recovery/recovery_end.h"
@@ -17,7 +19,10 @@ namespace helium::pageserver {
 
 struct StoredWalRequest {
   Clock::time_point deadline;  // After this time, the call returns as soon as it has made some progress.
-  bool stop_at_gap = false;    // If true, a missing object ends the WAL, and later objects are ignored.
+  bool stop_at_gap = false;    // If true, a missing or unreadable object ends the WAL, and later ones are ignored.
+  // The stored WAL of these timelines is not ingested. List all that their safekeepers will continue: a segment does
+  // not say which terms wrote it, so the timeline's term history could afterwards contradict that of the safekeepers.
+  std::set<TimelineId> excluded{};
 };
 
 struct StoredWalProgress {

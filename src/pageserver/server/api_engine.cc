@@ -220,8 +220,13 @@ Result<json> ingest_from_store(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, tenants.tenant(id.tenant));
   HELIUM_ASSIGN(const json body, request.body.empty() ? Result<json>(json::object()) : parse_body(request));
   wire::JsonReader fields(body);
-  const StoredWalRequest options{.deadline = Clock::now() + std::chrono::seconds(2),
-                                 .stop_at_gap = fields.get_or<bool>("stop_at_gap", false)};
+  StoredWalRequest options{.deadline = Clock::now() + std::chrono::seconds(2),
+                           .stop_at_gap = fields.get_or<bool>("stop_at_gap", false)};
+  if (fields.has("exclude")) {
+    fields.read_objects("exclude", [&](wire::JsonReader& each) {
+      options.excluded.insert(each.parsed("timeline_id", parse_timeline_id));
+    });
+  }
   HELIUM_TRY(fields.status());
   if (!tenants.options().object_store) return fail(ErrorCode::kInvalid, "this pageserver has no object store");
   HELIUM_ASSIGN(const StoredWalProgress progress,

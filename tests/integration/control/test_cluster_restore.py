@@ -16,7 +16,7 @@ import psycopg
 import pytest
 
 from harness.cluster import HeliumError, parse_lsn, wait_until
-from harness.console import operator_console
+from harness.console import PASSWORD, Console, operator_console
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import cut_power, lose_machine, outcomes, restore_command, state_backup, wait_for_state_upload
@@ -100,6 +100,7 @@ def test_the_cluster_directory_is_deleted_under_load(s3_server, make_cluster_of,
     if size(False, True):
         branches["trial"] = branches["dev"].child(name="trial")
     wait_for_state_upload(cluster)
+    ca = (cluster.repo / "proxy" / "ca.crt").read_bytes()
 
     for _ in range(size(2, 20)):
         writers = [Writer(branch) for branch in branches.values()]
@@ -120,6 +121,7 @@ def test_the_cluster_directory_is_deleted_under_load(s3_server, make_cluster_of,
             writer.check(writer.rows_before(max(promised, first_commits_at)))
             amcheck(cluster, writer.branch, name)
     assert branches["dev"].get()["parent_id"] == branches["main"].id
+    assert (cluster.repo / "proxy" / "ca.crt").read_bytes() == ca
 
 
 def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_nothing(make_cluster_of, temp_dir):
@@ -130,8 +132,17 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     main = api.project(name="shop")
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS n")
     before_the_mistake = rfc3339(main.sql("SELECT clock_timestamp()"))
+    old_lsn = main.sql("SELECT pg_current_wal_flush_lsn()::text")
+    cluster.helium("endpoint", "create", "report", "--tenant-id", main.project_id, "--lsn", old_lsn)
+    (report_id,) = {each["id"] for each in api("GET", main.project + "/endpoints")["endpoints"]} - {main.endpoint_id}
     main.sql("DELETE FROM t WHERE n > 400")
     dev = main.child(name="dev")
+    deleted = main.child(name="deleted")
+    deleted.sql("DELETE FROM t WHERE n > 7")
+    api("DELETE", deleted.path)
+    data_api = api("POST", main.path + "/data-api/neondb", {"settings": {"db_anon_role": "anonymous"}})["url"]
+    main.sql("GRANT SELECT ON t TO anonymous")
+    operator_console(cluster).invite("member@example.com", "member")
     api("PATCH", main.path, {"branch": {"protected": True}})
     expires_at = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=1)
     preview = main.child(endpoint=False, name="preview", expires_at=rfc3339(expires_at))
@@ -144,6 +155,7 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     assert "already exists" in refusal(cluster, *restore, "--accept-loss")
     dev.sql("INSERT INTO t VALUES (0)")
     cluster.stop()
+    while_stopped = rfc3339(datetime.datetime.now(datetime.timezone.utc))
     late = cluster.key("made-while-stopped")
     lose_machine(cluster)
 
@@ -172,11 +184,21 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     assert (main.sql("SELECT count(*) FROM t"), dev.sql("SELECT count(*) FROM t")) == (400, 401)
     assert branches_before == [(each["id"], each["name"], each.get("parent_id"), each.get("parent_lsn"), each["protected"])
                                for each in late("GET", main.project + "/branches?sort_by=name")["branches"]]
+    with psycopg.connect(main.pooled_uri()) as pooled:
+        assert pooled.execute("SELECT count(*) FROM t").fetchone() == (400,)
+    with urllib.request.urlopen(data_api + "/t?n=eq.3") as response:
+        assert json.load(response) == [{"n": 3}]
+    assert Console(cluster).sign_in(email="member@example.com", password=PASSWORD)("GET", main.project)
+    api("POST", deleted.path + "/recover")
+    assert deleted.sql("SELECT count(*) FROM t") == 7
     api("DELETE", preview.path)
 
     # The history from before the restore is there, and it is still protected.
-    assert main.sql("SELECT count(*) FROM t", host=f"{main.id}.helium.localhost",
-                    options=f"neon_timestamp:{before_the_mistake}") == 1000
+    main.sql("DELETE FROM t")
+    for moment, rows in (before_the_mistake, 1000), (while_stopped, 400):
+        assert main.sql("SELECT count(*) FROM t", host=f"{main.id}.helium.localhost", options=f"neon_timestamp:{moment}") == rows
+    with psycopg.connect(main.uri.replace(main.endpoint_id, report_id)) as static:
+        assert static.execute("SELECT count(*) FROM t").fetchone() == (1000,)
     past = main.child(parent_timestamp=before_the_mistake)
     assert past.sql("SELECT count(*) FROM t") == 1000
     assert past.password != main.password and past.get()["parent_id"] == main.id
@@ -228,6 +250,37 @@ def test_a_restore_that_is_killed_at_any_step_can_be_repeated(make_cluster, temp
     finish_and_check()
 
 
+def test_damaged_branches_can_be_skipped_and_do_not_spoil_later_backups(make_cluster, temp_dir):
+    store = temp_dir / "store"
+    cluster = make_cluster(init_options=["--object-store", str(store), "--wal-upload-interval", "3600"])
+    restore = [*restore_command(cluster, ["--object-store", str(store)]), "--accept-loss"]
+    gone_id, _ = cluster.branch("gone")
+    main = cluster.endpoint()
+    for statement in "CREATE TABLE t AS SELECT 1 AS n", "INSERT INTO t VALUES (2)":
+        main.sql(statement)
+        end = parse_lsn(main.lsn())
+        wait_until(lambda: parse_lsn(cluster.safekeeper(1)["commit_lsn"]) >= end, 60, "the commit LSN")
+        cluster.safekeeper(1, "POST", cluster.timeline_path() + "/upload_wal")
+    damaged = max((store / "wal" / cluster.tenant_id / cluster.main_id / "tail").iterdir())
+    cluster.kill("pageserver")  # before it uploads layers that would replace that WAL
+    cluster.stop()
+    lose_machine(cluster)
+    damaged.write_bytes(damaged.read_bytes()[:-1])
+    shutil.rmtree(store / "tenants" / cluster.tenant_id / "index" / gone_id)
+
+    assert "--skip-damaged" in refusal(cluster, *restore)
+    output = cluster.helium(*restore, "--skip-damaged")
+    assert damaged.name in output and outcomes(output)["gone"][1].startswith("NOT RESTORED")
+    assert outcomes(output)["main"][1] == LOST + ", because an object of its WAL is missing or damaged"
+    cluster.helium("start")
+    assert main.sql("TABLE t") == [(1,)]
+    cluster.helium("timeline", "delete", "gone")
+    cluster.stop()
+    assert "The backup is complete" in cluster.helium(*restore, "--dry-run")
+    mistake = cluster.run("init", "--object-store", str(store), env={"HELIUM_REPO_DIR": str(temp_dir / "new")})
+    assert "run 'helium cluster restore'" in mistake.stderr
+
+
 def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_cluster, temp_dir):
     store = ["--object-store", str(temp_dir / "store")]
     cluster = make_cluster(init_options=[*store, "--wal-upload-interval", "3600"])
@@ -249,6 +302,9 @@ def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_clus
         cluster.kill(name)
         shutil.rmtree(cluster.pid_file(name).parent)
     cluster.start_daemon("pageserver")
+    for name in ("sk1", "sk2"):
+        cluster.start_daemon(name)
+    assert "helium timeline recover main" in cluster.run("doctor", check=False).stdout
     assert re.search(r"only safekeeper 3 .* committed up to .*--accept-loss", refusal(cluster, "timeline", "recover", "main"), re.S)
     assert LOST in cluster.helium("timeline", "recover", "main", "--accept-loss")
     cluster.helium("start")
@@ -258,13 +314,19 @@ def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_clus
     sizes = operator_console(cluster)("GET", f"/projects/{cluster.tenant_id}/storage")["branches"]
     assert [(each["name"], each["kind"]) for each in sizes] == [("main", "branch")]  # the old timeline is part of the branch
 
-    # The machine is lost, but the disks of two safekeepers are not.
-    wait_for_state_upload(cluster)
+    # The machine is lost, but the disks of two safekeepers are not. The store's last object is a finished segment,
+    # which does not say which term wrote it.
     main.sql("INSERT INTO t VALUES (103)")
-    lose_machine(cluster, surviving_safekeepers=["sk1", "sk2"])
-    assert outcomes(cluster.helium(*restore)) == {"main": ("-", "complete")}
+    main.sql("SELECT pg_switch_wal()")
+    wait_until(lambda: list((temp_dir / "store" / "wal").glob("*/*/00000001*")), 60, "the upload of the segment")
+    cluster.branch("idle")
+    wait_for_state_upload(cluster)
+    main.sql("INSERT INTO t VALUES (104)")
+    lose_machine(cluster, surviving_safekeepers=["sk1", "sk2"], keeps_marker=True)
+    restored = {name: outcome for name, (_, outcome) in outcomes(cluster.helium(*restore)).items()}
+    assert restored == {"main": "complete", "idle": "has no changes of its own"}
     cluster.helium("start")
-    assert main.value("SELECT count(*) FROM t") == 103
+    assert (main.value("SELECT count(*) FROM t"), cluster.endpoint("idle").value("SELECT count(*) FROM t")) == (104, 103)
 
 
 def test_a_failing_store_delays_only_purges_and_the_restore_reports_what_it_lacks(s3_server, make_cluster_of, temp_dir):
@@ -313,6 +375,7 @@ def test_a_failing_store_delays_only_purges_and_the_restore_reports_what_it_lack
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
         main.connect()
     api.expect_error(404, "GET", unknown.path)
+    assert f"helium timeline adopt {timelines['unknown']}" in cluster.run("doctor", check=False).stdout
     cluster.helium("timeline", "adopt", timelines["unknown"], "--tenant-id", main.project_id, "--branch-name", "found")
     for name in ("ahead", "found"):
         assert cluster.helium("psql", "--tenant-id", main.project_id, name, "-d", "neondb", "-XAtc", "TABLE t").split()[-1] == "1"

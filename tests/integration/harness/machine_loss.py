@@ -34,14 +34,18 @@ def cut_power(cluster):
     wait_until(kill_all, what="the last process of the cluster")
 
 
-def lose_machine(cluster, surviving_safekeepers=()):
-    """Leaves nothing of the cluster directory, except the directories of the given safekeepers."""
+def lose_machine(cluster, surviving_safekeepers=(), keeps_marker=False):
+    """Leaves nothing of the cluster directory, except the directories of the given safekeepers. If the marker stays too,
+    a restore does not wait for the original to be gone."""
     cut_power(cluster)
     cluster.check_logs()
     lost = cluster.repo.rename(cluster.dir / "lost")
     for name in surviving_safekeepers:
         (cluster.repo / "safekeepers").mkdir(parents=True, exist_ok=True)
         (lost / "safekeepers" / name).rename(cluster.repo / "safekeepers" / name)
+    if keeps_marker:
+        cluster.repo.mkdir(exist_ok=True)
+        (lost / "marker").rename(cluster.repo / "marker")
     shutil.rmtree(lost)
 
 

@@ -81,6 +81,9 @@ def test_the_pageserver_recovers_from_the_store_alone_and_reports_missing_object
             ingest_stored_wal(cluster, child_id)
         assert text in error.value.read().decode()
 
+    excluded = ingest_stored_wal(cluster, child_id, exclude=[{"timeline_id": cluster.main_id}])
+    assert (excluded["end_timeline_id"], excluded["end_lsn"]) == (cluster.main_id, cluster.initdb_lsn)
+
     (segment,) = (store / "wal" / cluster.tenant_id / cluster.main_id).glob("00000001*")
     away = segment.rename(cluster.dir / "away")
     expect_error(f"{segment.name}' does not exist")
@@ -134,6 +137,8 @@ def test_stops_upload_everything_and_neither_a_copy_nor_a_lost_store_does_harm(m
             cluster.helium("safekeeper", "start", n, env=copy)
         wait_until(lambda: "LATE" in cluster.helium("status", env=copy), 60, "the copy to notice")
         assert f"the cluster in '{original}' owns it" in cluster.run("doctor", env=copy, check=False).stdout
+        refused = cluster.run("tenant", "migrate", cluster.tenant_id, "--to", "1", env=copy, check=False)
+        assert "may not write to object store" in refused.stderr
     finally:
         cluster.helium("stop", env=copy)
     assert objects(store) == before
