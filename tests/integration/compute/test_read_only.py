@@ -237,9 +237,12 @@ def test_commands_distinguish_read_only_endpoints_from_primaries(cluster):
     assert "is read-only" in cluster.run("verify", "a_standby").stderr
 
     main.stop()
+    cluster.helium("control", "stop")
     assert "'a_standby' is running" in cluster.expect_error("timeline", "restore", "main", "--lsn", first)
-    standby.stop()
-    cluster.helium("timeline", "restore", "main", "--lsn", first)
+    # While the control plane runs, the restore stops the standby itself, but not the static endpoint.
+    cluster.helium("control", "start")
+    assert "endpoint a_standby was stopped" in cluster.run("timeline", "restore", "main", "--lsn", first).stderr
+    assert listed(cluster)["a_standby"]["status"] in ("stopped", "asleep")
     assert listed(cluster)["then"]["branch_name"] == "main_old_1"
     assert "'then' is running" in cluster.expect_error("timeline", "archive", "main_old_1")
     standby.start()
