@@ -64,7 +64,8 @@ Response json_error(int status, const std::string& message, const std::string& h
 Response json_error(int status, const Error& error) { return json_error(status, error.message, error.hint); }
 
 bool is_status_path(const Request& request) { return request.path == std::vector<std::string>{"v1", "status"}; }
-bool is_metrics_path(const Request& request) { return request.path == std::vector<std::string>{"metrics"}; }
+// Routes below /metrics need the same permission as /metrics itself.
+bool is_metrics_path(const Request& request) { return !request.path.empty() && request.path[0] == "metrics"; }
 
 // Each of the following check functions returns the error response if the request must be rejected.
 
@@ -153,7 +154,7 @@ struct Server::Impl {
   Response handle(Request request) {
     if (request.method == "GET" || request.method == "HEAD") {
       if (is_status_path(request)) return status_response();
-      if (is_metrics_path(request)) {
+      if (is_metrics_path(request) && request.path.size() == 1) {
         return {200, prometheus::TextSerializer().Serialize(registry->Collect()), "text/plain; version=0.0.4"};
       }
     }
@@ -162,6 +163,7 @@ struct Server::Impl {
       for (size_t i = 0; i < route.pattern.size(); ++i) {
         if (route.pattern[i].starts_with(':')) request.params[route.pattern[i].substr(1)] = request.path[i];
       }
+      if (is_metrics_path(request)) return route.handler(request);  // check_token() has checked the permission.
       if (auto rejection = check_permission(request, route.action)) return *rejection;
       return route.handler(request);
     }

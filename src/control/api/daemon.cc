@@ -21,6 +21,7 @@
 #include "control/api/api_tls.h"
 #include "control/api/console/background.h"
 #include "control/api/console/site.h"
+#include "control/api/endpoint_metrics.h"
 #include "control/api/health_meter.h"
 #include "control/api/input.h"
 #include "control/api/handlers/schedules.h"
@@ -137,11 +138,11 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
         if (const auto cluster = engine.borrow_cluster()) import_changed_settings(**cluster, running);
       }));
-  tasks.push_back(repeat(kSampleInterval, std::make_shared<control::RunningEndpoints>(),
-                         [&engine](control::RunningEndpoints& running) {
-                           if (const auto cluster = engine.borrow_cluster())
-                             sample_running_endpoints(**cluster, running);
-                         }));
+  tasks.push_back(
+      repeat(kSampleInterval, std::make_shared<control::RunningEndpoints>(),
+             [&engine, jobs = std::make_shared<control::BackgroundWork>(engine)](control::RunningEndpoints& running) {
+               if (const auto cluster = engine.borrow_cluster()) sample_running_endpoints(**cluster, running, *jobs);
+             }));
   tasks.emplace_back(60s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) upload_audit_log(**cluster);
   });
@@ -167,7 +168,9 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd console_listener, control::listen_for_proxy(cluster, wire::kConsoleSocket));
   HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
+  control::Engine engine;
   http::Server status(metrics.registry);
+  add_endpoint_metrics_routes(status, engine);
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
   {
@@ -179,7 +182,6 @@ Status serve_cluster() {
     HELIUM_TRY(control::sync_derived_files(cluster));
     HELIUM_TRY(control::publish_all_routes(cluster));
   }
-  control::Engine engine;
   HELIUM_TRY(engine.resume(cluster));
 
   std::atomic<int> active_requests = 0;

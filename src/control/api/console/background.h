@@ -4,14 +4,16 @@
 #include <chrono>
 
 #include "control/core/endpoints/running_endpoints.h"
+#include "control/core/shares/background_work.h"
 
 namespace helium::api {
 
 inline constexpr std::chrono::seconds kSampleInterval{15};
 
 // Samples every running endpoint for the console's charts. The samples are only in memory. It does nothing until the
-// cluster has a user, so a cluster whose console is never opened pays nothing.
-void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running);
+// cluster has a user, so a cluster whose console is never opened pays nothing. Each project gets its own job.
+void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running,
+                              control::BackgroundWork& jobs);
 // Copies new audit entries to the object store. After an error, the next call tries again.
 void upload_audit_log(const state::Cluster& cluster);
 

@@ -151,10 +151,17 @@ json enabled_slow_queries_response(Call& call) {
 
 }  // namespace
 
-void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running) {
+void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running,
+                              control::BackgroundWork& jobs) {
   if (!people::has_users(cluster)) return;
+  std::map<TenantId, std::vector<control::Endpoint>> by_project;
   for (const control::Endpoint& endpoint : running.list(cluster)) {
-    if (!endpoint.is_point_in_time) endpoint_sampler.sample(cluster, endpoint);
+    if (!endpoint.is_point_in_time) by_project[endpoint.tenant].push_back(endpoint);
+  }
+  for (const auto& [tenant, endpoints] : by_project) {
+    jobs.start(to_string(tenant), [endpoints](state::Cluster& own) {
+      for (const control::Endpoint& endpoint : endpoints) endpoint_sampler.sample(own, endpoint);
+    });
   }
   endpoint_sampler.remove_old_series();
 }
