@@ -1,4 +1,7 @@
 // Handlers for the PostgreSQL logs of a branch's endpoints. The log files are read again for each request.
+#include <memory>
+#include <semaphore>
+
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
 #include "control/core/endpoint_file.h"
@@ -39,9 +42,12 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
   const LogWindow window = read_log_window(input, default_length);
   const std::vector<control::Endpoint> endpoints = call.endpoints_of(call.branch());
   if (input["source"].one_of({kLogSource, "function", "storage"}) != kLogSource) return;
-  // Run one search at a time, because each may use 60 MB and a full CPU.
-  const control::NamedLock named_lock("logs", std::chrono::seconds(1));
-  if (!named_lock) reject_request(control::kObjectLocked, "another log search is running", "Try again later.");
+  // Each search may use 60 MB and a full CPU, so only a few run at a time, and only one for each project.
+  static std::counting_semaphore<> free_slots(4);
+  const control::NamedLock named_lock("logs " + to_string(call.project().id), std::chrono::seconds(1));
+  if (!named_lock || !free_slots.try_acquire_for(std::chrono::seconds(1)))
+    reject_request(control::kObjectLocked, "another log search is running", "Try again later.");
+  const std::shared_ptr<void> slot(nullptr, [](void*) { free_slots.release(); });
   for (const control::Endpoint& endpoint : endpoints) {
     const std::string path = call.cluster.endpoint_files(endpoint.name).dir / "postgres.log", id = endpoint.id();
     std::string text;

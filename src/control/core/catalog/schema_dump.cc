@@ -16,12 +16,15 @@ namespace helium::control {
 namespace {
 
 constexpr size_t kDumpBytesMax = 16 << 20;
-constexpr size_t kDumpMemoryBytesMax = 512 << 20;
+// Each project runs one dump at a time, and never waits for another project's. To bound their memory, only a few dumps
+// at once get the large limit.
+constexpr size_t kLargeDumpMemoryBytes = 512 << 20, kSmallDumpMemoryBytes = 64 << 20;
+constexpr ptrdiff_t kLargeDumpsMax = 4;
 constexpr std::chrono::seconds kDumpQueueTimeout{30};
 
 // PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as descriptor 3.
 Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, const Endpoint& endpoint,
-                                              const Fd& socket_dir, const std::string& database) {
+                                              const Fd& socket_dir, const std::string& database, size_t memory_bytes) {
   HELIUM_ASSIGN(const std::filesystem::path bin_dir,
                 find_pg_bin_dir(cluster.config.pg_distrib_dir, endpoint.pg_version));
   if (!std::filesystem::exists(bin_dir / "pg_dump"))
@@ -42,7 +45,7 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
                                    "/usr/bin/prlimit",
                                    "--core=0",
                                    fmt::format("--fsize={}", kDumpBytesMax),
-                                   fmt::format("--data={}", kDumpMemoryBytesMax)};
+                                   fmt::format("--data={}", memory_bytes)};
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) {
     command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
@@ -58,19 +61,24 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
 
 Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint,
                                     const std::string& database) {
-  static std::counting_semaphore<> free_slots(4);
+  static std::counting_semaphore<> large_slots(kLargeDumpsMax);
   HELIUM_ASSIGN(const Fd socket_dir,
                 open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
-  HELIUM_ASSIGN(const std::vector<std::string> command, dump_command(cluster, endpoint, socket_dir, database));
   const NamedLock named_lock("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
-  if (!named_lock || !free_slots.try_acquire_for(kDumpQueueTimeout))
+  const auto busy = [] {
     return fail(kTemporarilyUnavailable, "too many schema dumps are running", "Try again later.");
-  Result<process::ProgramResult> dumped = process::run_program(command, "");
-  free_slots.release();
+  };
+  if (!named_lock) return busy();
+  const bool is_large = large_slots.try_acquire();
+  const Result<std::vector<std::string>> command =
+      dump_command(cluster, endpoint, socket_dir, database, is_large ? kLargeDumpMemoryBytes : kSmallDumpMemoryBytes);
+  Result<process::ProgramResult> dumped = command ? process::run_program(*command, "") : fail(command.error());
+  if (is_large) large_slots.release();
   HELIUM_TRY(dumped);
   if (dumped->status == 0) return std::move(dumped->output);
-  if (dumped->output.size() >= kDumpBytesMax || dumped->error.contains("out of memory") ||
-      dumped->error.contains("cannot allocate memory")) {
+  const bool lacks_memory = dumped->error.contains("out of memory") || dumped->error.contains("cannot allocate memory");
+  if (lacks_memory && !is_large) return busy();
+  if (dumped->output.size() >= kDumpBytesMax || lacks_memory) {
     return fail(kNotAllowed,
                 fmt::format("the schema is too large for the API, which returns at most {} MB", kDumpBytesMax >> 20),
                 "Run pg_dump --schema-only against the database instead.");
