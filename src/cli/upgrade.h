@@ -20,6 +20,9 @@ inline Status upgrade_and_restart_control(state::Cluster& cluster) {
   if (done) done = control::upgrade_cluster(cluster);
   if (done) done = node::start_daemons({control_daemon()});
   output_to_log = was_logging;
+  if (done)
+    print_progress(
+        "note: the cluster was upgraded while it was running. Run 'helium restart' to upgrade its other daemons.");
   return done;
 }
 

@@ -129,6 +129,8 @@ Setting budget_setting(const char* name, std::string state::PageserverConfig::* 
 std::vector<Setting> make_settings() {
   using enum Effect;
   const Codec<std::string> text = text_codec(parse_required_text), path = text_codec(parse_path);
+  const Codec<std::string> optional_text =
+      text_codec([](const std::string& value) -> Result<std::string> { return value; });
   const Codec<bool> flag{parse_switch, [](bool value) { return value ? "true" : "false"; }};
   const Codec<uint32_t> limit = number_codec<uint32_t>(0, UINT32_MAX), period{parse_period, format_duration};
   const auto size = optional_codec(Codec<uint64_t>{parse_size, format_exact_size});
@@ -167,6 +169,8 @@ std::vector<Setting> make_settings() {
                    FIELD(wal_upload_interval)),
       make_setting("keep-wal-mb", kClusterRestart, count, FIELD(keep_wal_mb)),
       make_setting("evict-idle-after", kClusterRestart, count, FIELD(evict_idle_after)),
+      make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint)),
+      make_setting("s3-region", kClusterRestart, optional_text, FIELD(s3.region)),
       make_setting("s3-keys-file", kClusterRestart, path, FIELD(s3.keys_file)),
       make_setting("s3-ca-file", kClusterRestart, path, FIELD(s3.ca_file)),
   };
@@ -193,10 +197,16 @@ Result<const Setting*> find_setting(const std::string& name) {
       {"object-store", "Changing it would not move the data. See docs/reference/configuration.md."}};
   if (fixed_settings.contains(name))
     return fail(ErrorCode::kNotFound, fmt::format("'helium config' cannot change '{}'", name), fixed_settings.at(name));
+  std::string hint = "Run 'helium config get' to list the settings.";
+  if (name.starts_with("sso") || name.starts_with("oidc"))
+    hint = "Use 'helium sso set' for single sign-on.";
+  else if (name.contains("backup"))
+    hint = "The setting 'wal-upload-interval' says how soon commits are backed up.";
+  else if (name.starts_with("pageserver-") || name.starts_with("safekeeper-") || name.starts_with("storage-broker-"))
+    hint = "The ports of the storage daemons are in config.json. See docs/reference/configuration.md.";
   const std::vector<std::string> similar = state::similar_words(name, names);
   const std::string guess = similar.empty() ? "" : "; did you mean " + state::join_alternatives(similar) + "?";
-  return fail(ErrorCode::kNotFound, fmt::format("unknown setting '{}'{}", name, guess),
-              "Run 'helium config get' to list the settings.");
+  return fail(ErrorCode::kNotFound, fmt::format("unknown setting '{}'{}", name, guess), hint);
 }
 
 }  // namespace helium::cli

@@ -97,8 +97,18 @@ RecoveryPoint fetch_recovery_point(const state::Cluster& cluster) {
       requests.push_back(std::async(std::launch::async, fetch_uploads, std::cref(cluster.config), safekeeper.id));
   }
   std::vector<SafekeeperUploads> responses;
+  bool has_old_release = false;
   for (auto& request : requests) {
-    if (Result<SafekeeperUploads> response = request.get()) responses.push_back(std::move(*response));
+    if (Result<SafekeeperUploads> response = request.get())
+      responses.push_back(std::move(*response));
+    else
+      has_old_release |= response.error().code == ErrorCode::kNotFound;
+  }
+  if (responses.empty() && has_old_release) {
+    return {.lag = std::nullopt,
+            .is_late = true,
+            .problem = "the running safekeepers are from a release without continuous backup. Run 'helium restart'",
+            .timelines = {}};
   }
   return combine_uploads(responses);
 }

@@ -160,7 +160,8 @@ def test_a_wrong_setting_changes_nothing(api):
                            (["branches-max=5", "domain=A B"], "invalid domain"), (["branches-max", "many"], "not a number"),
                            (["tls-cert", ca_file(api)], "belong together"), (["domian", "x"], "did you mean 'domain'"),
                            (["tls-cert", ca_file(api), "tls-key", ca_file(api)], "private key"), (["domain"], "needs a value"),
-                           (["pg-distrib-dir", "/nonexistent"], "PostgreSQL"), (["auth", "off"], "cannot change")):
+                           (["pg-distrib-dir", "/nonexistent"], "PostgreSQL"), (["auth", "off"], "cannot change"),
+                           (["oidc-issuer", "x"], "helium sso set"), (["s3-region", "x"], "require --object-store")):
         assert message in cluster.expect_error("config", "set", *words)
     assert cluster.helium("config", "get", "--json") == before
 
