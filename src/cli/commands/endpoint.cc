@@ -139,6 +139,20 @@ Status destroy_stopped_endpoint(state::Cluster& cluster, const control::Endpoint
   return control::remove_endpoints(cluster, {endpoint});
 }
 
+// Stops the agent. A launch in progress is waited for first, because its agent would start after the stop.
+Status stop_launched_compute(state::Cluster& cluster, const control::Endpoint& endpoint, node::StopMode mode) {
+  constexpr Timeout kLaunchTimeout = std::chrono::seconds(10);
+  if (!control::find_compute(cluster, endpoint)) (void)state::lock_timeline(cluster, endpoint.timeline, kLaunchTimeout);
+  return control::stop_compute(cluster, endpoint.name, mode);
+}
+
+// Loads an endpoint after finishing its tenant's interrupted commands, so that none of them takes effect afterwards.
+Result<control::Endpoint> prepare_endpoint(state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  (void)prepare_tenant(cluster, to_string(endpoint.tenant));  // If the tenant is missing, the start says what to do.
+  return endpoint;
+}
+
 }  // namespace
 
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options) {
@@ -254,16 +268,17 @@ Status set_endpoint(const EndpointSetOptions& options) {
 
 Status start_endpoint(const std::string& name, bool take_over, control::CacheStartOptions cache_options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
-  (void)prepare_tenant(cluster, to_string(endpoint.tenant));  // If the tenant is missing, the start says what to do.
+  HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
   if (take_over && !endpoint.is_primary()) {
     return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' is read-only and cannot take over its branch", name),
                 fmt::format("Create a read-write endpoint with 'helium endpoint create NAME --branch-name {}', and "
                             "start it with --take-over.",
                             endpoint.branch_name));
   }
-  return control::start_one_endpoint(
-      cluster, name, take_over ? control::IfBranchInUse::kTakeOver : control::IfBranchInUse::kRefuse, cache_options);
+  return control::run_process_command(cluster, endpoint, {control::StepKind::kStart}, [&] {
+    return control::start_one_endpoint(
+        cluster, name, take_over ? control::IfBranchInUse::kTakeOver : control::IfBranchInUse::kRefuse, cache_options);
+  });
 }
 
 Status start_all_endpoints() {
@@ -298,34 +313,43 @@ Status start_all_endpoints() {
 
 Status stop_endpoint(const std::string& name, node::StopMode mode, bool destroy) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // Save the PostgreSQL roles in control.db while the server can still be queried. A later restore of the branch keeps
-  // the current passwords, including those that were changed in SQL.
-  if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
-      endpoint && (mode == node::StopMode::kFast || destroy))
-    (void)control::save_observed_catalog(cluster, *endpoint);
-  const Status stopped = control::stop_compute(cluster, name, mode);
-  if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
-  // When destroying the endpoint, ignore an unclean stop. An unclean stop only loses the contents of unlogged tables,
-  // and destroying the endpoint removes those anyway.
+  HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
+  const auto stop = [&] {
+    // Save the PostgreSQL roles in control.db while the server can still be queried. A later restore of the branch
+    // keeps the current passwords, including those that were changed in SQL.
+    if (mode == node::StopMode::kFast || destroy) (void)control::save_observed_catalog(cluster, endpoint);
+    return stop_launched_compute(cluster, endpoint, mode);
+  };
   if (destroy) {
-    HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
-    return destroy_stopped_endpoint(cluster, endpoint);
+    // Ignore an unclean stop. It only loses the contents of unlogged tables, which are about to be removed anyway.
+    if (const Status stopped = stop(); !stopped && stopped.error().code != control::kUncleanStop) return stopped;
+    HELIUM_ASSIGN(const control::Endpoint current, control::load_endpoint(cluster, name));
+    return destroy_stopped_endpoint(cluster, current);
   }
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load());
-  HELIUM_TRY(control::clear_autostart(cluster, name));
-  return stopped;
+  return control::run_process_command(cluster, endpoint, {control::StepKind::kSuspend}, [&]() -> Status {
+    const Status stopped = stop();
+    if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+    HELIUM_TRY(cluster.load(endpoint.tenant));
+    HELIUM_TRY(control::clear_autostart(cluster, name));
+    return stopped;
+  });
 }
 
 Status restart_endpoint(const std::string& name, node::StopMode mode, control::CacheStartOptions cache_options) {
-  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const control::Endpoint endpoint, prepare_endpoint(cluster, name));
   // Unlike `endpoint stop`, a restart does not clear the endpoint's autostart flag. If the start below fails, the next
   // 'helium start' therefore tries to start the endpoint again.
-  const Status stopped = control::stop_compute(cluster, name, mode);
-  if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
-  const Status started = start_endpoint(name, false, cache_options);
-  if (!started && !stopped) print_line("warning: {}", stopped.error().full_text());
-  return started ? stopped : started;
+  const auto restart = [&]() -> Status {
+    const Status stopped = stop_launched_compute(cluster, endpoint, mode);
+    if (!stopped && stopped.error().code != control::kUncleanStop) return stopped;
+    const Status started = control::start_one_endpoint(cluster, name, control::IfBranchInUse::kRefuse, cache_options);
+    if (!started && !stopped) print_line("warning: {}", stopped.error().full_text());
+    return started ? stopped : started;
+  };
+  return control::run_process_command(cluster, endpoint, {control::StepKind::kSuspend, control::StepKind::kStart},
+                                      restart);
 }
 
 Status list_endpoints(const std::string& tenant_id, bool as_json) {

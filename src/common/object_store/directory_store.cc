@@ -12,6 +12,7 @@
 #include <cstring>
 
 #include "common/base/ids.h"
+#include "common/base/threads/blocking_check.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 
@@ -135,6 +136,7 @@ std::unique_ptr<DirectoryStore> DirectoryStore::open_unavailable(const fs::path&
 }
 
 Result<fs::path> DirectoryStore::path_of(std::string_view key) const {
+  check_may_block("used the object store");  // The directory may be on a network file system.
   HELIUM_TRY(check_object_key(key));
   return dir_ / key;
 }

@@ -32,6 +32,14 @@ bool has_deleted_objects(const state::TenantConfig& tenant) {
          std::ranges::any_of(tenant.timelines, [](const auto& each) { return bool(each.branch.deleted); });
 }
 
+// Returns false if nothing of the tenant can become due. The check is cheap, and is false for most tenants.
+bool may_have_expiry_tasks(const state::TenantConfig& tenant) {
+  return tenant.project.deleted || std::ranges::any_of(tenant.timelines, [](const state::TimelineConfig& each) {
+           return each.branch.deleted || each.branch.is_purging || each.branch.is_history() ||
+                  each.branch.expires_at != 0;
+         });
+}
+
 std::map<TenantId, std::vector<Endpoint>> by_project(const std::vector<Endpoint>& endpoints) {
   std::map<TenantId, std::vector<Endpoint>> groups;
   for (const Endpoint& endpoint : endpoints) groups[endpoint.tenant].push_back(endpoint);
@@ -108,6 +116,7 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
   // A restored state may lack the last recoveries and changed expiries. Only a permanent deletion is certain.
   const bool is_paused = backup::is_expiry_paused(cluster);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
+    if (!may_have_expiry_tasks(tenant)) continue;
     due[tenant.id] = due_expiry_tasks(tenant, now, recovery_ms);
     std::erase_if(due[tenant.id], [&](const ExpiryTask& each) {
       const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);

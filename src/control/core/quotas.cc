@@ -33,12 +33,11 @@ std::set<std::string> endpoint_names(const state::Cluster& cluster, const Tenant
 
 ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& tenant) {
   ObjectCounts counts;
-  for (const state::TenantConfig& each : config.tenants) {
-    if (!each.project.deleted) ++counts.projects;
-    if (each.id != tenant) continue;
-    for (const state::TimelineConfig& timeline : each.timelines) {
-      if (!timeline.branch.deleted && !timeline.branch.is_history()) ++counts.branches;
-    }
+  const state::TenantConfig* found = config.find_tenant(tenant);
+  if (found == nullptr) return counts;
+  if (!found->project.deleted) counts.projects = 1;
+  for (const state::TimelineConfig& timeline : found->timelines) {
+    if (!timeline.branch.deleted && !timeline.branch.is_history()) ++counts.branches;
   }
   return counts;
 }
@@ -62,6 +61,11 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
                        const std::vector<Operation>& open) {
   if (is_quota_suspension(operation)) return {};
   ObjectCounts after = count_objects(cluster.config, operation.tenant);
+  if (after.projects > before.projects) {  // Only a new or recovered project needs a look at the others.
+    after.projects = static_cast<size_t>(
+        std::ranges::count_if(cluster.config.tenants, [](const auto& each) { return !each.project.deleted; }));
+    before.projects = after.projects - 1;
+  }
   if (std::ranges::count(operation.steps, StepKind::kPutEndpoint, &Step::kind) > 0) {
     std::set<std::string> names = endpoint_names(cluster, operation.tenant, open);
     before.endpoints = names.size();

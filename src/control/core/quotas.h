@@ -12,12 +12,12 @@ inline constexpr size_t kOpenOperationsPerProject = 100;
 
 // The objects that the limits count. Deleted projects and branches do not count.
 struct ObjectCounts {
-  size_t projects = 0;   // In the cluster.
+  size_t projects = 0;   // In the cluster. count_objects() counts only the one project.
   size_t branches = 0;   // In one project, including snapshots.
   size_t endpoints = 0;  // In one project, without point-in-time endpoints.
 };
 
-// Counts the projects, and the branches of `tenant`. Leaves `endpoints` at 0, because they are not part of `config`.
+// Counts the project `tenant` and its branches. Leaves `endpoints` at 0, because they are not part of `config`.
 ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& tenant);
 
 // Returns kNotAllowed if a count has grown and now exceeds its limit. A change that adds nothing is always allowed, so

@@ -2,3 +2,4 @@ add_component(state DEPS base io auth object_store process LIBS nlohmann_json::n
 target_compile_options(state PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 find_package(SQLite3 REQUIRED)
 target_link_libraries(state PRIVATE SQLite::SQLite3)
+target_link_options(state INTERFACE LINKER:--wrap=nanosleep,--undefined=__wrap_nanosleep)  # for sleep_check.cc

@@ -8,8 +8,10 @@
 #include <cstdlib>
 #include <filesystem>
 #include <future>
+#include <thread>
 
 #include "common/io/net.h"
+#include "common/object_store/open_store.h"
 #include "common/process/process.h"
 #include "control/state/notice.h"
 
@@ -72,6 +74,8 @@ TEST_F(WorkLockTest, ExcludesAnotherProcessUntilTheHolderDies) {
 
 TEST_F(WorkLockTest, SlowCallsUnderTheClusterLockAbort) {
   ::setenv("HELIUM_CHECK_BLOCKING", "1", 1);
+  for (const char* name : {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}) ::setenv(name, "test", 1);
+  const auto store = open_store({cluster_.dir().string(), {}}).value();
   {
     const ClusterLock lock = cluster_.take_lock().value();
     EXPECT_DEATH((void)tcp_connect({"127.0.0.1", 1}, Timeout(1)), "network connection while holding the cluster lock");
@@ -79,6 +83,9 @@ TEST_F(WorkLockTest, SlowCallsUnderTheClusterLockAbort) {
     EXPECT_DEATH(process::wait_until_stopped(cluster_.dir() / "none.pid", Timeout(0)), "waited for a process");
     EXPECT_DEATH((void)lock_daemons(cluster_), "waited for another lock");
     EXPECT_DEATH(WaitNotice("a daemon"), "began slow work");
+    EXPECT_DEATH(std::this_thread::sleep_for(Timeout(1)), "slept");
+    EXPECT_DEATH((void)store->get("key"), "used the object store");
+    EXPECT_DEATH((void)open_store({"s3://bucket/prefix", {.endpoint = "http://127.0.0.1:1"}}), "request to S3");
   }
   EXPECT_TRUE(process::run_program({"/bin/true"}, ""));
 }

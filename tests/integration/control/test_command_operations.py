@@ -67,6 +67,36 @@ def test_the_daemon_finishes_the_operation_of_a_killed_command(api, dev):
     assert dev.sql("TABLE t") == 1
 
 
+def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
+    def newest_operation():
+        operation = api("GET", f"{main.project}/operations?limit=1")["operations"][0]
+        return operation["action"], operation["endpoint_id"], operation["status"]
+
+    def kill_after_storing(command, expected):
+        result = cluster.run("endpoint", command, name, check=False, env={"HELIUM_CLI_DIES_AT_STEP": "2"})
+        assert result.returncode == -signal.SIGKILL
+        wait_until(lambda: newest_operation()[2] != "running", 90, "the end of the operation", 0.1)
+        assert newest_operation() == expected
+
+    # A new endpoint starts in the background. A stop at that time must win.
+    cluster, by_api = api.cluster, main.child()
+    api("POST", f"{by_api.endpoint}/suspend")
+    by_command = main.child()
+    cluster.run("endpoint", "stop", by_command.endpoint_id, "-m", "immediate")
+    assert newest_operation() == ("suspend_compute", by_command.endpoint_id, "finished")
+
+    name = main.endpoint_id
+    cluster.helium("endpoint", "start", name)
+    assert newest_operation() == ("start_compute", name, "finished")
+    agent = main.agent_pid()
+    kill_after_storing("restart", ("start_compute", name, "finished"))
+    assert main.state() == "active" and main.agent_pid() != agent
+    kill_after_storing("stop", ("suspend_compute", name, "finished"))
+    assert main.state() == "idle"
+    kill_after_storing("start", ("start_compute", name, "failed"))
+    assert [each.state() for each in (main, by_api, by_command)] == ["idle"] * 3
+
+
 def test_the_command_continues_where_the_daemon_died(api, dev):
     cluster, before = api.cluster, dev.timelines()
     cluster.kill("control")

@@ -111,3 +111,4 @@ def test_a_quota_is_enforced_although_the_project_keeps_an_operation_open(api, m
     suspension, _, reset = api("GET", f"{main.project}/operations?limit=3")["operations"]
     assert (suspension["action"], suspension["status"], main.state()) == ("suspend_compute", "finished", "idle")
     assert reset["status"] == "failed" and "quota" in reset["error"], reset
+    assert "active_time_seconds quota" in api.cluster.expect_error("endpoint", "start", main.endpoint_id)

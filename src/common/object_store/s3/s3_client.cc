@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/ids.h"
+#include "common/base/threads/blocking_check.h"
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/object_store/s3/s3_responses.h"
@@ -28,6 +29,7 @@ bool is_retryable(const Response& response) {
 }  // namespace
 
 Result<Response> Client::send(Request request, const Accept& accept, std::optional<Duration> deadline) {
+  check_may_block("sent a request to S3");
   const Result<Keys> keys = load_keys(access_.keys_file);
   if (!keys) return fail(ErrorCode::kIo, keys.error().message, keys.error().hint);
   request.headers["host"] = bucket_.host;

@@ -219,7 +219,7 @@ json new_branch_response(Call& call) {
   response.update(catalog_view(timeline, catalog));
   response["endpoints"] = endpoint_views(call, endpoints);
   for (const control::Endpoint& endpoint : endpoints) {
-    if (!call.operation.is_open()) call.engine.start_in_background(endpoint.name);
+    if (!call.operation.is_open()) call.engine.start_in_background(endpoint.name, call.operation);
     for (const auto& [name, database] : catalog.databases) {
       if (const auto password = reveal_stored_password(call, database.owner, catalog.roles[database.owner]))
         response["connection_uris"].push_back(connection_view(call, endpoint, database.owner, *password, name));

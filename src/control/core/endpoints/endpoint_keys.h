@@ -10,7 +10,7 @@ namespace helium::control {
 
 // Prepares the launch of an agent: assigns a new start number (which determines the terms that a primary may use in
 // elections), issues credentials and adds them to `argv`, and updates the user's password file. The caller must hold
-// the cluster lock, so that start numbers follow the order of launches.
+// the timeline's lock, so that start numbers follow the order of launches.
 // Returns the start number, which is 0 if authentication is off.
 Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
                                            std::vector<std::string>& argv);

@@ -11,6 +11,7 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/usage.h"
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
@@ -170,7 +171,8 @@ std::vector<std::string> agent_flags(CacheStartOptions cache_options) {
 // Starts the endpoint. Sets `attempted` before it does anything that could stop another primary, so that the caller
 // knows to restart that primary after a failure.
 Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
-                       CacheStartOptions cache_options, std::optional<Endpoint>& attempted) {
+                       CacheStartOptions cache_options, const LaunchCondition& condition,
+                       std::optional<Endpoint>& attempted) {
   constexpr int kPortAttempts = 3;
   bool takes_over = false;
   for (int attempt = 1;; ++attempt) {
@@ -189,7 +191,13 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
         std::error_code error;
         compute.log_offset = fs::file_size(cluster.endpoint_files(name).log_file, error);
       } else {
+        if (condition) HELIUM_TRY(condition(endpoint));
         HELIUM_ASSIGN(storage, clients::check_pageserver(cluster.config, endpoint.tenant));
+        if (const Status quota = check_quota(cluster, endpoint); !quota) {
+          if (quota.error().code != kNotAllowed || if_in_use != IfBranchInUse::kSkip) return quota;
+          print_line("endpoint {} is not started, because {}", name, quota.error().message);
+          return {};
+        }
         primaries = conflicting_primaries(cluster, endpoint);
         for (const RunningPrimary& primary : primaries)
           primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
@@ -298,9 +306,9 @@ Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const Cluste
 }
 
 Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
-                          CacheStartOptions cache_options) {
+                          CacheStartOptions cache_options, const LaunchCondition& condition) {
   std::optional<Endpoint> attempted;
-  Status started = launch_and_wait(cluster, name, if_in_use, cache_options, attempted);
+  Status started = launch_and_wait(cluster, name, if_in_use, cache_options, condition, attempted);
   if (!started && attempted) restart_previous_primary(cluster, *attempted);
   return started;
 }
@@ -352,18 +360,29 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
   }
 }
 
-Status destroy_endpoint(const state::Cluster& cluster, const std::string& name) {
+Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
+  const std::string& name = endpoint.name;
+  const fs::path dir = cluster.endpoint_files(name).dir;
+  HELIUM_TRY(cluster.refresh());
+  const auto is_replaced = [&] {
+    return find_endpoint(cluster, name).value_or(endpoint).branch_id != endpoint.branch_id;
+  };
+  if (is_replaced()) return {};
+  // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
-  const Result<Endpoint> endpoint = find_endpoint(cluster, name);
-  if (endpoint) remove_route(cluster, endpoint->id());
   std::error_code error;
-  fs::remove_all(cluster.endpoint_files(name).dir, error);
+  for (const char* part : {"kept_cache", "cache", "pgdata", "trash"}) fs::remove_all(dir / part, error);
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load(endpoint.tenant));
+  if (is_replaced()) return {};
+  const Result<Endpoint> current = find_endpoint(cluster, name);
+  if (current) remove_route(cluster, current->id());
+  fs::remove_all(dir, error);
   if (error)
-    return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}",
-                                            cluster.endpoint_files(name).dir.string(), error.message()));
+    return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", dir.string(), error.message()));
   HELIUM_TRY(remove_endpoint_record(cluster, name));
-  if (endpoint) remove_unused_primary_lock(cluster, *endpoint);
-  if (endpoint) publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
+  if (current) remove_unused_primary_lock(cluster, *current);
+  if (current) publish_routes(cluster, {current->tenant, current->timeline});
   print_line("endpoint {} destroyed", name);
   return {};
 }

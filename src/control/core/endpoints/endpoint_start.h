@@ -38,20 +38,23 @@ Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& n
 Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
                        bool sets_autostart);
 
+// A further check before each launch. It runs under the LaunchLock, and its error ends the start.
+using LaunchCondition = std::function<Status(const Endpoint&)>;
+
 // Starts the endpoint unless it is running, and waits until it accepts connections. `if_in_use` selects what happens
 // if another endpoint serves the branch. Returns kHistoryConflict if the cluster's state was restored from an older
-// copy.
+// copy, and kNotAllowed if the project has exceeded a quota.
 Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
-                          CacheStartOptions cache_options = {});
-// Starts the endpoints one at a time, skipping those whose branch another endpoint serves. Continues after a failure,
-// and returns the first error.
+                          CacheStartOptions cache_options = {}, const LaunchCondition& condition = {});
+// Starts the endpoints one at a time, skipping those whose branch another endpoint serves or whose project has exceeded
+// a quota. Continues after a failure, and returns the first error.
 Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& names);
 // Call this after `endpoint` failed to start. Restarts the branch's previous primary if that attempt ended it or made a
 // safekeeper reject its WAL. Does nothing if storage is stopped or another endpoint now serves the branch.
 void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint);
-// Removes the directory of a stopped endpoint and prints a message. The caller must hold the lock of the endpoint's
-// timeline and the cluster lock.
-Status destroy_endpoint(const state::Cluster& cluster, const std::string& name);
+// Removes a stopped endpoint with its directory, and prints a message. Does nothing if the name now belongs to an
+// endpoint of another branch. The caller must hold the lock of the endpoint's timeline. Reloads the cluster.
+Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint);
 // Stops the endpoint's agent, if it is running, and waits for it to exit. Returns kUncleanStop if a fast stop lost the
 // unlogged tables. The endpoint is stopped in that case too.
 Status stop_compute(const state::Cluster& cluster, const std::string& name, node::StopMode mode);

@@ -83,9 +83,7 @@ Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoi
     if (!named_lock || find_compute(cluster, endpoint)) continue;
     const Result<state::WorkLock> timeline_lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
     if (!timeline_lock || find_compute(cluster, endpoint)) continue;
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load(endpoint.tenant));
-    HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+    HELIUM_TRY(destroy_endpoint(cluster, endpoint));
   }
   return {};
 }

@@ -2,20 +2,39 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "control/core/catalog/catalog.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
+#include "control/core/operations/operation_store.h"
 #include "control/core/storage_errors.h"
-#include "control/core/usage.h"
 
 namespace helium::control {
 namespace {
 
 constexpr Timeout kWakeTimeout = std::chrono::seconds(25);
 
+// A stop first stores its operation, and then waits for the launches in progress. So either this check finds the
+// operation, or the stop finds the agent.
+Status check_not_stopped_since(const state::Cluster& cluster, const Endpoint& endpoint, const Operation& cause) {
+  constexpr int64_t kOperationsChecked = 100;
+  HELIUM_ASSIGN(const std::vector<state::Document> newest_first,
+                cluster.state().list(kOperationKind, to_string(cause.tenant), kOperationsChecked));
+  const auto stops_it = [&](const Step& step) {
+    return step.kind == StepKind::kSuspend && step.endpoint == endpoint.name;
+  };
+  for (const state::Document& document : newest_first) {
+    if (document.id == cause.id) return {};
+    HELIUM_ASSIGN(const Operation later, decode_operation(document.body));
+    if (std::ranges::any_of(later.steps, stops_it)) break;
+  }
+  return fail(kNotAllowed, fmt::format("later operations have canceled the start of endpoint '{}'", endpoint.name));
+}
+
 }  // namespace
 
-Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
+Status wake_endpoint(state::Cluster& cluster, const std::string& name, const LaunchCondition& condition) {
   const NamedLock named_lock("start " + name, kWakeTimeout);
   if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
   HELIUM_TRY(cluster.refresh());
@@ -28,20 +47,24 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name) {
     if (primary == nullptr)
       return fail(kNotAllowed, "a read replica cannot start until this branch has had a read-write endpoint",
                   "Create one, then connect again.");
-    HELIUM_TRY(wake_endpoint(cluster, primary->name));
+    HELIUM_TRY(wake_endpoint(cluster, primary->name, condition));
   }
   const ComputeState state = compute_state(cluster, endpoint);
   if (state == ComputeState::kRunning && !is_catalog_pending) return {};
-  HELIUM_TRY(diagnose_outage(cluster.config, endpoint.tenant, check_quota(cluster, endpoint)));
   const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
   if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
-  Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
+  Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
   // Retry once if the agent died during the start. It may have been killed while starting, or it may have been a hung
   // agent that was mistaken for a starting one and then killed.
   if (!started && started.error().code == ErrorCode::kInternal)
-    started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse);
+    started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
   return diagnose_outage(cluster.config, endpoint.tenant, std::move(started));
+}
+
+Status wake_unless_stopped_since(state::Cluster& cluster, const std::string& name, const Operation& cause) {
+  return wake_endpoint(cluster, name,
+                       [&](const Endpoint& endpoint) { return check_not_stopped_since(cluster, endpoint, cause); });
 }
 
 }  // namespace helium::control

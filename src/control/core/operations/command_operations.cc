@@ -90,10 +90,11 @@ Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant
         state::WorkLock::acquire(cluster, submitter_lock_name(operation->id), Timeout(0));
     const Result<Operation> current = load_operation(cluster, operation->id);
     if (!lock || !current || !current->is_open()) continue;  // Its command is still running, or has just finished.
-    print_resumed(*current);
+    if (!current->is_process_command() || current->steps.front().kind == StepKind::kSuspend) print_resumed(*current);
     Engine engine(Engine::Mode::kCallingThread);
-    if (const Result<RanIn> done = run_stored_operation(cluster, engine, *current); !done)
-      keep_first_error(first_error, fail(done.error()));
+    const Result<RanIn> done = run_stored_operation(cluster, engine, *current);
+    // An interrupted start normally ends as failed, which is no error of the current command.
+    if (!done && !current->is_process_command()) keep_first_error(first_error, fail(done.error()));
   }
   return first_error;
 }
@@ -139,6 +140,42 @@ Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation
   return fail(submitted.error());
 }
 
+Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, const std::vector<StepKind>& steps,
+                           const std::function<Status()>& work) {
+  Operation operation{.id = uuid_from_seed(hex(random_id_bytes())),
+                      .action = steps.back() == StepKind::kStart ? "start_compute" : "suspend_compute",
+                      .tenant = endpoint.tenant,
+                      .branch_id = endpoint.branch_id,
+                      .endpoint_id = endpoint.id(),
+                      .is_command = true};
+  // The input names the agent, so that a resumed step does not stop a later one.
+  const std::string agent = std::to_string(find_compute(cluster, endpoint).value_or(0));
+  for (const StepKind kind : steps)
+    operation.steps.push_back(
+        {.kind = kind, .endpoint = endpoint.name, .input = kind == StepKind::kSuspend ? agent : ""});
+  const Result<state::WorkLock> lock = state::WorkLock::acquire(cluster, submitter_lock_name(operation.id));
+  const auto check_tenant = [&](Operation&, state::Instant) -> Status {
+    HELIUM_TRY(clients::find_tenant(cluster.config, to_string(endpoint.tenant)));
+    return {};
+  };
+  if (lock) (void)Engine(Engine::Mode::kCallingThread).submit(cluster, operation, check_tenant);
+  HELIUM_TRY(cluster.refresh());
+  const Status outcome = work();
+  if (!load_operation(cluster, operation.id)) return outcome;
+  // If this commit fails, the operation is resumed later and finds its work done.
+  (void)cluster.update(endpoint.tenant, [&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(Operation ended, load_operation(cluster, operation.id));
+    ended.updated_at = state::unix_millis();
+    if (!outcome) ended.error = outcome.error();
+    ended.failures = !outcome;
+    ended.has_failed = !outcome && outcome.error().code != kUncleanStop;
+    if (!ended.has_failed) ended.next_step = ended.steps.size();
+    stage_operation(cluster, ended);
+    return {};
+  });
+  return outcome;
+}
+
 Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                            const state::TimelineConfig* timeline) {
   return retry_while_busy(cluster, tenant, [&] { return check_not_busy(cluster, tenant, timeline); });
@@ -146,8 +183,9 @@ Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant
 
 bool has_running_command(const state::Cluster& cluster, const TenantId& tenant) {
   return std::ranges::any_of(
-      open_operations(cluster, tenant).value_or(std::vector<Operation>()),
-      [&](const Operation& each) { return state::WorkLock::is_held(cluster, submitter_lock_name(each.id)); });
+      open_operations(cluster, tenant).value_or(std::vector<Operation>()), [&](const Operation& each) {
+        return !each.is_process_command() && state::WorkLock::is_held(cluster, submitter_lock_name(each.id));
+      });
 }
 
 Status finish_interrupted_commands(state::Cluster& cluster, std::optional<TenantId> only) {

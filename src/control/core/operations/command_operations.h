@@ -5,6 +5,7 @@
 // must not hold the cluster lock.
 #pragma once
 
+#include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/engine.h"
 
 namespace helium::control {
@@ -17,11 +18,19 @@ enum class RanIn { kThisProcess, kControlDaemon };
 // and leaves the operation open, to be resumed later.
 Result<RanIn> run_command_operation(state::Cluster& cluster, Operation operation, const Engine::Planner& plan);
 
+// Stores the operation of `helium endpoint start`, `stop` or `restart`, calls `work`, and stores and returns its
+// result. `steps` are kSuspend, kStart or both. They run only if the command is interrupted, because `work` has
+// options, an environment and output that a step lacks. If the operation cannot be stored, as on a full disk, `work`
+// runs anyway.
+Status run_process_command(state::Cluster& cluster, const Endpoint& endpoint, const std::vector<StepKind>& steps,
+                           const std::function<Status()>& work);
+
 // Like check_not_busy(), but first waits while another process is working on the tenant's operations.
 Status wait_until_not_busy(const state::Cluster& cluster, const TenantId& tenant,
                            const state::TimelineConfig* timeline = nullptr);
 
-// Returns true if a command that is still running waits for an operation of the tenant.
+// Returns true if a command that is still running waits for an operation of the tenant. The commands of
+// run_process_command() do not count.
 bool has_running_command(const state::Cluster& cluster, const TenantId& tenant);
 
 // Finishes the operations that interrupted commands have left open in the tenant, or in all tenants if it is unset.

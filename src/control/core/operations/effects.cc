@@ -186,6 +186,24 @@ Status perform_at_endpoint(state::Cluster& cluster, const TenantId& tenant, cons
   return make_public(std::move(changed));
 }
 
+// Performs a step of an `endpoint start`, `stop` or `restart` whose command was interrupted. Nobody waits for the step,
+// so it must not undo what has happened to the endpoint since.
+Status resume_process_command(state::Cluster& cluster, const Operation& operation, const Step& step) {
+  constexpr state::UnixMillis kRestartLifetimeMs = 5 * 60 * 1000;
+  const bool is_restart = operation.steps.size() > 1;
+  const Result<Endpoint> endpoint = find_endpoint(cluster, step.endpoint);
+  const bool exists = endpoint && endpoint->id() == operation.endpoint_id && endpoint->tenant == operation.tenant;
+  const std::optional<pid_t> agent = exists ? find_compute(cluster, *endpoint) : std::nullopt;
+  if (step.kind == StepKind::kSuspend) {
+    if (!exists || (agent && std::to_string(*agent) != step.input)) return {};
+    return is_restart ? force_stop_computes(cluster, {*endpoint}) : suspend_endpoint(cluster, *endpoint, step);
+  }
+  if (agent) return {};
+  if (exists && is_restart && state::unix_millis() - operation.created_at < kRestartLifetimeMs)
+    return wake_unless_stopped_since(cluster, step.endpoint, operation);
+  return fail(kNotAllowed, fmt::format("the start of endpoint '{}' was interrupted", step.endpoint));
+}
+
 // Deletes a whole tenant at its pageserver, and at the pageservers that may still have its files.
 Status delete_tenant_data(const state::Cluster& cluster, const TenantId& id, Timeout timeout) {
   state::ClusterConfig config = cluster.config;
@@ -300,10 +318,14 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   const TenantTimelineId id{operation.tenant, step.timeline};
   maybe_crash("before", step.kind);
   Result<Lsn> outcome;
+  Status done;
   if (step.kind == StepKind::kCreateTimeline)
     outcome = clients::create_in_storage(cluster, id);
-  else if (Status done = perform_plain_step(cluster, id, step, operation.is_command); !done)
-    outcome = fail(std::move(done).error());
+  else if (operation.is_process_command())
+    done = resume_process_command(cluster, operation, step);
+  else
+    done = perform_plain_step(cluster, id, step, operation.is_command);
+  if (!done) outcome = fail(std::move(done).error());
   if (outcome) maybe_crash("after", step.kind);
   return operation.is_command ? outcome : diagnose_outage(cluster.config, id.tenant, std::move(outcome));
 }
@@ -314,10 +336,7 @@ Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& en
   for (const Endpoint& endpoint : endpoints) {
     HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
     HELIUM_TRY(force_stop_computes(cluster, {endpoint}));  // A client may have woken it again.
-    HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-    HELIUM_TRY(cluster.load(endpoint.tenant));
-    if (find_endpoint(cluster, endpoint.name).value_or(endpoint).branch_id == endpoint.branch_id)
-      HELIUM_TRY(destroy_endpoint(cluster, endpoint.name));
+    HELIUM_TRY(destroy_endpoint(cluster, endpoint));
   }
   return {};
 }

@@ -276,12 +276,12 @@ void Engine::run(Operation operation) {
   jobs_.extract(operation.id).mapped().promise.set_value(operation);
 }
 
-void Engine::start_in_background(const std::string& endpoint) {
+void Engine::start_in_background(const std::string& endpoint, const Operation& creation) {
   if (mode_ != Mode::kBackground) return;
   if (background_starts_++ >= std::thread::hardware_concurrency()) return void(--background_starts_);
-  workers_.submit(endpoint, [this, endpoint] {
+  workers_.submit(endpoint, [this, endpoint, creation] {
     const auto cluster = borrow_cluster();
-    const Status started = cluster ? wake_endpoint(**cluster, endpoint) : fail(cluster.error());
+    const Status started = cluster ? wake_unless_stopped_since(**cluster, endpoint, creation) : fail(cluster.error());
     if (!started)
       log::info("could not start a new endpoint before its first connection",
                 {{"endpoint", endpoint}, {"error", started.error()}});

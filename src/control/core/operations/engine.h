@@ -51,9 +51,9 @@ class Engine {
   // Retries the operations whose backoff has ended. A backoff does not occupy a thread, so it delays no other
   // operation.
   void retry_due();
-  // Starts the endpoint in the background before its first client connects, unless too many such starts are in
-  // progress.
-  void start_in_background(const std::string& endpoint);
+  // Starts the endpoint that `creation` has created in the background, before its first client connects. Does nothing
+  // if too many such starts are in progress, or if a later operation stops the endpoint.
+  void start_in_background(const std::string& endpoint, const Operation& creation);
 
   struct Counts {
     uint64_t open = 0, finished = 0, failed = 0, retries = 0;

@@ -5,6 +5,7 @@
 #include <set>
 #include <string>
 
+#include "common/base/threads/blocking_check.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/net.h"
 
@@ -14,6 +15,7 @@ namespace helium::control {
 class NamedLock {
  public:
   NamedLock(std::string name, Timeout timeout) : name_(std::move(name)) {
+    if (timeout > Timeout(0)) check_may_block("waited for another lock");
     MutexLock lock(mutex_);
     owns_lock_ =
         released_.wait_for(lock, timeout, [this]() REQUIRES(mutex_) { return locked_names_.insert(name_).second; });

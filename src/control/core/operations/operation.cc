@@ -22,6 +22,8 @@ bool is_permanent_failure(const Operation& operation, StepKind kind, const Error
   if (kind == StepKind::kAttach || kind == StepKind::kDetach || kind == StepKind::kPromote) return true;
   // A command deletes a branch without marking it as deleted first, so the branch stays if the pageserver refuses.
   if (kind == StepKind::kPurge && operation.is_command) return !is_retryable(error);
+  // An interrupted restart gets one attempt.
+  if (kind == StepKind::kStart && operation.is_command) return true;
   if (kind == StepKind::kStart || kind == StepKind::kChangeCatalog)
     return !is_retryable(error) || operation.failures >= kStepFailuresMax;
   return (kind == StepKind::kCreateTimeline || kind == StepKind::kPutEndpoint || kind == StepKind::kConfigure) &&
@@ -88,6 +90,7 @@ std::string_view step_name(StepKind kind) {
 
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open) {
   const auto excludes = [](const Operation& one, const Operation& other) {
+    if (other.is_process_command()) return false;  // Like a wake, it is ordered by the lock of its timeline.
     return std::ranges::any_of(one.holds, [&](const std::string& id) {
       return id == to_string(other.tenant) || other.holds.contains(id) || other.shares.contains(id);
     });

@@ -59,6 +59,10 @@ struct Operation {
   bool is_command = false;
 
   bool is_open() const { return !has_failed && next_step < steps.size(); }
+  // True for the operations of `helium endpoint start`, `stop` and `restart` (see run_process_command()).
+  bool is_process_command() const {
+    return is_command && !steps.empty() && (steps[0].kind == StepKind::kSuspend || steps[0].kind == StepKind::kStart);
+  }
 };
 
 // Returns kObjectLocked, naming the other operation, if `operation` conflicts with an open one.
