@@ -22,11 +22,11 @@ struct Algorithm {
   jwt_alg_t id;
   std::string_view key_type, curve;
 };
-constexpr Algorithm kAlgorithms[] = {{"RS256", JWT_ALG_RS256, "RSA", ""},
-                                     {"RS384", JWT_ALG_RS384, "RSA", ""},
-                                     {"RS512", JWT_ALG_RS512, "RSA", ""},
-                                     {"ES256", JWT_ALG_ES256, "EC", "P-256"},
-                                     {"ES384", JWT_ALG_ES384, "EC", "P-384"}};
+constexpr Algorithm kAlgorithms[] = {
+    {"RS256", JWT_ALG_RS256, "RSA", ""},        {"RS384", JWT_ALG_RS384, "RSA", ""},
+    {"RS512", JWT_ALG_RS512, "RSA", ""},        {"ES256", JWT_ALG_ES256, "EC", "P-256"},
+    {"ES384", JWT_ALG_ES384, "EC", "P-384"},    {"EdDSA", JWT_ALG_NONE, "OKP", "Ed25519"},
+    {"Ed25519", JWT_ALG_NONE, "OKP", "Ed25519"}};
 constexpr size_t kTokenBytesMax = 32 << 10;
 
 template <typename T, typename Free>
@@ -48,7 +48,8 @@ json decode_part(std::string_view part) {
   return json::parse(as_text(bytes), is_shallow, false);
 }
 
-// Converts a JWK to the PEM form that libjwt reads. Returns an empty string if the key is malformed or too weak.
+// Converts a JWK to the PEM form that libjwt reads. Returns an empty string if the key is malformed or has an unusable
+// size.
 std::string public_key_pem(const json& key, const Algorithm& algorithm) {
   const auto number = [&](const char* field) {
     const Bytes bytes = bytes_of(key, field);
@@ -60,7 +61,9 @@ std::string public_key_pem(const json& key, const Algorithm& algorithm) {
   const auto builder = owned(OSSL_PARAM_BLD_new(), OSSL_PARAM_BLD_free);
   if (!builder || !modulus || !exponent) return "";
   if (algorithm.key_type == "RSA") {
-    if (BN_num_bits(modulus.get()) < 2048) return "";
+    // A tenant chooses the keys. A large modulus or exponent would make each verification slow.
+    if (BN_num_bits(modulus.get()) < 2048 || BN_num_bits(modulus.get()) > 8192 || BN_num_bits(exponent.get()) > 33)
+      return "";
     OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, modulus.get());
     OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, exponent.get());
   } else {
@@ -82,7 +85,25 @@ std::string public_key_pem(const json& key, const Algorithm& algorithm) {
   return {text, static_cast<size_t>(size)};
 }
 
+// libjwt 1.10 has no EdDSA, so OpenSSL verifies the signature directly (RFC 8037 section 3.1).
+bool has_ed25519_signature(std::string_view token, const json& key) {
+  const auto data_of = [](const auto& bytes) { return reinterpret_cast<const uint8_t*>(bytes.data()); };
+  const std::string_view text = token.substr(0, token.rfind('.'));
+  const Bytes signature = auth::from_base64(token.substr(text.size() + 1), auth::Base64::kUrl).value_or(Bytes());
+  const Bytes point = bytes_of(key, "x");
+  const auto public_key =
+      owned(EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, data_of(point), point.size()), EVP_PKEY_free);
+  const auto context = owned(EVP_MD_CTX_new(), EVP_MD_CTX_free);
+  const bool is_valid =
+      !point.empty() && !signature.empty() && public_key && context &&
+      EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, public_key.get()) == 1 &&
+      EVP_DigestVerify(context.get(), data_of(signature), signature.size(), data_of(text), text.size()) == 1;
+  ERR_clear_error();
+  return is_valid;
+}
+
 bool is_signed_by(const std::string& token, const json& key, const Algorithm& algorithm) {
+  if (algorithm.key_type == "OKP") return has_ed25519_signature(token, key);
   const std::string pem = public_key_pem(key, algorithm);
   jwt_t* decoded = nullptr;
   // libjwt skips the verification if it gets no key, and takes the algorithm from the token.
@@ -108,7 +129,7 @@ Result<json> verify_signature(const std::string& token, const json& jwks) {
   const std::string name = text_of(header, "alg"), key_id = text_of(header, "kid");
   const Algorithm* algorithm = std::ranges::find(kAlgorithms, std::string_view(name), &Algorithm::name);
   if (algorithm == std::end(kAlgorithms))
-    return fail(ErrorCode::kInvalid, "the token's algorithm must be RS256, RS384, RS512, ES256 or ES384");
+    return fail(ErrorCode::kInvalid, "the token's algorithm must be RS256, RS384, RS512, ES256, ES384 or EdDSA");
   if (jwks.contains("keys") && jwks["keys"].is_array()) {
     for (const json& key : jwks["keys"]) {
       const bool is_candidate = text_of(key, "kty") == algorithm->key_type && text_of(key, "crv") == algorithm->curve &&

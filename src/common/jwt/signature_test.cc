@@ -14,7 +14,8 @@ constexpr const char* kKeys =
     R"(b_QA_aoONIOgURdKG6EPAiFa6rGB8ekttKXbo3DRwgVyQ","e":"AQAB","kid":"RS256"},{"kty":"EC","x":"wZQfuv210YOF9zpIRQ)"
     R"(ubDxrt5w7HlEkvcWVOc0yA24I","y":"cnXSt8NAjdBZR_R9NN2HWTC46_Wz_X2fkbXX44vJzbo","crv":"P-256","kid":"ES256"},{")"
     R"(kty":"RSA","n":"uaog8NKZR5SiFE4fiGxji_kySMLAC9fhf22Pfg-Wu4Mj23ugxh8TtC0fK-tYA_JQJyDz0mqc1zIUQjgMUIuEQMJ8ooX5)"
-    R"(enGEXvx4uHYe5m4JvQuWKJjl7rjHnh65pVFL8So3CHf6TK96yKA3GolAqmF3iXPUk0ZgDW2-CCjfZ68","e":"AQAB","kid":"weak"}]})";
+    R"(enGEXvx4uHYe5m4JvQuWKJjl7rjHnh65pVFL8So3CHf6TK96yKA3GolAqmF3iXPUk0ZgDW2-CCjfZ68","e":"AQAB","kid":"weak"},)"
+    R"({"kty":"OKP","crv":"Ed25519","alg":"EdDSA","x":"E8CHGwnlK0Lt_yS_b8i8wWjgHeZ7L8goG1UR733jBK4"}]})";
 constexpr const char* kRsaToken =
     R"(eyJhbGciOiJSUzI1NiIsImtpZCI6IlJTMjU2In0.eyJzdWIiOiJhbm4ifQ.ZUhtrJkcrsSrAkC2Kqst-YDNLqMSphEmVqMUdqZYNoD9UHwVZ)"
     R"(xXCUIVKZztMwDT8Blqm3lgpoGlIfhfVyOEYvbccqNeSFDQe8f-DbM_tRBNxe5lBWUYYZ4cIRa_Fkk7ezNpXAkAlE2V7T_RnqGEpcKs3R1RJZ)"
@@ -23,6 +24,8 @@ constexpr const char* kRsaToken =
 constexpr const char* kEcToken =
     R"(eyJhbGciOiJFUzI1NiIsImtpZCI6IkVTMjU2In0.eyJzdWIiOiJhbm4ifQ.OLaZ9lLoHfER1Lvy2JmpGtC_w0b8A6j0Fx4PheuKYqXjuC32Y)"
     R"(fw8xUyZ3v6beBgzOlNNY6Axu5scfCaXsgFllw)";
+constexpr const char* kEdToken = R"(eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbm4ifQ.FgnSJ7yidrSjonBG5yzpPZ2V2QEVoG)"
+                                 R"(5oCZJAgR1pKY-ruT3sM-QmGN_Zj70KONtC5lALxvSuKAkGqTJWW0mbCA)";
 constexpr const char* kTokenOf1024BitKey =
     R"(eyJhbGciOiJSUzI1NiIsImtpZCI6IndlYWsifQ.eyJzdWIiOiJhbm4ifQ.WcKy7R6PoB7zSvLG21DiVRw70_k8MyxTp0dJycXZHG4b5-L9gM)"
     R"(KWk4DEXYJJ_rLefsPNY5nJ1cfYPKeEXVZpt7RTR1lGOw6XlSnavfV4k0E7I15VETee57sVpQ8TCt3SkVTU7_1mWY6oJ7eOjIckqo-T61M7pZ)"
@@ -36,8 +39,8 @@ Result<nlohmann::json> verify(const std::string& token) {
   return verify_signature(token, nlohmann::json::parse(kKeys));
 }
 
-TEST(JwtSignature, AcceptsRsaAndEcAndRejectsEveryChangeAndTruncation) {
-  for (const std::string token : {kRsaToken, kEcToken}) {
+TEST(JwtSignature, AcceptsEachKindOfKeyAndRejectsEveryChangeAndTruncation) {
+  for (const std::string token : {kRsaToken, kEcToken, kEdToken}) {
     ASSERT_EQ(verify(token).value_or(nullptr), (nlohmann::json{{"sub", "ann"}}));
     // The last character has bits that encode nothing.
     for (size_t i = 0; i + 1 < token.size(); ++i) {

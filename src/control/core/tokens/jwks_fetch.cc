@@ -13,7 +13,7 @@ namespace helium::control {
 namespace {
 
 constexpr std::chrono::seconds kJwksTimeout{5}, kJwksRefreshInterval{300}, kJwksRetryInterval{15};
-constexpr size_t kJwksBytesMax = 64 << 10, kJwksKeysMax = 20, kJwksFetchesMax = 32;
+constexpr size_t kJwksBytesMax = 64 << 10, kStoredKeysBytesMax = 16 << 10, kJwksKeysMax = 20, kJwksFetchesMax = 32;
 
 bool is_in_any(const std::vector<std::string>& ranges, const wire::IpAddress& address) {
   return !ranges.empty() && wire::Route{.allowed_ips = ranges}.allows(address);
@@ -42,7 +42,11 @@ Result<std::string> public_keys_in(std::string_view text) {
       if (key.is_object() && key.contains(field) && key[field].is_string()) copy[field] = key[field];
     }
   }
-  return json_text({{"keys", keys}});
+  // The proxy parses the keys at each login, as a part of the route.
+  std::string stored = json_text({{"keys", keys}});
+  if (stored.size() > kStoredKeysBytesMax)
+    return fail(ErrorCode::kInvalid, fmt::format("the keys are larger than {} bytes", kStoredKeysBytesMax));
+  return stored;
 }
 
 // The messages of the errors are for the tenant.
