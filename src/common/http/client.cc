@@ -65,6 +65,10 @@ Result<Response> receive_response(const std::function<Result<size_t>(MutableByte
       return fail(ErrorCode::kTimeout, "the server closed the connection before the response was complete");
     }
     input.commit(*size);
+    // Beast reports nothing before the end of the headers, which a server of another protocol may never send.
+    if (received_bytes == 0 &&
+        !std::string_view("HTTP/").starts_with(as_text(ByteView(space, std::min<size_t>(*size, 5)))))
+      return fail(ErrorCode::kCorrupt, "the response is not valid HTTP");
     received_bytes += *size;
     boost::system::error_code error;
     while (!error && input.size() > 0 && !parser.is_done()) input.consume(parser.put(input.cdata(), error));
@@ -75,7 +79,7 @@ Result<Response> receive_response(const std::function<Result<size_t>(MutableByte
       return fail(ErrorCode::kCorrupt, "the response is too large");
     }
     if (error && error != ParseError::need_more) {
-      return fail(ErrorCode::kTimeout, "the response is not valid HTTP: " + error.message());
+      return fail(ErrorCode::kCorrupt, "the response is not valid HTTP: " + error.message());
     }
   }
   auto& message = parser.get();

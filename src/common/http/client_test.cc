@@ -40,7 +40,7 @@ TEST(HttpClient, EscapesThePathAndSendsALengthForAnEmptyBody) {
 }
 
 TEST(HttpClient, AMissingOrIncompleteResponseIsATimeout) {
-  for (const char* response : {"", "SSH-2.0\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na"}) {
+  for (const char* response : {"", "HTTP/1.1 2", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na"}) {
     const Result<Response> result = request_from_fake(response);
     ASSERT_FALSE(result) << response;
     EXPECT_EQ(result.error().code, ErrorCode::kTimeout) << response;
@@ -49,6 +49,14 @@ TEST(HttpClient, AMissingOrIncompleteResponseIsATimeout) {
   const Result<Response> result = request({"127.0.0.1", local_port(silent)}, "GET", "/", "", Timeout(50));
   ASSERT_FALSE(result);
   EXPECT_EQ(result.error().code, ErrorCode::kTimeout);
+}
+
+TEST(HttpClient, AResponseInAnotherProtocolIsNotATimeout) {
+  for (const char* response : {"SSH-2.0\r\n", "\x15\x03\x01", "HTTP/1.1 abc\r\n\r\n"}) {
+    const Result<Response> result = request_from_fake(response);
+    ASSERT_FALSE(result) << response;
+    EXPECT_EQ(result.error().code, ErrorCode::kCorrupt) << response;
+  }
 }
 
 TEST(HttpClient, TheResponseOfAnUntrustedServerIsLimited) {
