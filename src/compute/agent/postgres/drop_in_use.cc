@@ -85,22 +85,6 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
   return connection;
 }
 
-// Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
-// event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
-// After an error the caller must close the connection.
-Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
-  HELIUM_ASSIGN(const auto triggers,
-                run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
-  if (!triggers.empty()) HELIUM_TRY(run_api_statement(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
-  HELIUM_TRY(work());
-  for (const auto& row : triggers) {
-    HELIUM_TRY(run_api_statement(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
-                                                         row[1], oid_literal(row[0]))));
-  }
-  HELIUM_TRY(run_api_statement(connection, "COMMIT"));
-  return {};
-}
-
 Status remove_role_dependencies(PgConnection& connection, const std::string& role) {
   return without_event_triggers(connection, [&]() -> Status {
     HELIUM_TRY(run_generated(connection, fmt::format(kReassignOwned, role, kIsSuperuser)));
@@ -158,6 +142,19 @@ Status remove_database_dependencies(const HostPort& postgres, PgConnection& main
 }
 
 }  // namespace
+
+Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
+  HELIUM_ASSIGN(const auto triggers,
+                run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));
+  if (!triggers.empty()) HELIUM_TRY(run_api_statement(connection, "UPDATE pg_event_trigger SET evtenabled = 'D'"));
+  HELIUM_TRY(work());
+  for (const auto& row : triggers) {
+    HELIUM_TRY(run_api_statement(connection, fmt::format("UPDATE pg_event_trigger SET evtenabled = '{}' WHERE oid = {}",
+                                                         row[1], oid_literal(row[0]))));
+  }
+  HELIUM_TRY(run_api_statement(connection, "COMMIT"));
+  return {};
+}
 
 Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid) {
   const std::string role = oid_literal(std::to_string(role_oid));

@@ -7,9 +7,11 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 
 #include "common/base/result.h"
 #include "common/io/net.h"
+#include "compute/agent/postgres/pg_connection.h"
 
 namespace helium::agent {
 
@@ -23,5 +25,10 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid);
 // Drops a database, even a template. The function first rolls back the database's prepared transactions, drops its
 // subscriptions (their slots at the publishers stay) and its logical replication slots, and ends its sessions.
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
+
+// Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
+// event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
+// After an error the caller must close the connection.
+Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work);
 
 }  // namespace helium::agent

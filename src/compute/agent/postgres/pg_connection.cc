@@ -51,6 +51,13 @@ Result<PgConnection::Rows> PgConnection::query(const std::string& sql) {
               : fail(ErrorCode::kInternal, fmt::format("{}: {}", sql.substr(0, 60), rows.error().message));
 }
 
+Result<PgConnection::Rows> PgConnection::query_prepared(const std::string& name, const std::string& sql,
+                                                        const std::string& arguments) {
+  if (!prepared_.contains(name)) HELIUM_TRY(query(fmt::format("PREPARE {} AS {}", name, sql)));
+  prepared_.insert(name);
+  return query(fmt::format("EXECUTE {} ({})", name, arguments));
+}
+
 // Reads all messages up to ReadyForQuery.
 Result<PgConnection::Rows> PgConnection::read_response(std::optional<Timeout> timeout) {
   Result<Rows> last = Rows();

@@ -9,6 +9,7 @@
 
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -27,6 +28,9 @@ class PgConnection {
   // The rows of the last statement, as text. NULL is returned as "".
   using Rows = std::vector<std::vector<std::string>>;
   Result<Rows> query(const std::string& sql);
+  // Like query(), for a statement that the session prepares under `name` at its first use, and then need not parse or
+  // plan again. `arguments` is the SQL for the values of its parameters.
+  Result<Rows> query_prepared(const std::string& name, const std::string& sql, const std::string& arguments);
   // Returns PostgreSQL's message and detail if it rejected the last query with severity ERROR. Returns nullopt if the
   // query succeeded or the session ended.
   const std::optional<std::string>& statement_error() const { return statement_error_; }
@@ -37,6 +41,7 @@ class PgConnection {
 
   std::unique_ptr<walclient::PgSocket> socket_;
   std::optional<std::string> statement_error_;
+  std::set<std::string> prepared_;
 };
 
 }  // namespace helium::agent

@@ -171,8 +171,7 @@ class CatalogChange {
                                   role.identifier(), database.identifier());
     for (const std::vector<std::string>& grant : grants)
       sql += fmt::format("GRANT {} TO {};", grant[0], role.identifier());
-    HELIUM_TRY(run_api_statement(connection, sql));
-    return {};
+    return run_without_event_triggers(connection, sql);
   }
 
   // Lets the role in "owner" use the present and future tables and sequences of the schema public. The grants are made
@@ -184,7 +183,8 @@ class CatalogChange {
         "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO {0};"
         "GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO {0};"
         "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO {0};"
-        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO {0}",
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT USAGE ON SEQUENCES TO {0};"
+        "SET ROLE NONE",
         role.identifier()));
   }
   Status run_in_database(const std::string& sql) {
@@ -192,8 +192,13 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool exists, has_database(database));
     if (!exists) return fail(ErrorCode::kNotFound, fmt::format("database {} does not exist", database.identifier()));
     HELIUM_ASSIGN(PgConnection connection, connect_without_logging(postgres_, database.text));
-    HELIUM_TRY(run_api_statement(connection, sql));
-    return {};
+    return run_without_event_triggers(connection, sql);
+  }
+  static Status run_without_event_triggers(PgConnection& connection, const std::string& sql) {
+    return without_event_triggers(connection, [&]() -> Status {
+      HELIUM_TRY(run_api_statement(connection, sql));
+      return {};
+    });
   }
 
   // Returns the oid of the object that the change refers to, or 0 if it no longer exists. A change may be retried hours
@@ -330,8 +335,11 @@ Result<std::string> catalog_json(PgConnection& connection) {
 }
 
 Result<std::vector<wire::LinkRole>> read_roles(PgConnection& connection, const std::optional<std::string>& name) {
-  const std::string condition = name ? " AND namesend(rolname) = " + sql_quoted("\\x" + *name, '\'') : "";
-  HELIUM_ASSIGN(const auto rows, connection.query(fmt::format(kReadRoles, kIsSuperuser, condition, kRolesCopyRows)));
+  const std::string sql =
+      fmt::format(kReadRoles, kIsSuperuser, name ? "AND namesend(rolname) = $1" : "", kRolesCopyRows);
+  // The proxy requests a role for each request to /sql, and planning this query takes longer than running it.
+  HELIUM_ASSIGN(const auto rows, name ? connection.query_prepared("read_role", sql, sql_quoted("\\x" + *name, '\''))
+                                      : connection.query(sql));
   if (rows.size() == kRolesCopyRows)
     return fail(ErrorCode::kInvalid, "there are too many roles to save a copy of them");
   std::vector<wire::LinkRole> roles;
