@@ -12,16 +12,16 @@ bool is_v4(const wire::IpAddress& address) {
   return std::equal(std::begin(kPrefix), std::end(kPrefix), address.begin());
 }
 
-wire::IpAddress network_of(wire::IpAddress address) {
-  if (!is_v4(address)) std::fill(address.begin() + 8, address.end(), 0);
-  return address;
-}
-
 PasswordThrottle::Attempt key_of(const PasswordThrottle::Attempt& attempt) {
   return {network_of(attempt.address), attempt.endpoint, attempt.role};
 }
 
 }  // namespace
+
+wire::IpAddress network_of(wire::IpAddress address) {
+  if (!is_v4(address)) std::fill(address.begin() + 8, address.end(), 0);
+  return address;
+}
 
 bool is_loopback(const wire::IpAddress& address) {
   return is_v4(address) ? address[12] == 127

@@ -31,6 +31,7 @@ struct Limits {
 };
 
 bool is_loopback(const wire::IpAddress& address);
+wire::IpAddress network_of(wire::IpAddress address);  // returns an IPv4 address unchanged, and the /64 of an IPv6 one
 
 // Limits the number of unauthenticated connections. At the limit, it evicts the oldest connection of the address that
 // has the most. An attacker who opens many idle connections therefore cannot lock other clients out.

@@ -9,6 +9,7 @@
 #include <string>
 
 #include "proxy/routing/endpoints.h"
+#include "proxy/session/credential_queue.h"
 
 namespace helium::proxy {
 
@@ -16,14 +17,13 @@ class Pool;
 
 struct Worker {
   Worker(Shared& shared, std::deque<Worker>& all, asio::io_context& hashing, asio::io_context& parsing)
-      : shared(shared), all(all), hashing(hashing), parsing(parsing) {}
+      : shared(shared), all(all), parsing(parsing), credential_checks(hashing, shared.limits.max_unauthenticated) {}
 
   Shared& shared;
   std::deque<Worker>& all;    // all workers of the proxy; constant once it accepts clients
-  asio::io_context& hashing;  // runs on another thread and hashes cleartext passwords
   asio::io_context& parsing;  // runs on another thread and parses large requests
-  size_t hashes_waiting = 0;
   asio::io_context io{1};
+  CredentialQueue credential_checks;
   Endpoints endpoints{io, shared};
   std::map<std::string, std::shared_ptr<Pool>> pools;  // of the endpoints whose home is this worker (pool/pool.h)
 };

@@ -16,6 +16,7 @@ constexpr size_t kNamesBytesMax = 64 << 10;         // how far the names at the 
 constexpr size_t kDeallocationBytesMax = 200;       // a longer Query is not examined
 constexpr size_t kSmallUnnamedBytes = 16 << 10;     // a smaller unnamed statement does not count against the store
 constexpr size_t kExaminedResponseBytes = 1 << 20;  // a larger message from the server is passed on unread
+constexpr size_t kRequestsMax = 1024;               // a further message waits until the server has responded to some
 // The server does not know a client's statement by its name, so DEALLOCATE is replaced by this command. It does
 // nothing, and like DEALLOCATE it takes no snapshot and fails only in a failed transaction.
 constexpr std::string_view kInsteadOfDeallocate = "UNLISTEN helium_deallocate";
@@ -128,6 +129,7 @@ ClientResult<Conversation::Needs> Conversation::advance(std::string& out) {
 Conversation::Wait Conversation::translate(const Incoming& message, std::string& out) {
   const char type = message.type;
   if (type == 'X') return Needs::kNothing;
+  if (requests_.size() >= kRequestsMax) return Needs::kResponses;
   if (type == 'S') {
     is_discarding_ = batch_defines_unnamed_ = false;
     if (server_ == nullptr) {

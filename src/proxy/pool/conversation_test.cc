@@ -110,6 +110,15 @@ TEST_F(ConversationTest, AStatementBeyondTheMemoryLimitFailsAndAClosedOneIsFreed
   EXPECT_EQ(store_.bytes(), 0u);
 }
 
+TEST_F(ConversationTest, MessagesWithoutAResponseAreNotQueuedWithoutLimit) {
+  const std::string sent = send(parse_ + encoded_all(std::string(2000, 'c')));
+  EXPECT_EQ(needs_, Needs::kResponses);
+  EXPECT_LT(sent.size(), 1100u);
+  EXPECT_EQ(sent.back(), 'H');
+  EXPECT_EQ(respond("31tn"), "1");
+  EXPECT_EQ(send(encoded('S')), "S");
+}
+
 TEST_F(ConversationTest, AnUnexpectedResponseIsAnError) {
   send(encoded('S'));
   std::string out;

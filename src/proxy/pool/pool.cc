@@ -73,6 +73,8 @@ class Pool : public std::enable_shared_from_this<Pool> {
 
   std::shared_ptr<PoolGroup> group_of(const Client& client) {
     std::shared_ptr<PoolGroup>& group = groups_by_key_[group_key(client)];
+    // Each login at a point in time depends on the route, which may have changed since the group's first client came.
+    if (group && client.greeting.target.is_point_in_time()) group->client.route = client.route;
     if (group) return group;
     group = std::make_shared<PoolGroup>();
     groups_[group->id = ++last_id] = group.get();

@@ -40,15 +40,11 @@ class RestCall {
     if (!body) co_return body.error();
     connection.usage().ingress_bytes.Increment(static_cast<double>(body->size()));
 
-    // A large body is parsed on another thread, so that it does not delay this worker's other clients.
     RestResult<RestRequest> request;
     const std::function<void()> parse = [&] {
       request = parse_rest_request(exchange_.request, path_, std::move(*body), settings_.schemas);
     };
-    if (body->size() < (32 << 10))
-      parse();
-    else
-      co_await call_on(exchange_.worker.parsing, parse);
+    co_await run_parser(body->size(), parse);
     if (!request) co_return std::unexpected(request.error());
     RestResult<HttpResponse> response = co_await execute(*request);
     if (response) connection.usage().egress_bytes.Increment(static_cast<double>(response->body.size()));
@@ -74,7 +70,7 @@ class RestCall {
   Task<ClientResult<void>> authenticate() {
     client_.greeting.role = has_token_ ? "" : settings_.anonymous_role;
     if (has_token_) {
-      HELIUM_CO_TRY(co_await login_.verify(settings_.role_claim));
+      HELIUM_CO_TRY(co_await login_.verify());
     } else if (settings_.anonymous_role.empty()) {
       co_return refuse(kNotAuthorized, "the request has no token",
                        "Send one in the header 'Authorization: Bearer TOKEN'.");
@@ -86,16 +82,23 @@ class RestCall {
   }
 
   Task<RestResult<HttpResponse>> execute(RestRequest& request) {
-    RestResult<RestSchema> schema;
+    std::string schema_json;
     if (request.needs_schema()) {
       const OnRow on_schema = [&](std::string_view payload) -> RestResult<void> {
         const std::vector<std::string_view> values = data_row_values(payload);
-        schema = parse_rest_schema(values.empty() ? "" : values[0]);
-        return schema ? RestResult<void>() : std::unexpected(schema.error());
+        if (!values.empty()) schema_json = values[0];
+        return {};
       };
       HELIUM_CO_TRY(co_await run(rest_schema_query(request), true, on_schema));
     }
-    HELIUM_CO_ASSIGN(RestStatement statement, translate_rest_request(request, *schema, settings_.max_rows));
+    RestResult<RestStatement> translated;
+    const std::function<void()> translate = [&] {
+      const RestResult<RestSchema> schema = request.needs_schema() ? parse_rest_schema(schema_json) : RestSchema();
+      translated =
+          schema ? translate_rest_request(request, *schema, settings_.max_rows) : std::unexpected(schema.error());
+    };
+    co_await run_parser(schema_json.size(), translate);
+    HELIUM_CO_ASSIGN(RestStatement statement, std::move(translated));
     RestRows rows;
     const OnRow on_rows = [&](std::string_view payload) -> RestResult<void> {
       RestResult<RestRows> parsed = parse_rest_rows(payload, request);
@@ -105,6 +108,14 @@ class RestCall {
     };
     HELIUM_CO_TRY(co_await run(std::move(statement.sql), request.is_read_only, on_rows));
     co_return rest_response(request, statement, std::move(rows));
+  }
+
+  // A large input is parsed on another thread, so that it does not delay this worker's other clients.
+  Task<> run_parser(size_t input_bytes, const std::function<void()>& parse) {
+    if (input_bytes < (32 << 10))
+      parse();
+    else
+      co_await call_on(exchange_.worker.parsing, parse);
   }
 
   // Runs one statement in a transaction, which is rolled back if `on_row` returns an error.

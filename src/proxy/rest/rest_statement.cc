@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "proxy/rest/rest_syntax.h"
 
@@ -217,17 +218,23 @@ class RestTranslator {
     const auto is_named = [](const RestKey& key, const std::string& word) {
       return key.name == word || (key.columns.size() == 1 && key.columns[0] == word);
     };
+    std::multimap<std::string_view, const RestKey*> keys_to_child;  // by the join table
+    for (const RestKey& key : schema_.foreign_keys) {
+      if (key.target == name && key.is_in_primary_key) keys_to_child.emplace(key.table, &key);
+    }
+    constexpr size_t kChoicesShown = 10;
     std::vector<RestRelation> found;
     for (const RestKey& key : schema_.foreign_keys) {
+      if (found.size() >= kChoicesShown) break;
       const bool fits_hint = child.hint.empty() || is_named(key, child.hint);
       // In a table that refers to itself, the table's name means the rows that refer to this one.
       if (fits_hint && key.table == parent && ((key.target == name && name != parent) || is_named(key, name)))
         found.push_back({&key, true});
       if (fits_hint && key.target == parent && key.table == name) found.push_back({&key});
       if (key.target != parent || !key.is_in_primary_key || (!child.hint.empty() && child.hint != key.table)) continue;
-      for (const RestKey& second : schema_.foreign_keys) {
-        if (&second != &key && second.table == key.table && second.target == name && second.is_in_primary_key)
-          found.push_back({&key, false, &second});
+      for (auto [second, end] = keys_to_child.equal_range(key.table); second != end && found.size() < kChoicesShown;
+           ++second) {
+        if (second->second != &key) found.push_back({&key, false, second->second});
       }
     }
     if (found.size() == 1) return found[0];
@@ -279,10 +286,11 @@ class RestTranslator {
     const RestSchema::Function* best = nullptr;
     size_t best_count = 0;
     bool is_ambiguous = false;
+    const std::set<std::string_view> names(given.begin(), given.end());
     for (const RestSchema::Function& each : schema_.functions) {
       size_t count = 0, missing = 0;
       for (size_t i = 0; i < each.names.size(); ++i) {
-        const bool is_given = !each.names[i].empty() && std::ranges::count(given, each.names[i]) > 0;
+        const bool is_given = !each.names[i].empty() && names.contains(each.names[i]);
         count += is_given;
         missing += !is_given && i < each.required;
       }

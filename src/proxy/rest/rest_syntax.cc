@@ -8,7 +8,9 @@
 namespace helium::proxy {
 namespace {
 
+// These limits bound the time that a request's translation takes.
 constexpr int kRestDepthMax = 8;
+constexpr size_t kRestPathStepsMax = 32, kRestEmbeddedTablesMax = 64;
 
 class RestScanner {
  public:
@@ -47,6 +49,7 @@ class RestScanner {
   RestField field() {
     RestField field{name()};
     while (accept("->")) {
+      if (field.path.size() == kRestPathStepsMax) expected("a shorter JSON path");
       const bool as_text = accept(">");
       field.path.push_back({name(), as_text});
     }
@@ -96,7 +99,7 @@ class RestScanner {
   std::string_view rest_;
 };
 
-RestSelection scan_output(RestScanner& in, int depth) {
+RestSelection scan_output(RestScanner& in, int depth, size_t& table_count) {
   if (depth > kRestDepthMax) in.expected("fewer levels of embedded tables");
   if (in.accept("*")) return {.field = {"*"}};
   RestSelection output{.field = in.field()};
@@ -119,8 +122,9 @@ RestSelection scan_output(RestScanner& in, int depth) {
   }
   if (!output.is_inner && output.hint.empty() && !in.peek("(")) return output;
   in.expect("(");
+  if (++table_count > kRestEmbeddedTablesMax) in.expected("fewer embedded tables");
   output.is_table = true;
-  if (!in.peek(")")) output.outputs = in.comma_separated([&] { return scan_output(in, depth + 1); });
+  if (!in.peek(")")) output.outputs = in.comma_separated([&] { return scan_output(in, depth + 1, table_count); });
   in.expect(")");
   return output;
 }
@@ -173,7 +177,9 @@ auto scan_all(std::string_view text, Scan scan) {
 }  // namespace
 
 std::vector<RestSelection> parse_rest_outputs(std::string_view text) {
-  return scan_all(text, [](RestScanner& in) { return in.comma_separated([&] { return scan_output(in, 0); }); });
+  size_t table_count = 0;
+  return scan_all(text,
+                  [&](RestScanner& in) { return in.comma_separated([&] { return scan_output(in, 0, table_count); }); });
 }
 
 RestFilter parse_rest_filter(std::string_view name, std::string_view text) {

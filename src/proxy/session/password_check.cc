@@ -12,7 +12,6 @@ namespace {
 
 // Limits the hashing work for a cleartext password, because tenants choose the iteration count.
 constexpr uint32_t kMaxCleartextIterations = 100'000;
-constexpr size_t kMaxHashesWaiting = 256;
 
 }  // namespace
 
@@ -110,17 +109,16 @@ Task<ClientResult<void>> PasswordCheck::check_cleartext(const std::string& passw
   if (client_.verifier.iterations > kMaxCleartextIterations) co_return wrong_password();
   std::optional<auth::ScramKey> key = shared_.key_cache.find(Clock::now(), client_.verifier, password);
   if (!key) {
-    if (worker_.hashes_waiting >= kMaxHashesWaiting)
-      co_return refuse(kTooManyConnections, "too many cleartext passwords are waiting to be checked");
     const std::function<void()> hash = [&] {
+      if (connection_.is_evicted()) return;  // wait_for_throttle() refuses such a client
       // Another client may have sent the same password while this one was waiting.
       key = shared_.key_cache.find(Clock::now(), client_.verifier, password);
       if (!key) key = auth::check_password(client_.verifier, sasl_prepared(password));
       if (key) shared_.key_cache.add(Clock::now(), client_.verifier, password, *key);
     };
-    ++worker_.hashes_waiting;
-    co_await call_on(worker_.hashing, hash);
-    --worker_.hashes_waiting;
+    HELIUM_CO_TRY(co_await worker_.credential_checks.run(client_.address, hash));
+  } else if (!client_.has_token) {
+    HELIUM_CO_TRY(co_await worker_.credential_checks.wait_for_earlier_checks(client_.address));
   }
   HELIUM_CO_TRY(co_await wait_for_throttle());
   if (!key) co_return wrong_password();

@@ -42,6 +42,11 @@ Task<ClientResult<SqlRequest>> parse_body(Worker& worker, const std::string& bod
 Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client, TokenLogin& token,
                                         const std::string& body) {
   HELIUM_CO_ASSIGN(SqlRequest request, co_await parse_body(exchange.worker, body));
+  // A parameter can take twenty times as much memory as its JSON text.
+  size_t parameter_count = 0;
+  for (const SqlStatement& statement : request.statements) parameter_count += statement.parameters.size();
+  if (!exchange.reserve_memory(parameter_count * sizeof(std::optional<std::string>)))
+    co_return refuse("53200", "the requests in progress have too many parameters", "Send fewer in each request.");
   SqlTransaction transaction;
   transaction.statements = std::move(request.statements);
   if (request.is_batch) {

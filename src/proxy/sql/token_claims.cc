@@ -3,11 +3,33 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cctype>
 #include <ranges>
 
 #include "common/base/sha256.h"
+#include "proxy/session/greeting.h"
 
 namespace helium::proxy {
+namespace {
+
+// Skips white space, comments and opening parentheses. Source: scan.l of PostgreSQL 18.
+std::string_view skip_to_first_word(std::string_view sql) {
+  for (size_t comment_depth = 0; !sql.empty();) {
+    size_t size = 1;
+    if (sql.starts_with("/*") || (comment_depth > 0 && sql.starts_with("*/"))) {
+      comment_depth = sql[0] == '/' ? comment_depth + 1 : comment_depth - 1;
+      size = 2;
+    } else if (comment_depth == 0 && sql.starts_with("--")) {
+      size = std::min(sql.find_first_of("\r\n"), sql.size());
+    } else if (comment_depth == 0 && !std::string_view(" \t\r\n\f\v(").contains(sql[0])) {
+      break;
+    }
+    sql.remove_prefix(size);
+  }
+  return sql;
+}
+
+}  // namespace
 
 Status check_token_claims(const nlohmann::json& claims, const wire::TokenIssuer& issuer, int64_t now) {
   const auto time_of = [&](const char* name) {
@@ -35,6 +57,15 @@ std::string claim_at(const nlohmann::json& claims, std::string_view path) {
   return value->is_string() ? value->get<std::string>() : "";
 }
 
+Result<std::string> choose_token_role(const wire::TokenAccess& access, const wire::TokenIssuer& issuer,
+                                      const std::string& requested, const std::string& claimed) {
+  std::string role = requested.empty() ? claimed : requested;
+  if (role.empty() && !issuer.roles.empty()) role = issuer.roles.front();
+  if (std::ranges::count(issuer.roles, role) == 0 || (claimed != role && access.passwords.contains(claimed)))
+    return fail(ErrorCode::kInvalid, fmt::format("the token may not use the role \"{}\"", printable(role)));
+  return role;
+}
+
 SqlStatement claims_statement(const nlohmann::json& claims, std::string_view key) {
   // The text is ASCII, so that it has the same bytes in every database encoding.
   std::string text = claims.dump(-1, ' ', true, nlohmann::json::error_handler_t::replace);
@@ -47,9 +78,14 @@ SqlStatement claims_statement(const nlohmann::json& claims, std::string_view key
           {std::move(text), std::move(signature)}};
 }
 
-bool is_allowed_with_token(std::string_view command_tag) {
-  constexpr std::string_view kAllowed[] = {"SELECT ", "INSERT ", "UPDATE ", "DELETE ", "MERGE "};
-  return std::ranges::any_of(kAllowed, [&](std::string_view word) { return command_tag.starts_with(word); });
+bool is_allowed_with_token(std::string_view sql) {
+  constexpr std::string_view kAllowed[] = {"select", "insert", "update", "delete", "merge", "with", "values", "table"};
+  std::string word;
+  for (const unsigned char c : skip_to_first_word(sql)) {
+    if (!std::isalpha(c)) break;
+    word += static_cast<char>(std::tolower(c));
+  }
+  return std::ranges::count(kAllowed, word) > 0;
 }
 
 }  // namespace helium::proxy

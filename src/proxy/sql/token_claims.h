@@ -17,12 +17,19 @@ Status check_token_claims(const nlohmann::json& claims, const wire::TokenIssuer&
 // Returns the string at a path such as ".app_metadata.role", or an empty string.
 std::string claim_at(const nlohmann::json& claims, std::string_view path);
 
+// Returns the role for a token of `issuer`. `requested` is the role that the request names, or empty, and `claimed` the
+// one that the token names, or empty. A token that names one of the branch's roles for tokens may use no other.
+// Errors: kInvalid.
+Result<std::string> choose_token_role(const wire::TokenAccess& access, const wire::TokenIssuer& issuer,
+                                      const std::string& requested, const std::string& claimed);
+
 // Returns the statement that makes the claims available to auth.session() until the end of the transaction. `key` is
 // the content of wire::kClaimsKeyFile.
 SqlStatement claims_statement(const nlohmann::json& claims, std::string_view key);
 
-// Returns true if a token's holder may run a statement with this command tag. Any role may change its own password and
-// settings, which would lock out all other holders.
-bool is_allowed_with_token(std::string_view command_tag);
+// Returns true if a token's holder may run this SQL command, which is the case if it only reads or changes rows. Any
+// role may change its own password and settings, which would lock out all other holders. The command's tag would come
+// too late to prevent COMMIT or PREPARE TRANSACTION, and that of CREATE TABLE AS is "SELECT".
+bool is_allowed_with_token(std::string_view sql);
 
 }  // namespace helium::proxy

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <ctime>
 
 #include "common/jwt/signature.h"
@@ -11,28 +12,27 @@
 namespace helium::proxy {
 namespace {
 
-constexpr size_t kTokenChecksWaitingMax = 256;
-
 struct VerifiedToken {
   nlohmann::json claims;
   std::string role;
 };
 
 Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const std::string& token,
-                                          const std::string& role, std::string_view role_claim) {
+                                          const Greeting& greeting) {
+  const auto api = access.data_apis.find(greeting.database);
+  const std::string role_claim = (api == access.data_apis.end() ? wire::DataApiSettings() : api->second).role_claim;
   Error error{.code = ErrorCode::kInvalid, .message = "the token is not signed by a key that this branch trusts"};
   for (const wire::TokenIssuer& issuer : access.issuers) {
     if (issuer.keys.empty() || issuer.roles.empty()) continue;
     Result<nlohmann::json> claims = jwt::verify_signature(token, nlohmann::json::parse(issuer.keys, nullptr, false));
     if (!claims) continue;
-    std::string wanted = role.empty() ? claim_at(*claims, role_claim) : role;
-    if (wanted.empty()) wanted = issuer.roles.front();
+    Result<std::string> role = choose_token_role(access, issuer, greeting.role, claim_at(*claims, role_claim));
     if (Status valid = check_token_claims(*claims, issuer, std::time(nullptr)); !valid)
       error = std::move(valid).error();
-    else if (std::ranges::count(issuer.roles, wanted) == 0)
-      error.message = fmt::format("the token may not use the role \"{}\"", printable(wanted));
+    else if (!role)
+      error = std::move(role).error();
     else
-      return VerifiedToken{std::move(*claims), std::move(wanted)};
+      return VerifiedToken{std::move(*claims), std::move(*role)};
   }
   return fail(std::move(error));
 }
@@ -59,18 +59,14 @@ ClientResult<void> TokenLogin::find_route() {
   return {};
 }
 
-Task<ClientResult<void>> TokenLogin::verify(std::string_view role_claim) {
-  Worker& worker = exchange_.worker;
-  if (worker.hashes_waiting >= kTokenChecksWaitingMax)
-    co_return refuse(kTooManyConnections, "too many tokens are waiting to be checked");
+Task<ClientResult<void>> TokenLogin::verify() {
   const std::string token(bearer_token(exchange_.request));
-  Result<VerifiedToken> verified;
+  Result<VerifiedToken> verified = fail(ErrorCode::kInvalid, "too many clients are waiting to be authenticated");
   const std::function<void()> check = [&] {
-    verified = verify_client_token(client_.route.tokens, token, client_.greeting.role, role_claim);
+    if (!exchange_.connection->is_evicted())
+      verified = verify_client_token(client_.route.tokens, token, client_.greeting);
   };
-  ++worker.hashes_waiting;
-  co_await call_on(worker.hashing, check);
-  --worker.hashes_waiting;
+  HELIUM_CO_TRY(co_await exchange_.worker.credential_checks.run(client_.address, check));
   if (!verified) co_return refuse(kNotAuthorized, verified.error().message);
   claims_ = std::move(verified->claims);
   client_.greeting.role = std::move(verified->role);
@@ -102,6 +98,9 @@ Task<ClientResult<std::string>> TokenLogin::read_claims_key() {
 }
 
 Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
+  if (!std::ranges::all_of(transaction.statements, is_allowed_with_token, &SqlStatement::text))
+    co_return refuse(kInsufficientPrivilege,
+                     "a request with a token may run only SELECT, INSERT, UPDATE, DELETE and MERGE");
   const size_t added = claims_.is_null() ? 0 : 1;
   if (added > 0) {
     HELIUM_CO_ASSIGN(const std::string key, co_await read_claims_key());
@@ -110,9 +109,6 @@ Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
   if (transaction.begin.empty()) transaction.begin = "BEGIN";
   const auto on_result = std::move(transaction.on_result);
   transaction.on_result = [&](size_t index, char type, std::string_view payload) -> ClientResult<void> {
-    if (type == 'C' && !is_allowed_with_token(payload))
-      return refuse(kInsufficientPrivilege,
-                    "a request with a token may run only SELECT, INSERT, UPDATE, DELETE and MERGE");
     return index < added ? ClientResult<void>() : on_result(index - added, type, payload);
   };
   co_return co_await run_transaction(exchange_.worker, client_, transaction);

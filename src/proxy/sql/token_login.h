@@ -21,12 +21,13 @@ class TokenLogin {
   // Reads the client's route. Call it first. Fails if the target is not an endpoint that accepts tokens.
   ClientResult<void> find_route();
   // Verifies the request's token, and checks that it may use the role in the client's greeting. If that is empty, the
-  // role is taken from the claim at the path `role_claim`, or else is the issuer's default. Errors: kNotAuthorized.
-  Task<ClientResult<void>> verify(std::string_view role_claim = {});
+  // role is taken from the token's claims, or else is the issuer's default. Errors: kNotAuthorized,
+  // kTooManyConnections.
+  Task<ClientResult<void>> verify();
   // Fills in the client for run(). Without verify(), the statements run as the greeting's role with no claims.
   Task<ClientResult<void>> log_in();
-  // Like run_transaction(), but modifies `transaction`. It always opens a transaction, and rolls it back unless all
-  // statements only read or change rows.
+  // Like run_transaction(), but modifies `transaction`. It always opens a transaction, and fails with
+  // kInsufficientPrivilege unless all statements only read or change rows.
   Task<ClientResult<void>> run(SqlTransaction& transaction);
 
  private:

@@ -169,3 +169,21 @@ def test_the_commands_of_neon_6(node, main, temp_dir):
     neon(f"api-keys revoke {neon('api-keys create --name brief')['id']}")
     assert names(neon("api-keys list")) == ["tests"]
     assert neon("api /regions")["regions"]
+
+
+@pytest.mark.long
+def test_the_data_api_commands(node, api):
+    branch = api.project()
+
+    def data_api(words):
+        return client(node, "neon")(f"data-api {words} --project-id {branch.project_id}")
+
+    url = data_api("create --auth-provider external --jwks-url https://keys.invalid/jwks --provider-name shop --add-default-grants")["url"]
+    branch.sql("CREATE TABLE item AS SELECT generate_series(1, 3) AS id; GRANT SELECT ON item TO anonymous")
+    data_api("update --db-anon-role anonymous")
+    data_api("update --db-max-rows 2")
+    data_api("refresh-schema")
+    assert data_api("get")["settings"].items() >= {"db_anon_role": "anonymous", "db_max_rows": 2, "db_schemas": ["public"]}.items()
+    assert node("-e", "fetch(process.argv[1]).then(r => r.text()).then(console.log)", url + "/item?order=id") == [{"id": 1}, {"id": 2}]
+    data_api("delete")
+    api.expect_error(404, "GET", branch.path + "/data-api/neondb")

@@ -9,20 +9,21 @@ import { SignJWT, UnsecuredJWT, exportJWK, generateKeyPair } from 'jose';
 
 const trusted = await generateKeyPair('RS256');
 const untrusted = await generateKeyPair('RS256');
-const jwks = JSON.stringify({ keys: [{ ...(await exportJWK(trusted.publicKey)), kid: 'one' }] });
+const edwards = await generateKeyPair('EdDSA');
+const jwks = JSON.stringify({ keys: await Promise.all([trusted, edwards].map(async (pair) => ({ ...(await exportJWK(pair.publicKey)), kid: 'one' }))) });
 const server = createServer((request, response) => response.end(jwks));
 await new Promise((done) => server.listen(0, '127.0.0.1', done));
 console.log(`http://127.0.0.1:${server.address().port}/jwks`);
 const { url, uri } = JSON.parse((await createInterface({ input: process.stdin })[Symbol.asyncIterator]().next()).value);
 
-const sign = (claims, key = trusted.privateKey) =>
+const sign = (claims, key = trusted.privateKey, alg = 'RS256') =>
   new SignJWT({ aud: 'shop', exp: Math.floor(Date.now() / 1000) + 3600, ...claims })
-    .setProtectedHeader({ alg: 'RS256', kid: 'one' })
+    .setProtectedHeader({ alg, kid: 'one' })
     .sign(key);
 const client = (token) => new PostgrestClient(url, { headers: token ? { Authorization: `Bearer ${token}` } : {} });
 const data = async (request) => (await request.throwOnError()).data;
 const first = client(await sign({ sub: 'first' }));
-const second = client(await sign({ sub: 'second' }));
+const second = client(await sign({ sub: 'second' }, edwards.privateKey, 'EdDSA'));
 
 // Writes, and row-level security.
 await data(first.from('tag').insert([{ id: 1, name: 'red' }, { id: 2, name: 'a,"b"' }]));
@@ -52,6 +53,7 @@ assert.deepEqual(await data(first.from('note').delete().eq('id', 3).select('id')
 // Functions.
 assert.equal(await data(first.rpc('add', { a: 2 })), 3);
 assert.equal(await data(first.rpc('add', { a: 2, b: 5 }, { get: true })), 7);
+assert.equal((await first.rpc('nothing')).status, 204);
 assert.deepEqual(await data(first.rpc('notes_after', { n: 0 }).select('id,tag(name)').eq('id', 1)), [{ id: 1, tag: { name: 'blue' } }]);
 
 // Unsupported requests and bad tokens.
@@ -69,5 +71,9 @@ const forged = await sql.transaction([
   sql`SELECT set_config('request.jwt.claims', '{"sub":"first","exp":4000000000}', true)`, sql`SELECT body FROM note`]);
 assert.deepEqual(forged[1], []);
 await assert.rejects(sql`ALTER ROLE authenticated PASSWORD 'mine'`, { code: '42501' });
-assert.deepEqual(await sql`SELECT auth.user_id() AS id`, [{ id: 'second' }]);
+await assert.rejects(sql`CREATE TEMP TABLE copy AS SELECT 1`, { code: '42501' });
+await assert.rejects(sql.transaction([sql`DELETE FROM note`, sql`COMMIT`]), { code: '42501' });
+assert.deepEqual(await sql`SELECT auth.user_id() AS id, count(*) FROM note`, [{ id: 'second', count: '1' }]);
+await assert.rejects(neon(uri, { authToken: await sign({ role: 'anonymous' }) })`TABLE tag`, /may not use the role/);
+console.log(await sign({ sub: 'first' }));
 process.exit(0);

@@ -1,5 +1,6 @@
 """Tokens and the Data API work with stock clients and row-level security. data_api_client.mjs has the requests."""
 
+import http.client
 import json
 import pathlib
 import shutil
@@ -10,6 +11,7 @@ import psycopg
 import pytest
 
 from harness.cluster import ROOT
+from harness.control_plane import as_admin
 
 SCHEMA = """
 CREATE TABLE tag (id int PRIMARY KEY, name text);
@@ -18,7 +20,23 @@ ALTER TABLE note ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own ON note USING (owner = (SELECT auth.user_id()));
 CREATE FUNCTION add(a int, b int DEFAULT 1) RETURNS int LANGUAGE sql RETURN a + b;
 CREATE FUNCTION notes_after(n int) RETURNS SETOF note LANGUAGE sql AS 'SELECT * FROM note WHERE id > n';
+CREATE FUNCTION nothing() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 """
+# An imported database can have an event trigger whose function belongs to an ordinary role.
+EVENT_TRIGGER = """
+CREATE FUNCTION trap() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''a superuser ran the trigger''; END';
+CREATE EVENT TRIGGER trap ON ddl_command_start EXECUTE FUNCTION trap()
+"""
+
+
+def send(branch, method, path, body=None, **headers):
+    connection = http.client.HTTPConnection("127.0.0.1", branch.api.cluster.proxy_port, timeout=180)
+    try:
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+    finally:
+        connection.close()
 
 
 def test_stock_clients_see_only_the_rows_of_their_token(api, main, tmp_path):
@@ -36,11 +54,13 @@ def test_stock_clients_see_only_the_rows_of_their_token(api, main, tmp_path):
         api("DELETE", f"{main.project}/jwks/{refused['id']}")
 
         api.cluster.configure(jwks_networks=["127.0.0.1"])
+        as_admin(main, EVENT_TRIGGER)
         url = api("POST", path, request)["url"]
+        as_admin(main, "DROP EVENT TRIGGER trap")
         main.sql(SCHEMA)
         api("POST", f"{main.project}/endpoints/{main.endpoint_id}/suspend")
         uri = f"postgresql://authenticated@{urllib.parse.urlsplit(main.uri).hostname}/neondb"
-        client.communicate(json.dumps({"url": url, "uri": uri}) + "\n", timeout=300)
+        token = client.communicate(json.dumps({"url": url, "uri": uri}) + "\n", timeout=300)[0].strip()
         assert client.returncode == 0
     finally:
         client.kill()
@@ -49,5 +69,25 @@ def test_stock_clients_see_only_the_rows_of_their_token(api, main, tmp_path):
     password = api("GET", f"{main.project}/branches/{main.id}/roles/authenticated/reveal_password")["password"]
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
         psycopg.connect(main.uri, user="authenticated", password=password)
+
+    # Tokens and anonymous requests pass the endpoint's access rules, and a new password does not interrupt them.
+    def responses():
+        table, bearer = urllib.parse.urlsplit(url).path + "/tag", {"Authorization": f"Bearer {token}"}
+        return [send(main, "GET", table), send(main, "GET", table, **bearer),
+                send(main, "POST", "/sql", '{"query": "TABLE tag"}', **bearer, **{"Neon-Connection-String": uri})]
+
+    main.sql("GRANT SELECT ON tag TO anonymous")
+    api("PATCH", path, {"settings": {"db_anon_role": "anonymous"}})
+    assert [status for status, _ in responses()] == [200] * 3
+    api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": ["10.0.0.1"]}}}})
+    assert ["IP address is not allowed" in body for _, body in responses()] == [True] * 3
+    api("PATCH", main.project, {"project": {"settings": {"allowed_ips": {"ips": []}}}})
+    api("POST", f"{main.path}/roles/authenticated/reset_password")
+    assert [status for status, _ in responses()] == [200] * 3
+    api("PATCH", main.endpoint, {"endpoint": {"disabled": True}})
+    assert ["is disabled" in body for _, body in responses()] == [True] * 3
+    api("PATCH", main.endpoint, {"endpoint": {"disabled": False}})
+
     api("DELETE", path)
+    assert [status for status, _ in responses()[:2]] == [404] * 2
     api.expect_error(404, "GET", path)
