@@ -13,8 +13,8 @@
 # - FUZZED limits coverage instrumentation to the sources that fuzzers reach. Otherwise a component with a fuzzer is
 #   instrumented as a whole, which slows its tests under ASan.
 # - WAITS marks a component whose tests mostly wait, so sanitizer builds do not optimize it.
-# - HOT marks a component that handles every WAL record or page. It lets g++ inline functions with public names, which
-#   g++ does not do by default under -fPIC.
+# - HOT marks a component that handles every WAL record, page or query. It lets g++ inline functions with public names,
+#   which g++ does not do by default under -fPIC.
 function(add_component name)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "WAITS;HOT" "" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED")
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
