@@ -75,10 +75,10 @@ const SCENES = {
   row: () => inShop('/tables?table=public.product').then(() => user.click('Add a row')),
   structure: () => inShop('/tables?table=public.product&view=structure', 'product_pkey'),
   async branches() {
-    const end = Date.parse(shop.created_at) + 170_000;
-    const times = [Date.parse(shop.created_at) - 4000, Math.min(end, Date.now())].map((time) =>
-      new Date(time).toISOString(),
-    );
+    const { branches } = await api('GET', `projects/${shop.id}/branches`);
+    const start = Date.parse(shop.created_at);
+    const length = Math.max(...branches.map((branch) => Date.parse(branch.created_at))) - start;
+    const times = [-0.03, 1.12].map((part) => new Date(Math.min(start + part * length, Date.now())).toISOString());
     await inShop(`/branches?from=${times[0]}&to=${times[1]}`, 'of WAL in this period');
     await user.click('Go to before the previous writes');
     const slider = user.role('slider', 'Moment');
@@ -91,7 +91,7 @@ const SCENES = {
   slow_queries: () => inShop('/monitoring?view=queries', 'Share of the time'),
   async sessions() {
     for (const id of [1, 2])
-      void psql(uri, `UPDATE category SET name = name WHERE id = 1; SELECT ${id}, pg_sleep(20)`).catch(() => {});
+      void psql(uri, `UPDATE category SET name = name WHERE id = 1; SELECT ${id}, pg_sleep(600)`).catch(() => {});
     await inShop('/monitoring?view=sessions', 'Blocked by');
     await user.click('Show the table names');
   },
@@ -132,6 +132,7 @@ try {
     await page.keyboard.press('Escape');
   }
 } finally {
+  await psql(uri, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'UPDATE category%'");
   for (const problem of user.problems) console.log(problem);
   await browser.close();
 }
