@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "common/base/text/percent_encoding.h"
-#include "common/jwt/signature.h"
+#include "common/web_token/signature.h"
 #include "common/object_store/s3/http_connection.h"
 #include "control/core/error_codes.h"
 #include "control/people/records.h"

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <ctime>
 
-#include "common/jwt/signature.h"
+#include "common/web_token/signature.h"
 #include "proxy/session/password_check.h"
 #include "proxy/sql/token_claims.h"
 

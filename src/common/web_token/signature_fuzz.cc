@@ -6,7 +6,7 @@
 
 #include "common/auth/base64.h"
 #include "common/base/check.h"
-#include "common/jwt/signature.h"
+#include "common/web_token/signature.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace helium;

@@ -1,6 +1,6 @@
 // Goal: only a token that one of the provider's keys has signed is accepted.
 // Method: tokens and keys made with Node's crypto module, and changed copies of them.
-#include "common/jwt/signature.h"
+#include "common/web_token/signature.h"
 
 #include <gtest/gtest.h>
 

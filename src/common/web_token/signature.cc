@@ -1,4 +1,4 @@
-#include "common/jwt/signature.h"
+#include "common/web_token/signature.h"
 
 #include <jwt.h>
 #include <openssl/core_names.h>
