@@ -143,9 +143,10 @@ class Proxy {
                     {listeners_.https.get(), POLLIN, 0}};
     if (::poll(fds, std::size(fds), kPollTimeoutMs) <= 0) return;
     if (fds[0].revents != 0) stop_reason_ = "received a stop signal";
-    if (fds[1].revents != 0) accept_client(listeners_.clients);
-    if (fds[4].revents != 0) accept_client(listeners_.https);
+    // The successor's message comes first, so that a client that connects after a restart reaches the new proxy.
     if (fds[2].revents != 0) successor_ ? handle_successor_message() : accept_successor();
+    if (fds[1].revents != 0 && listeners_.clients) accept_client(listeners_.clients);
+    if (fds[4].revents != 0 && listeners_.https) accept_client(listeners_.https);
     if (fds[3].revents != 0) has_predecessor_ = false;
   }
 
