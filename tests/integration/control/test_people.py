@@ -299,8 +299,8 @@ def test_single_sign_on(api, main, team, provider):
 
     assert "issuer is" in cluster.expect_error("sso", "set", "--issuer", issuer + "/", "--client-id", "helium")
     subprocess.run([BIN / "helium", "sso", "set", "--issuer", issuer, "--client-id", "helium", "--client-secret-stdin", "--map",
-                    "developers=member", "--map", "staff=viewer@Helium"], input=b"client secret\n", cwd=cluster.dir, env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)},
-                   check=True)
+                    "developers=member", "--map", "staff=viewer@Helium"], input=b"client secret\n", cwd=cluster.dir,
+                   env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)}, check=True)
     settings = team["operator"]("GET", "/sso")
     assert "client secret" not in json.dumps(settings) and team["operator"]("PUT", "/sso", settings) == settings
 
