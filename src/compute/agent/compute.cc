@@ -365,7 +365,7 @@ Compute::Outcome Compute::wait_prepared(std::thread& preparing, const Status& pr
     wait_for_event(kIdlePoll);
     if (!predicted && (predicted = current_run()->predicted_command(base_command()))) postgres.hold(*predicted);
     watch_storage();
-    if (stop_.load() != StopMode::kNone && !std::exchange(canceled, true)) current_run()->cancel();
+    if (!prepare_done_ && stop_.load() != StopMode::kNone && !std::exchange(canceled, true)) current_run()->cancel();
   }
   preparing.join();
   if (prepared || stop_.load() != StopMode::kNone) return Outcome::kStopped;

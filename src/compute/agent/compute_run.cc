@@ -110,7 +110,8 @@ void ComputeRun::run_periodic_checks(std::chrono::steady_clock::time_point now) 
 }
 
 void ComputeRun::on_stopped() {
-  if (prepared_ && !fenced() && !needs_restart()) role_->on_stopped();
+  // A canceled run has not started PostgreSQL and has closed its connections, so it cannot save anything.
+  if (prepared_ && !canceled_ && !fenced() && !needs_restart()) role_->on_stopped();
 }
 
 void ComputeRun::end() {
