@@ -257,9 +257,22 @@ Result<std::vector<Recovery>> attach_and_recover(const state::Cluster& cluster, 
   return recover_tenant(cluster, tenant, {"restore", options.accepts_loss, options.skips_damaged});
 }
 
+// An interrupted restore may have left daemons that are still starting, and start_daemons() does not wait for those.
+Status start_storage(const state::Cluster& cluster) {
+  const std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
+  HELIUM_TRY(node::start_daemons(daemons));
+  for (const node::Daemon& daemon : daemons) {
+    const std::optional<pid_t> pid = node::find_daemon(daemon);
+    if (!pid) return fail(ErrorCode::kUnavailable, daemon.name + " has exited", "Run the command again.");
+    HELIUM_TRY(node::wait_until_ready(daemon.name, *pid, daemon.status, daemon.files, 0, std::chrono::seconds(60),
+                                      [](const std::string&) { return node::Readiness::kReady; }));
+  }
+  return {};
+}
+
 Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
   HELIUM_TRY(state::sync_state_files(cluster));
-  HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster)));
+  HELIUM_TRY(start_storage(cluster));
   const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
   std::vector<std::vector<Recovery>> recoveries(tenants.size());
   HELIUM_TRY(for_each_project("Recovering", tenants.size(), [&](size_t index) -> Status {
