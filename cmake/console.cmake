@@ -4,15 +4,18 @@ function(embed_console target)
   set(archive ${CMAKE_BINARY_DIR}/console.archive)
   if(HELIUM_UNIT_ONLY)
     file(CONFIGURE OUTPUT ${archive} CONTENT "")
+    file(CONFIGURE OUTPUT ${archive}.h CONTENT "")
   else()
     set(dir ${PROJECT_SOURCE_DIR}/console)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${dir}/src/*)
-    add_custom_command(OUTPUT ${archive} COMMENT "Building the console" VERBATIM
+    add_custom_command(OUTPUT ${archive} ${archive}.h COMMENT "Building the console" VERBATIM
       COMMAND ${PROJECT_SOURCE_DIR}/scripts/console_archive ${CMAKE_BINARY_DIR}/console ${archive}
       DEPENDS ${sources} ${dir}/build.mjs ${dir}/package-lock.json ${PROJECT_SOURCE_DIR}/scripts/console_archive)
   endif()
   set(source ${CMAKE_BINARY_DIR}/console_archive.cc)
+  # ccache does not look at the file that .incbin names, so the source includes a header with that file's checksum.
   file(CONFIGURE OUTPUT ${source} CONTENT [[
+#include "console.archive.h"
 asm(R"(
   .pushsection .rodata
   .globl helium_console_begin, helium_console_end
