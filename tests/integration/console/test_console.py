@@ -21,7 +21,10 @@ def run_script(cluster, name, *arguments, **variables):
         "HELIUM_API_URL": f"http://127.0.0.1:{cluster.api_port}/api/v2",
         "HELIUM_API_KEY": cluster.api.key,
     }
-    subprocess.run(["node", ROOT / "tests" / "browser" / name, *arguments], env=environment, check=True, timeout=3000)
+    result = subprocess.run(["node", ROOT / "tests" / "browser" / name, *arguments], env=environment, timeout=3000,
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    if result.returncode != 0:
+        pytest.fail(f"{name} failed:\n{result.stdout}", pytrace=False)
 
 
 def test_a_journey_through_the_console(make_cluster_of, size):

@@ -132,8 +132,9 @@ def test_a_member_only_reads_a_protected_branch(api, team):
     assert member.sql(branch.path, "SELECT x FROM t", endpoint_id=branch.endpoint_id) == "7"
     with pytest.raises(Refused, match="recovery"):
         member.sql(branch.path, "SET transaction_read_only = off; DELETE FROM t RETURNING x")
+    # If the client names an endpoint, the proxy takes the ticket for an ordinary password.
     for options in (f"endpoint={branch.endpoint_id}", f"project={branch.endpoint_id} \\"):
-        with pytest.raises(Refused, match="two different endpoints"):
+        with pytest.raises(Refused, match="password authentication failed"):
             member.open_sql(member.ticket(branch.path), options=options)
     with pytest.raises(Refused, match="28000.* is protected"):
         sessions[0].value()
@@ -159,9 +160,12 @@ def test_a_personal_key_follows_its_user(api, main, team):
     member = f"{ORG}/members/{user.user['id']}"
     creation = ("POST", "/projects", {"project": {}}, {"Idempotency-Key": "once"})
     assert key(*creation)["connection_uris"]
-    # The first session asks for the pool, and the second one uses the key and is running a statement.
+    # A ticket cannot open a pooled session, which the proxy would not end.
+    with pytest.raises(Refused, match="password authentication failed"):
+        user.open_sql(user.ticket(main.path), options=f"endpoint={main.endpoint_id}-pooler")
+    # The first session is idle, and the second one uses the key and is running a statement.
     login = {"role_name": "neondb_owner", "database_name": "neondb"}
-    idle = user.open_sql(user.ticket(main.path), options=f"endpoint={main.endpoint_id}-pooler")
+    idle = user.open_sql(user.ticket(main.path))
     busy = user.open_sql(key("POST", main.path + "/sql_tickets", login), application_name="busy").query("SELECT pg_sleep(3600)")
     unused = user.ticket(main.path)
     admin("PATCH", member, {"role": "viewer"})
