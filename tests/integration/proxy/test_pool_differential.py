@@ -26,7 +26,7 @@ STATEMENTS = [
 COMMANDS = [
     "BEGIN", "BEGIN", "COMMIT", "ROLLBACK", "SELECT 1 / 0", "DEALLOCATE a", 'deallocate prepare "b";', "DEALLOCATE ALL",
     "SET TimeZone = 'Asia/Tokyo'", "RESET TimeZone", "SET LOCAL TimeZone = 'Europe/Rome'", "SET application_name = 'o''k'",
-    "COPY log TO STDOUT",
+    "COPY (TABLE log ORDER BY n) TO STDOUT",  # vacuum makes the physical order differ between the two databases
     "DO $$ BEGIN RAISE NOTICE 'notice'; END $$",
 ]
 
