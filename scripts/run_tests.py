@@ -68,7 +68,7 @@ LONG_UNDER_ASAN = {
 }
 
 # These components use no threads in their code or tests, so they are not built for ThreadSanitizer.
-ONE_THREAD = {"pg", "redo", "sim", "wire"}
+ONE_THREAD = {"pg", "redo", "sim", "web_token", "wire"}
 
 # These tests are also skipped under ThreadSanitizer: tests in gRPC's threads, which it cannot analyze (see tsan.supp),
 # single-threaded exhaustive searches, which would take many minutes, and tests of stock clusters, which are other
@@ -76,7 +76,8 @@ ONE_THREAD = {"pg", "redo", "sim", "wire"}
 NOT_UNDER_TSAN = {
     "broker_test": "Broker.*",
     "agent_test": "RecordEnd.*",
-    "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*",
+    "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*:AssignmentModel.*",
+    "object_store_test": "WalTailModel.*",
     "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*:ForkSizes.*:PageService.ATwoPhaseFileLarger*",
     "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",
     "vfs_test": "BlockState.*:ArenaModel.*",

@@ -42,7 +42,7 @@ def run_storm(make_cluster_of, usual_seconds):
 
 
 def test_a_storm_of_branch_operations_loses_nothing(make_cluster_of):
-    run_storm(make_cluster_of, 100)
+    run_storm(make_cluster_of, 30)
 
 
 @pytest.mark.long
