@@ -35,8 +35,8 @@ struct RecoveryOptions {
   bool skips_damaged = false;
 };
 // Makes the pageserver replay the timeline's WAL from the object store. Returns a kContinued or kMovedBack recovery,
-// whose successor does not exist yet. It also replays the ancestors as far as necessary. `excluded` must have those
-// timelines among them all that may keep their safekeepers, because only a safekeeper knows the terms of all WAL.
+// whose successor does not exist yet. It also replays the ancestors as far as necessary. It skips the timelines in
+// `excluded`. List every timeline that may keep its safekeepers there, because only they know the terms of its WAL.
 Result<Recovery> replay_stored_wal(const state::ClusterConfig& config, const TenantTimelineId& id,
                                    const std::vector<TimelineId>& excluded, const RecoveryOptions& options);
 Status create_successor(const state::ClusterConfig& config, const TenantId& tenant, const Recovery& recovery);

@@ -20,8 +20,8 @@ namespace helium::pageserver {
 struct StoredWalRequest {
   Clock::time_point deadline;  // After this time, the call returns as soon as it has made some progress.
   bool stop_at_gap = false;    // If true, a missing or unreadable object ends the WAL, and later ones are ignored.
-  // The stored WAL of these timelines is not ingested. List all that their safekeepers will continue: a segment does
-  // not say which terms wrote it, so the timeline's term history could afterwards contradict that of the safekeepers.
+  // The stored WAL of these timelines is not ingested. List every timeline that keeps its safekeepers. A segment does
+  // not say which terms wrote it, so ingesting it could leave a term history that contradicts that of the safekeepers.
   std::set<TimelineId> excluded{};
 };
 
