@@ -198,6 +198,7 @@ std::vector<Setting> make_settings() {
       make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds)),
       make_setting("replaces-safekeepers", kImmediate, flag, FIELD(control.replaces_safekeepers)),
       make_setting("jwks-networks", kImmediate, networks, FIELD(control.jwks_networks)),
+      make_setting("webhook-networks", kImmediate, networks, FIELD(control.webhook_networks)),
       make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port)),
       make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass)),
       make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),

@@ -9,6 +9,7 @@
 #include "control/core/endpoints/routes.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
+#include "control/api/access/restricted_keys.h"
 #include "control/api/admission.h"
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
@@ -152,7 +153,10 @@ void identify_caller(Call& call, const Route* route, const http::Request& reques
 http::Response run_route(Call& call, const Route& route, const http::Request& request) {
   check_access(call, route);
   const control::RequestShares::Slot slot = admit_request(call);
-  call.check_permissions = [&] { check_protected_target(call, route); };
+  call.check_permissions = [&] {
+    check_restricted_key(call, route);
+    check_protected_target(call, route);
+  };
   call.check_permissions();
   call.cookies = request.header("cookie");
   call.hides_passwords = call.caller.session && route.method != "GET" && !call.query["show_password"].flag();

@@ -1,6 +1,7 @@
 #include "control/api/call.h"
 
 #include "control/api/access/audit.h"
+#include "control/api/access/restricted_keys.h"
 
 namespace helium::api {
 
@@ -14,6 +15,7 @@ state::TenantConfig& Call::project(bool include_deleted) {
 
 state::TimelineConfig& Call::any_branch(const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(project(), id);
+  check_may_use_branch(*this, id);
   if (timeline == nullptr || timeline->branch.is_history())
     reject_request(control::kObjectNotFound, "branch not found");
   return *timeline;

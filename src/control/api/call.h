@@ -48,7 +48,7 @@ struct Call {
   bool hides_passwords = false;
 
   // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
-  // deleted, or outside the key's project.
+  // deleted, or outside the key's project. For a restricted key, they throw unless the branch is its own.
   state::TenantConfig& project(bool include_deleted = false);
   state::TimelineConfig& branch() { return branch(path.at("branch")); }
   state::TimelineConfig& branch(const std::string& id);

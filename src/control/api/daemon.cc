@@ -15,6 +15,7 @@
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/webhooks/events.h"
 #include "control/api/admission.h"
 #include "control/core/safekeeper_repair.h"
 #include "control/core/tokens/jwks_fetch.h"
@@ -246,6 +247,7 @@ Status serve_cluster() {
 Error run_daemon() {
   output_to_log = true;
   state::Cluster::on_change = control::publish_changes;
+  state::Cluster::documents_for_changes = control::branch_event_documents;
   state::Cluster::on_upgrade = control::upgrade_cluster;
   return serve_cluster().error();
 }

@@ -16,6 +16,10 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   if (key.expires_at != 0) out["expires_at"] = key.expires_at;
   if (!key.user.empty()) out["user"] = key.user;
   if (!key.organization.empty()) out["organization"] = key.organization;
+  if (!key.is_restricted()) return;
+  // An earlier release ignores `branches_of`. It must then find no project, instead of granting the whole project.
+  out["project"] = "restricted";
+  out["branches_of"] = {{"project", key.project}, {"branch", key.branches_of}};
 }
 
 void from_json(const nlohmann::json& in, ApiKey& key) {
@@ -26,6 +30,9 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
   key.user = in.value("user", "");
   key.organization = in.value("organization", "");
+  if (!in.contains("branches_of")) return;
+  in.at("branches_of").at("project").get_to(key.project);
+  in.at("branches_of").at("branch").get_to(key.branches_of);
 }
 
 namespace {
@@ -59,6 +66,8 @@ Result<ApiKey> decode_api_key(const state::Cluster& cluster, const state::Docume
 
 Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key) {
   HELIUM_TRY(make_public(state::check_label("key", key.name)));
+  if (key.is_restricted() && (key.project.empty() || key.is_read_only))
+    return fail(kInvalidRequest, "a key for the branches of one parent needs a project and cannot be read-only");
   if (key.has_expired(state::unix_millis()))
     return fail(kInvalidRequest, "the expiry time of the API key has already passed", "Choose a time in the future.");
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
@@ -99,7 +108,7 @@ Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& 
   for (const state::Document& each : documents) {
     if (std::to_string(each.number) != id) continue;
     const Result<ApiKey> key = decode_api_key(cluster, each);
-    HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}}));
+    HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}, {kKeyBranchesKind, id}}));
     const std::filesystem::path file = revocation_file(cluster, each);
     if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
     return key;
@@ -113,6 +122,7 @@ void log_key_event(std::string_view event, const ApiKey& key, const std::string&
                                                       {"name", key.name},
                                                       {"read_only", key.is_read_only},
                                                       {"project", key.project},
+                                                      {"branches_of", key.branches_of},
                                                       {"expires_at_ms", key.expires_at},
                                                       {"by", actor},
                                                       {"from", address}});

@@ -6,6 +6,9 @@
 
 namespace helium::control {
 
+// The document of this kind lists the ids of the branches that a restricted key has created. Its id is the key's.
+inline constexpr const char* kKeyBranchesKind = "api_key_branches";
+
 struct ApiKey {
   int64_t id = 0;
   std::string name;
@@ -17,7 +20,10 @@ struct ApiKey {
   // At most one of these is set. A key without either has the operator's rights.
   std::string user{};          // The id of the user whose roles a personal key has.
   std::string organization{};  // The id of the only organization that the key can access, as an admin.
+  // For a restricted key, the id of the branch from which it may create its own branches. Such a key has a `project`.
+  std::string branches_of{};
 
+  bool is_restricted() const { return !branches_of.empty(); }
   bool has_expired(state::UnixMillis now) const { return expires_at != 0 && now >= expires_at; }
 };
 

@@ -15,6 +15,7 @@
 #include "control/core/operations/stale_deletion.h"
 #include "control/core/log_limiter.h"
 #include "control/core/quotas.h"
+#include "control/core/webhooks/events.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/backup/restore_record.h"
@@ -206,7 +207,13 @@ void Housekeeper::enforce_quotas(state::Cluster& cluster, const std::vector<Endp
     if (quota_status || quota_status.error().code != kNotAllowed) continue;
     log::info("suspending an endpoint that exceeds a quota",
               {{"endpoint", endpoint.name}, {"why", quota_status.error()}});
-    (void)engine_.submit(cluster, quota_suspension(endpoint), [](Operation&, state::Instant) { return Status(); });
+    (void)engine_.submit(cluster, quota_suspension(endpoint), [&](Operation&, state::Instant) {
+      stage_event(cluster, endpoint.tenant, "quota.exceeded",
+                  {{"branch_id", endpoint.branch_id},
+                   {"endpoint_id", endpoint.id()},
+                   {"message", quota_status.error().message}});
+      return Status();
+    });
   }
 }
 

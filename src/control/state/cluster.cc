@@ -246,7 +246,10 @@ Status Cluster::store() {
   assign_ids_and_times(config, scope);
   const auto commit = [&](std::optional<Document> config_document) -> Status {
     if (config_document) staged_.push_back(std::move(*config_document));
-    HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {}), scope));
+    const auto derive = [&](const StateChanges& planned) {
+      return documents_for_changes != nullptr ? documents_for_changes(*this, planned) : std::vector<Document>();
+    };
+    HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {}), scope, derive));
     update_branch_records(*this, changes);
     if (on_change != nullptr) on_change(*this, changes);
     return {};

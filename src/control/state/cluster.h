@@ -82,6 +82,8 @@ class Cluster {
   void stage(Document document) { staged_.push_back(std::move(document)); }
   // Called after each commit to control.db by this process. Set it at the start of main().
   static inline void (*on_change)(const Cluster&, const StateChanges&) = nullptr;
+  // Called before each such commit that changes a timeline. The documents that it returns join the commit.
+  static inline std::vector<Document> (*documents_for_changes)(const Cluster&, const StateChanges&) = nullptr;
 
   // These functions return the directory, pid file and log file of a process. They do no I/O.
   process::DaemonFiles pageserver_files(uint64_t id) const;

@@ -15,7 +15,8 @@ namespace helium::state {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max,
-                                                endpoints_max, allow_plain_http, replaces_safekeepers, jwks_networks)
+                                                endpoints_max, allow_plain_http, replaces_safekeepers, jwks_networks,
+                                                webhook_networks)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
                                                 https_port, load_balancers, local_networks, public_address)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PostgresDefaults, settings, extensions, superuser)

@@ -154,6 +154,7 @@ struct ControlConfig {
   bool replaces_safekeepers = true;  // Whether a safekeeper that has lost WAL is replaced automatically.
   // The address ranges from which a JWKS may be fetched although they are not public, and without TLS.
   std::vector<std::string> jwks_networks{};
+  std::vector<std::string> webhook_networks{};  // The same for the receivers of webhooks.
   friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
 };
 

@@ -165,7 +165,8 @@ Status StateStore::load(ClusterConfig& config, const TenantScope& modified) {
 }
 
 Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<Document> documents,
-                                       const TenantScope& modified) {
+                                       const TenantScope& modified,
+                                       const std::function<std::vector<Document>(const StateChanges&)>& derive) {
   StateChanges changes;
   for (const Document& document : documents) {
     if (document.kind == kEndpointKind && !document.body.empty()) changes.endpoints.push_back(document.id);
@@ -185,6 +186,7 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
   }
   if (config.default_tenant != stored_.default_tenant || config.deletions != stored_.deletions)
     documents.push_back({kClusterKind, kClusterKind, "", encode_columns(config)});
+  if (derive && !changes.timelines.empty()) std::ranges::move(derive(changes), std::back_inserter(documents));
   HELIUM_ASSIGN(const Revision committed, records().commit(revision_, documents, kCachedKinds));
   revision_ = 0;
   HELIUM_TRY(apply_to_cache(documents));

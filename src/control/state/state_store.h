@@ -5,6 +5,7 @@
 // and store() are not thread safe, but any number of stores may be open on one file. Errors: those of the RecordStore.
 #pragma once
 
+#include <functional>
 #include <limits>
 #include <map>
 
@@ -51,9 +52,11 @@ class StateStore {
   // load() or store() left them. For those, only the changes of other writers are copied.
   Status load(ClusterConfig& config, const TenantScope& modified = std::nullopt);
   // Stores `default_tenant`, `deletions` and the `modified` tenants of `config`, together with `documents`, in one
-  // commit. Returns kExists if another writer has changed any of these fields or any tenant since load().
+  // commit. Returns kExists if another writer has changed any of these fields or any tenant since load(). If a
+  // timeline changes, the commit also has the documents that `derive` returns.
   Result<StateChanges> store(const ClusterConfig& config, std::vector<Document> documents,
-                             const TenantScope& modified = std::nullopt);
+                             const TenantScope& modified = std::nullopt,
+                             const std::function<std::vector<Document>(const StateChanges&)>& derive = {});
   // Returns the current timeline of the branch with this Branch::id, or kNotFound.
   Result<TenantTimelineId> find_branch(const std::string& branch_id);
   // Returns the pageservers that the loaded tenants are on or are moving to.

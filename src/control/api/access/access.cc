@@ -2,6 +2,7 @@
 
 #include <strings.h>
 
+#include "control/api/access/restricted_keys.h"
 #include "control/people/records.h"
 #include "control/people/sso.h"
 
@@ -102,6 +103,7 @@ void check_access(Call& call, const Route& route) {
     if (!call.caller.console_origin.empty()) return;
     reject_request(control::kPermissionDenied, "this route is served only at the console's address");
   }
+  check_restricted_key(call, route);
   check_key_limits(call, route);
   if (route.permission == Permission::kSession && !call.caller.session)
     reject_request(control::kPermissionDenied, "this route needs a console session, not an API key");

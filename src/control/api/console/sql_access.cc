@@ -129,7 +129,7 @@ void check_grant(Call& call, const std::string& encoded) {
   call.key = authenticate_again(call.cluster, grant["session"].text(),
                                 grant["key"].required().integer(0, int64_t{1} << 53, 0), call.caller);
   call.path = {{"project", grant["project"].required().text()}, {"branch", grant["branch"].required().text()}};
-  check_access(call, {.method = "POST", .permission = Permission::kAnyWriter});
+  check_access(call, {.method = "POST", .pattern = "B/sql_tickets", .permission = Permission::kAnyWriter});
   check_may_copy(call, call.branch(), call.branch().start_lsn);
   if (!grant["read_only"].flag()) require_owner_if_protected(call, call.branch());
 }

@@ -42,6 +42,7 @@ json key_view(const Call& call, const control::ApiKey& key, const char* extra, j
   if (key.used_at != 0) view["last_used_at"] = rfc3339(key.used_at);
   if (key.expires_at != 0) view["expires_at"] = rfc3339(key.expires_at);
   if (!key.project.empty()) view["project_id"] = key.project;
+  if (key.is_restricted()) view["branches_of"] = key.branches_of;
   view[extra] = std::move(value);
   return view;
 }
@@ -78,6 +79,10 @@ json create_key(Call& call) {
     key.project = to_string(call.project().id);
     if (!key.organization.empty() && people::organization_of(call.project().project) != key.organization)
       reject_request(control::kObjectNotFound, "project not found");
+  }
+  if (const Input parent = call.body["branches_of"]) {
+    call.body["project_id"].required();
+    or_throw(control::check_may_have_children(call.branch(key.branches_of = parent.text())));
   }
   // These limits keep one user or organization from using up the keys of the whole cluster.
   const size_t limit = key.user.empty() ? 200 : 20;

@@ -3,6 +3,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
+#include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
@@ -18,6 +19,7 @@ std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
   for (const state::TimelineConfig& each : call.project().timelines) {
     const state::Branch& branch = each.branch;
     if (branch.is_snapshot() || branch.is_history() || branch.is_purging || (branch.deleted && !with_deleted)) continue;
+    if (branch.id != call.key.branches_of && !may_use_branch(call, branch.id)) continue;
     if (each.branch_name.contains(search) || branch.id.contains(search) || branch.label.contains(search))
       found.push_back(&each);
   }
@@ -53,7 +55,7 @@ json list_branches(Call& call) {
 }
 
 json get_branch(Call& call) {
-  const state::TimelineConfig& timeline = call.branch();
+  const state::TimelineConfig& timeline = branch_or_key_parent(call, call.path["branch"]);
   json view = branch_view(call, timeline);
   const std::string path = clients::timeline_path({call.project().id, timeline.id}) + "/size";
   if (const auto size = clients::call_pageserver(call.cluster.config, "GET", path, nullptr, std::chrono::seconds(2))) {
@@ -80,13 +82,16 @@ void submit_branch_creation(Call& call) {
   const json annotation = call.body["annotation_value"].string_map();
   if (control::json_text(annotation).size() > 4096)
     call.body["annotation_value"].reject("must not be larger than 4096 bytes");
-  const state::TimelineConfig& parent =
-      input["parent_id"] ? call.branch(input["parent_id"].text()) : control::default_branch(call.project());
+  const state::TimelineConfig& parent = call.key.is_restricted() ? branch_or_key_parent(call, call.key.branches_of)
+                                        : input["parent_id"]     ? call.branch(input["parent_id"].text())
+                                                                 : control::default_branch(call.project());
   const BranchSource source = choose_source(call, parent, input["parent_lsn"], input["parent_timestamp"]);
   call.submit([&](control::Operation& operation, state::Instant now) {
     or_throw(control::plan_branch(call.project(), operation, source.spec));
     state::TimelineConfig& timeline = initialize_new_timeline(call, source);
     read_branch_options(call.project(), timeline, input, now);
+    claim_branch(call, timeline, now.at);
+    check_restricted_lifetime(call, timeline.branch, now.at);
     if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
     for (const Input& endpoint : call.body["endpoints"].items(10)) plan_endpoint(call, operation, timeline, endpoint);
   });
@@ -100,7 +105,9 @@ json changed_branch_response(Call& call) {
 void update_branch(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
-    read_branch_options(call.project(), call.branch(), call.body["branch"].required(), now);
+    state::TimelineConfig& timeline = call.branch();
+    read_branch_options(call.project(), timeline, call.body["branch"].required(), now);
+    check_restricted_lifetime(call, timeline.branch, now.at);
   });
 }
 
@@ -206,7 +213,8 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
   const TimelineId ancestor = source.spec.ancestor;
   if (source.catalog != source.stored && or_throw(control::load_catalog(call.cluster, ancestor)) == source.stored)
     control::stage_catalog(call.cluster, tenant.id, *tenant.find_timeline(ancestor), source.catalog);
-  or_throw(control::inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced));
+  or_throw(control::inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced,
+                                    /*is_untrusted_copy=*/call.key.is_restricted()));
   if (source.time != 0) tenant.timelines.back().forked_at = source.time;
   return tenant.timelines.back();
 }

@@ -4,6 +4,7 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
+#include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/http/client.h"
@@ -109,7 +110,9 @@ json get_endpoint(Call& call) {
 
 json list_endpoints(Call& call) {
   const TimelineId only = call.path.contains("branch") ? call.branch().id : TimelineId();
-  return {{"endpoints", endpoint_views(call, control::endpoints_on(call.cluster, {call.project().id, only}))}};
+  std::vector<control::Endpoint> endpoints = control::endpoints_on(call.cluster, {call.project().id, only});
+  std::erase_if(endpoints, [&](const control::Endpoint& each) { return !may_use_branch(call, each.branch_id); });
+  return {{"endpoints", endpoint_views(call, endpoints)}};
 }
 
 }  // namespace
@@ -178,6 +181,7 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
   if (is_primary &&
       (control::primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(control::kObjectConflict, "a read_write endpoint already exists on this branch");
+  check_restricted_endpoints(call, operation, timeline);
 
   control::Endpoint endpoint{.name = state::readable_id("ep", hex(random_id_bytes())),
                              .tenant = operation.tenant,

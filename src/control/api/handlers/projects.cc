@@ -3,6 +3,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/access/access.h"
+#include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/project_settings.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
@@ -208,7 +209,8 @@ json list_operations(Call& call) {
                 cursor = call.query["cursor"].integer(0, kJsonIntegerMax, kJsonIntegerMax);
   for (const state::Document& each :
        or_throw(call.cluster.state().list(control::kOperationKind, to_string(call.project().id), limit, cursor))) {
-    response["operations"].push_back(operation_view(or_throw(control::decode_operation(each.body))));
+    const control::Operation operation = or_throw(control::decode_operation(each.body));
+    if (may_use_branch(call, operation.branch_id)) response["operations"].push_back(operation_view(operation));
     response["pagination"]["cursor"] = std::to_string(each.number);
   }
   return response;
@@ -219,7 +221,8 @@ json get_operation(Call& call) {
   const Result<control::Operation> found = control::load_operation(call.cluster, call.path["operation"]);
   const control::Operation operation =
       !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
-  if (operation.tenant != tenant) reject_request(control::kObjectNotFound, "operation not found");
+  if (operation.tenant != tenant || !may_use_branch(call, operation.branch_id))
+    reject_request(control::kObjectNotFound, "operation not found");
   return {{"operation", operation_view(operation)}};
 }
 

@@ -157,7 +157,7 @@ json connection_uri(Call& call) {
   const Input endpoint_id = call.query["endpoint_id"], branch = call.query["branch_id"];
   const control::Endpoint endpoint =
       endpoint_id ? call.endpoint(endpoint_id.text())
-                  : call.primary_of(branch ? call.branch(branch.text()) : control::default_branch(call.project()));
+                  : call.primary_of(call.branch(branch.text(control::default_branch(call.project()).branch.id)));
   if (branch.text(endpoint.branch_id) != endpoint.branch_id)
     endpoint_id.reject("names an endpoint that does not belong to branch_id");
   call.path["branch"] = endpoint.branch_id;

@@ -264,8 +264,9 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 }
 
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
-                       Catalog catalog, std::optional<TimelineId> replaced) {
-  const bool is_copy_of_protected = child.creation && holds_protected_data(tenant, child.ancestor_id.value());
+                       Catalog catalog, std::optional<TimelineId> replaced, bool is_untrusted_copy) {
+  const bool is_copy_of_protected =
+      is_untrusted_copy || (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
   HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());

@@ -88,9 +88,11 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 // Derives the catalog of `child` from its ancestor's `catalog`, and adds it to the next commit. The child gets the
 // ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
 // valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
-// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock.
+// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. With
+// `is_untrusted_copy`, the child gets new passwords as if its ancestor were protected.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
-                       Catalog catalog, std::optional<TimelineId> replaced = std::nullopt);
+                       Catalog catalog, std::optional<TimelineId> replaced = std::nullopt,
+                       bool is_untrusted_copy = false);
 
 // Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.

@@ -1,0 +1,151 @@
+#include "control/api/access/restricted_keys.h"
+
+#include <algorithm>
+
+#include "control/api/views.h"
+
+namespace helium::api {
+namespace {
+
+constexpr int64_t kHourMs = 3'600'000;
+constexpr int64_t kDefaultLifetimeMs = 24 * kHourMs, kLifetimeDaysMax = 7;
+// These limits keep one key from using up the branches and endpoints of its project.
+constexpr ptrdiff_t kBranchesPerKey = 10;
+constexpr size_t kEndpointsPerKeyBranch = 2;
+
+// Before you add a route, check that its handler finds every branch and endpoint through Call, and that it filters what
+// it lists. test_restricted_keys.py has the same list, and tries every route against objects of others.
+constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] = {
+    {"GET", "auth"},
+    {"GET", "users/me"},
+    {"GET", "regions"},
+    {"GET", "projects"},
+    {"GET", "P"},
+    {"GET", "P/operations"},
+    {"GET", "P/operations/:operation"},
+    {"GET", "P/branches"},
+    {"GET", "P/branches/count"},
+    {"POST", "P/branches"},
+    {"GET", "B"},
+    {"PATCH", "B"},
+    {"DELETE", "B"},
+    {"GET", "P/endpoints"},
+    {"GET", "B/endpoints"},
+    {"POST", "P/endpoints"},
+    {"GET", "P/endpoints/:endpoint"},
+    {"DELETE", "P/endpoints/:endpoint"},
+    {"POST", "P/endpoints/:endpoint/start"},
+    {"POST", "P/endpoints/:endpoint/suspend"},
+    {"POST", "P/endpoints/:endpoint/restart"},
+    {"GET", "B/roles"},
+    {"POST", "B/roles"},
+    {"GET", "B/roles/:role"},
+    {"DELETE", "B/roles/:role"},
+    {"POST", "B/roles/:role/reset_password"},
+    {"GET", "B/roles/:role/reveal_password"},
+    {"GET", "B/databases"},
+    {"POST", "B/databases"},
+    {"GET", "B/databases/:database"},
+    {"PATCH", "B/databases/:database"},
+    {"DELETE", "B/databases/:database"},
+    {"GET", "P/connection_uri"},
+    {"GET", "B/schema"},
+    {"GET", "B/sql_access"},
+    {"POST", "B/sql_tickets"},
+};
+
+std::vector<std::string> created_branches(const Call& call) {
+  return or_throw(control::load_document<std::vector<std::string>>(call.cluster, control::kKeyBranchesKind,
+                                                                   std::to_string(call.key.id)));
+}
+
+// Other options of a new branch, such as reserved ids, may change its parent. The parent's past may hold data that was
+// removed on purpose.
+void check_branch_request(const Call& call, const Input& branch) {
+  if (branch["parent_id"].text(call.key.branches_of) != call.key.branches_of || branch["parent_lsn"] ||
+      branch["parent_timestamp"])
+    reject_request(
+        control::kPermissionDenied,
+        fmt::format("this API key can create branches only from the current state of {}", call.key.branches_of));
+  if (branch) branch.check_known_fields({"name", "parent_id", "expires_at", "protected", "init_source"});
+  branch["init_source"].one_of({"parent-data"});
+}
+
+}  // namespace
+
+void check_restricted_key(Call& call, const Route& route) {
+  if (!call.key.is_restricted()) return;
+  if (std::ranges::count(kRestrictedKeyRoutes, std::pair(route.method, route.pattern)) == 0)
+    reject_request(control::kPermissionDenied,
+                   "this API key is restricted to its own branches and cannot make this request",
+                   "Ask a person to do it.");
+  if (route.method == "POST" && route.pattern == "P/branches") check_branch_request(call, call.body["branch"]);
+  // Clients read the parent's description to find its name.
+  const bool reads_parent =
+      route.method == "GET" && route.pattern == "B" && call.path.at("branch") == call.key.branches_of;
+  if (call.path.contains("branch") && !reads_parent) check_may_use_branch(call, call.path.at("branch"));
+}
+
+bool may_use_branch(Call& call, const std::string& branch_id) {
+  if (!call.key.is_restricted()) return true;
+  if (std::ranges::count(created_branches(call), branch_id) == 0) return false;
+  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(true), branch_id);
+  return timeline != nullptr && timeline->branch.expires_at != 0;
+}
+
+void check_may_use_branch(Call& call, const std::string& branch_id) {
+  if (!may_use_branch(call, branch_id))
+    reject_request(control::kPermissionDenied, "this API key can use only the expiring branches that it has created",
+                   "Create a branch, and work on that.");
+}
+
+state::TimelineConfig& branch_or_key_parent(Call& call, const std::string& branch_id) {
+  if (!call.key.is_restricted() || branch_id != call.key.branches_of) return call.branch(branch_id);
+  state::TimelineConfig* parent = control::find_branch_by_id(call.project(), branch_id);
+  if (parent == nullptr || !parent->branch.is_listed())
+    reject_request(control::kObjectNotFound, "the parent branch of this API key was deleted");
+  return *parent;
+}
+
+void claim_branch(Call& call, state::TimelineConfig& timeline, state::UnixMillis now) {
+  if (!call.key.is_restricted()) return;
+  state::TenantConfig& tenant = call.project();
+  std::vector<std::string> ids = created_branches(call);
+  // A branch that has lost its expiry time is not the key's any longer, even if it gets one again later.
+  std::erase_if(ids, [&](const std::string& id) { return !may_use_branch(call, id); });
+  const auto is_live = [&](const std::string& id) { return !control::find_branch_by_id(tenant, id)->branch.deleted; };
+  if (std::ranges::count_if(ids, is_live) >= kBranchesPerKey)
+    reject_request(control::kNotAllowed,
+                   fmt::format("this API key has reached its limit of {} branches", kBranchesPerKey),
+                   "Delete one first.");
+  ids.push_back(timeline.branch.id);
+  call.cluster.stage(
+      {control::kKeyBranchesKind, std::to_string(call.key.id), call.key.project, control::json_text(ids)});
+  if (timeline.branch.expires_at == 0) timeline.branch.expires_at = now + kDefaultLifetimeMs;
+}
+
+void check_restricted_lifetime(const Call& call, const state::Branch& branch, state::UnixMillis now) {
+  const state::UnixMillis latest = (branch.created_at != 0 ? branch.created_at : now) + kLifetimeDaysMax * 24 * kHourMs;
+  if (call.key.is_restricted() && (branch.is_protected || branch.expires_at == 0 || branch.expires_at > latest))
+    reject_request(
+        control::kPermissionDenied,
+        fmt::format("the branches of this API key must expire within {} days of their creation", kLifetimeDaysMax),
+        "Ask a person to keep the branch for longer.");
+}
+
+void check_restricted_endpoints(Call& call, const control::Operation& operation,
+                                const state::TimelineConfig& timeline) {
+  if (!call.key.is_restricted()) return;
+  auto count =
+      static_cast<size_t>(std::ranges::count(call.endpoints_of(timeline), false, &control::Endpoint::is_point_in_time) +
+                          std::ranges::count(operation.steps, control::StepKind::kPutEndpoint, &control::Step::kind));
+  for (const control::Operation& other : or_throw(control::open_operations(call.cluster, operation.tenant))) {
+    if (other.branch_id == timeline.branch.id)
+      count += std::ranges::count(other.steps, control::StepKind::kPutEndpoint, &control::Step::kind);
+  }
+  if (count >= kEndpointsPerKeyBranch)
+    reject_request(control::kNotAllowed,
+                   fmt::format("a branch of this API key can have at most {} endpoints", kEndpointsPerKeyBranch));
+}
+
+}  // namespace helium::api

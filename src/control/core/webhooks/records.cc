@@ -1,0 +1,65 @@
+#include "control/core/webhooks/records.h"
+
+#include <algorithm>
+
+namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Webhook, id, project, url, description, events, is_enabled,
+                                                sealed_secret, sealed_previous_secret, previous_secret_until,
+                                                created_at, updated_at)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Delivery, id, webhook, project, event_type, payload, status, attempts,
+                                                response_status, error, created_at, last_attempt_at, next_attempt_at)
+
+state::Document webhook_document(const Webhook& webhook) {
+  return {kWebhookKind, webhook.id, webhook.project, json_text(webhook)};
+}
+
+Result<Webhook> load_webhook(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const state::Document found, cluster.state().find(kWebhookKind, id));
+  return decode_document<Webhook>(kWebhookKind, found.body);
+}
+
+Result<std::vector<Webhook>> list_webhooks(const state::Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kWebhookKind, to_string(tenant)));
+  std::vector<Webhook> webhooks;
+  for (const state::Document& each : documents) {
+    HELIUM_ASSIGN(webhooks.emplace_back(), decode_document<Webhook>(kWebhookKind, each.body));
+  }
+  std::ranges::reverse(webhooks);
+  return webhooks;
+}
+
+Result<std::vector<state::Document>> webhook_removal(const state::Cluster& cluster, const std::string& id) {
+  std::vector<state::Document> writes{{kWebhookKind, id}};
+  for (const char* kind : {kPendingDeliveryKind, kFinishedDeliveryKind}) {
+    HELIUM_ASSIGN(const std::vector<state::Document> found,
+                  cluster.state().records().select({.kind = kind, .label = id}));
+    for (const state::Document& each : found) writes.push_back({kind, each.id});
+  }
+  return writes;
+}
+
+Result<std::vector<Delivery>> select_deliveries(const state::Cluster& cluster, const state::DocumentQuery& query) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().records().select(query));
+  std::vector<Delivery> deliveries;
+  for (const state::Document& each : documents) {
+    HELIUM_ASSIGN(deliveries.emplace_back(), decode_document<Delivery>(query.kind, each.body));
+  }
+  return deliveries;
+}
+
+std::vector<state::Document> delivery_documents(const state::Cluster& cluster, const Delivery& delivery) {
+  const char* kind = delivery.is_pending() ? kPendingDeliveryKind : kFinishedDeliveryKind;
+  std::vector<state::Document> writes{
+      {kind, delivery.id, delivery.project, json_text(delivery), 0, {delivery.webhook}}};
+  if (delivery.is_pending()) return writes;
+  writes.push_back({kPendingDeliveryKind, delivery.id});
+  const auto oldest = cluster.state().records().select(
+      {.kind = kFinishedDeliveryKind, .label = delivery.webhook, .skip = kFinishedDeliveriesMax - 1});
+  for (size_t i = 0; oldest && i < oldest->size(); ++i) {
+    if ((*oldest)[i].id != delivery.id) writes.push_back({kFinishedDeliveryKind, (*oldest)[i].id});
+  }
+  return writes;
+}
+
+}  // namespace helium::control
