@@ -100,6 +100,8 @@ struct TimelineConfig {
   // True while PostgreSQL's roles do not yet match those of the API (control/core/catalog/catalog.h).
   bool awaits_catalog = false;
   UnixMillis forked_at = 0;  // The time of the branch point in the ancestor's history. 0 if it is unknown.
+  // Set for a schema-only or anonymized copy and its descendants: the id of the timeline that the copy created.
+  std::optional<TimelineId> copy_root{};
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint
@@ -107,8 +109,12 @@ struct TimelineConfig {
   bool has_wal() const { return confirmed_by.size() > members.size() / 2; }
   // Returns the record of a new, unnamed branch of this timeline. It has the same PostgreSQL version and system id.
   TimelineConfig new_child(const TimelineId& new_id, const PendingCreation& creation_params) const {
-    return {
-        .id = new_id, .ancestor_id = id, .pg_version = pg_version, .system_id = system_id, .creation = creation_params};
+    return {.id = new_id,
+            .ancestor_id = id,
+            .pg_version = pg_version,
+            .system_id = system_id,
+            .creation = creation_params,
+            .copy_root = copy_root};
   }
 };
 

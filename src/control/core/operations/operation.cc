@@ -86,7 +86,8 @@ std::string_view step_name(StepKind kind) {
   constexpr std::string_view kNames[] = {"create_timeline",  "close",           "stop_endpoints", "swap",
                                          "remove_endpoints", "purge",           "configure",      "attach",
                                          "detach",           "promote",         "put_endpoint",   "start",
-                                         "suspend",          "remove_endpoint", "change_catalog", "upgrade"};
+                                         "suspend",          "remove_endpoint", "change_catalog", "upgrade",
+                                         "copy"};
   return kNames[static_cast<size_t>(kind)];
 }
 

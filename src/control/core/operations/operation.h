@@ -29,6 +29,8 @@ enum class StepKind {
   kChangeCatalog,  // Changes a role or database. `input` is a CatalogChange.
   // Creates the timeline as a copy of Step::other with a newer PostgreSQL. `input` holds the UpgradeOptions.
   kUpgrade,
+  // Creates the timeline as a schema-only or anonymized copy. `input` is a CopyStep.
+  kCopy,
 };
 // Returns the name of a step kind. The names are stored in control.db, so they must not change.
 std::string_view step_name(StepKind kind);

@@ -17,7 +17,7 @@ void to_json(nlohmann::json& out, const Step& step) {
 void from_json(const nlohmann::json& in, Step& step) {
   const auto name = in.at("kind").get<std::string>();
   for (step.kind = {}; step_name(step.kind) != name; step.kind = StepKind(static_cast<int>(step.kind) + 1)) {
-    if (step.kind == StepKind::kUpgrade)
+    if (step.kind == StepKind::kCopy)
       throw std::runtime_error("unknown step kind, probably written by a newer release of Helium");
   }
   if (in.contains("timeline")) step.timeline = parse_timeline_id(in.value("timeline", "")).value();

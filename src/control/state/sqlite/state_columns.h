@@ -63,6 +63,7 @@ void visit_columns(TimelineConfig& timeline, Visit&& column) {
   column("parent_name", timeline.parent_name);
   column("awaits_catalog", timeline.awaits_catalog);
   column("forked_at", timeline.forked_at);
+  column("copy_root", timeline.copy_root);
   Branch& branch = timeline.branch;
   column("branch_id", branch.id);
   column("label", branch.label);
