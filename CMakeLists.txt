@@ -82,6 +82,8 @@ foreach(component
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
+    diff/file diff/base
+    diff
     control/state control/node control/clients control/backup control/core control/people control/restore
     control/api
     cli)

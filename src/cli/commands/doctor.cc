@@ -54,7 +54,7 @@ struct Findings {
 void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
   constexpr uint64_t kLowFreeBytes = 1 << 30, kMinOpenFiles = 4096;
   for (const char* program : {"storage_broker", "pageserver", "safekeeper", "compute_ctl", "libhelium_vfs.so",
-                              "helium_transfer", "helium_control", "helium_proxy"})
+                              "helium_transfer", "helium_diff", "helium_control", "helium_proxy"})
     findings.check(state::sibling_program(program));
   std::set<int> versions;
   for (const int version : installed_pg_versions(cluster.config.pg_distrib_dir)) versions.insert(version);

@@ -1,0 +1,1 @@
+add_daemon(helium_diff main.cc DEPS diff_base)

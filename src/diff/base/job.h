@@ -1,0 +1,40 @@
+// What all jobs of helium_diff share: their output, and cancellation (docs/internals/diff.md).
+//
+// The program reads one JSON object from standard input, whose "job" names the function to run. It prints JSON lines:
+//
+//   {"progress": {"phase": "rows", "message": "comparing public.t", "done": 3, "total": 9}}   any number of times
+//   {"result": ...}                                                                           then status 0, or
+//   {"error": {"code": "invalid", "message": "...", "hint": "..."}}                           then status 1
+//
+// All functions are safe from any thread.
+
+#pragma once
+
+#include <cstdint>
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <string_view>
+
+#include "common/base/result.h"
+
+namespace helium::diff {
+
+// A job gets the whole input object and returns its result. It may let the exceptions of nlohmann::json escape, for
+// example from job.at("name"). They are reported as kInvalid.
+using JobFunction = Result<nlohmann::json> (*)(const nlohmann::json& job);
+
+// Prints a progress line, unless one of the same phase was printed in the last 200 ms. `total` is 0 if it is unknown.
+void report_progress(std::string_view phase, std::string_view message, uint64_t done = 0, uint64_t total = 0);
+
+// Returns the last line of a job's output, without a newline. The error's detail is left out.
+std::string outcome_line(const Result<nlohmann::json>& outcome);
+
+// Makes SIGTERM, SIGINT and the end of the parent cancel the job. Linux treats the thread that started this process as
+// the parent, so that thread must outlive the job.
+void cancel_on_signals();
+void set_canceled(bool canceled);
+bool is_canceled();
+// Returns kCanceled if the job is canceled. A Session checks this itself. Call it in other long loops.
+Status check_canceled();
+
+}  // namespace helium::diff
