@@ -1,4 +1,5 @@
 """A small S3 server for tests. It keeps one bucket in memory, verifies signatures and checksums, and injects faults.
+It also issues temporary keys, as an instance metadata service and as a security token service.
 
 It shares no code with the client, and test_s3.py runs the same tests against it and against Ceph. When run as a
 program, it evaluates each input line as an expression and prints the value, until its input ends
@@ -11,6 +12,7 @@ import collections
 import hashlib
 import hmac
 import http.server
+import json
 import re
 import socket
 import socketserver
@@ -87,6 +89,9 @@ class S3Server(socketserver.ThreadingTCPServer):
         self.heal()
         self.bucket, self.region = "helium", "us-east-1"
         self.key_id, self.secret, self.session_token = "TESTKEY", "test/secret+of-the-light-server", None
+        self.role_arn, self.web_identity_token = "arn:aws:iam::1:role/helium", "first.web+token"
+        self.key_lifetime_s, self.server_grace_s = 3600, 0  # temporary keys are accepted for the sum of both
+        self.issued, self.refused = {}, 0  # key id -> (secret, session token, end of validity); refusals of such keys
         self.flaw = None  # "ignores_conditions", "refuses_conditions", "stale_lists"
         self.part_min = 5 << 20
         self.objects, self.uploads = {}, {}
@@ -174,6 +179,10 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             return 200, {}, b"<html>Back soon</html>"
         if self.fault == "damaged_upload":
             self.body = _flipped(self.body)
+        if path.startswith("/latest/"):
+            return self.instance_metadata(path)
+        if (self.command, path) == ("POST", "/"):
+            return self.assume_role_with_web_identity(dict(parse_qsl(self.body.decode())))
         self.authenticate(path)
         bucket, _, key = path[1:].partition("/")
         if bucket != self.server.bucket:
@@ -185,6 +194,33 @@ class _Handler(http.server.BaseHTTPRequestHandler):
                 return self.multipart(key)
             return {"GET": self.get, "HEAD": self.get, "PUT": self.put, "DELETE": self.remove}[self.command](key)
 
+    def issue_keys(self, token_name):
+        key_id, secret, token = f"ASIA{uuid.uuid4().hex}", f"secret/{uuid.uuid4().hex}", f"token+{uuid.uuid4().hex}="
+        end = time.time() + self.server.key_lifetime_s
+        self.server.issued[key_id] = secret, token, end + self.server.server_grace_s
+        return {"AccessKeyId": key_id, "SecretAccessKey": secret, token_name: token,
+                "Expiration": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(end))}
+
+    def instance_metadata(self, path):
+        if (self.command, path) == ("PUT", "/latest/api/token") and self.headers["x-aws-ec2-metadata-token-ttl-seconds"]:
+            return 200, {}, b"metadata-session"
+        if self.headers["x-aws-ec2-metadata-token"] != "metadata-session":
+            return 401, {}, b""
+        if self.server.role_arn and path == "/latest/meta-data/iam/security-credentials/":
+            return 200, {}, b"helium"
+        if self.server.role_arn and path == "/latest/meta-data/iam/security-credentials/helium":
+            return 200, {}, json.dumps({"Code": "Success"} | self.issue_keys("Token")).encode()
+        return 404, {}, b"Not Found"
+
+    def assume_role_with_web_identity(self, form):
+        expected = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": self.server.role_arn,
+                    "WebIdentityToken": self.server.web_identity_token}
+        if not (expected.items() <= form.items() and form.get("RoleSessionName") and form.get("Version")):
+            return 400, {}, _document("ErrorResponse", f"<Error>{_fields(Code='InvalidIdentityToken', Message=form)}</Error>")
+        credentials = f"<Credentials>{_fields(**self.issue_keys('SessionToken'))}</Credentials>"
+        return 200, {}, _document("AssumeRoleWithWebIdentityResponse",
+                                  f"<AssumeRoleWithWebIdentityResult>{credentials}</AssumeRoleWithWebIdentityResult>")
+
     def authenticate(self, path):
         server, headers = self.server, self.headers
         authorization = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=([^/]+)/([^,]+), ?SignedHeaders=([^,]+), ?Signature=(\w+)",
@@ -193,9 +229,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             raise S3Error(403, "AccessDenied")
         key_id, scope, signed, signature = authorization.groups()
         names, date = sorted(signed.split(";")), headers["x-amz-date"]
-        if key_id != server.key_id:
+        secret, session_token, valid_until = server.issued.get(key_id, (server.secret, server.session_token, None))
+        if not valid_until and key_id != server.key_id:
             raise S3Error(403, "InvalidAccessKeyId", AWSAccessKeyId=key_id)
-        if headers["x-amz-security-token"] != server.session_token:
+        if valid_until and time.time() > valid_until:
+            server.refused += 1
+            raise S3Error(400, "ExpiredToken")
+        if headers["x-amz-security-token"] != session_token:
             raise S3Error(400, "InvalidToken")
         if scope != f"{date[:8]}/{server.region}/s3/aws4_request":
             raise S3Error(400, "AuthorizationHeaderMalformed", Region=server.region)
@@ -206,7 +246,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         query = "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(self.query.items()))
         canonical = "\n".join([self.command, quote(path), query, *(f"{name}:{' '.join(headers[name].split())}" for name in names),
                                "", ";".join(names), headers["x-amz-content-sha256"]])
-        mac = f"AWS4{server.secret}".encode()
+        mac = f"AWS4{secret}".encode()
         for text in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{date}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
             mac = hmac.digest(mac, text.encode(), "sha256")
         if mac.hex() != signature:

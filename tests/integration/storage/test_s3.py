@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import socket
 import subprocess
 
@@ -64,6 +65,43 @@ def test_wal_is_offloaded_to_s3_and_read_back_despite_server_errors(make_s3_clus
     for path in [*cluster.log_files(), cluster.repo / "config.json", pathlib.Path(f"/proc/{cluster.pid('sk1')}/cmdline")]:
         assert s3_server.secret.encode() not in path.read_bytes(), path
     endpoint.sql("""COPY t FROM PROGRAM 'test -z "$AWS_SECRET_ACCESS_KEY"'""")
+
+
+def test_a_cluster_assumes_a_role_and_follows_its_rotating_token(s3_server, make_cluster, temp_dir):
+    token, settings = temp_dir / "web identity", temp_dir / "role"
+    settings.touch(0o600)
+    cluster = make_cluster(start=False)
+    init = ["init", *cluster.port_options(), "--object-store", "s3://helium/cluster", "--s3-endpoint", s3_server.endpoint,
+            "--s3-keys-file", str(settings)]
+
+    def refused(lines):
+        settings.write_text(lines)
+        error = cluster.expect_error(*init)
+        assert "hush" not in error and not cluster.repo.exists()
+        return error
+
+    role = f"AWS_ROLE_ARN={s3_server.role_arn}\nAWS_WEB_IDENTITY_TOKEN_FILE={token}\n"
+    assert "must be set together" in refused(role.splitlines()[0])
+    assert "must be https://" in refused("AWS_EC2_METADATA_SERVICE_ENDPOINT=169.254.169.254")
+    assert "Check AWS_WEB_IDENTITY_TOKEN_FILE" in refused(role)
+    token.write_text("hush")
+    assert "refused to issue keys (HTTP 400 InvalidIdentityToken)" in refused(role)
+
+    token.write_text(s3_server.web_identity_token + "\n")
+    cluster.helium(*init)
+    cluster.start()
+    cluster.helium("tenant", "create", "--set-default")
+    # A daemon whose keys are less than a second old does not replace them at once, and retries later.
+    cluster.expect_log("does not know the access key|HTTP 403|refused to issue keys")
+    with s3_server.lock:
+        s3_server.web_identity_token = "second.web+token"
+        token.write_text(s3_server.web_identity_token)
+        first_keys, s3_server.issued = s3_server.issued, {}
+    write_a_segment(cluster.endpoint())
+    wait_until(lambda: any(re.search("/[0-9A-F]{24}$", key) for key in s3_server.keys("cluster/wal/")), 60, "an upload")
+    for secret, session_token, _ in (first_keys | s3_server.issued).values():
+        for path in cluster.log_files():
+            assert secret not in path.read_text() and session_token not in path.read_text(), path
 
 
 def check_refusals(server, cluster, directory):

@@ -30,15 +30,14 @@ bool is_retryable(const Response& response) {
 
 Result<Response> Client::send(Request request, const Accept& accept, std::optional<Duration> deadline) {
   check_may_block("sent a request to S3");
-  const Result<Keys> keys = load_keys(access_.keys_file);
-  if (!keys) return fail(ErrorCode::kIo, keys.error().message, keys.error().hint);
   request.headers["host"] = bucket_.host;
   if (!request.headers.contains("x-amz-content-sha256")) {
     HELIUM_ASSIGN(const Digests digests, digest(request.body));
     request.headers["x-amz-content-sha256"] = digests.sha256;
   }
+  bool has_replaced_keys = false;
   const auto try_once = [&](Clock::time_point end) -> Result<Response> {
-    HELIUM_ASSIGN(Response response, attempt(request, *keys, end));
+    HELIUM_ASSIGN(Response response, attempt_with_keys(request, end, has_replaced_keys));
     if (!response.ok() && is_retryable(response)) {
       const Error error = error_of(response);
       return fail(ErrorCode::kUnavailable, error.message, error.hint);
@@ -63,6 +62,20 @@ Result<Response> Client::send(Request request, const Accept& accept, std::option
 Result<Response> Client::send_checked(Request request, const Accept& accept, std::optional<Duration> deadline) {
   HELIUM_ASSIGN(Response response, send(std::move(request), accept, deadline));
   if (!response.ok()) return fail(error_of(response));
+  return response;
+}
+
+Result<Response> Client::attempt_with_keys(const Request& request, Clock::time_point deadline,
+                                           bool& has_replaced_keys) {
+  const auto credentials = load_credentials(access_.keys_file);
+  if (!credentials) return fail(ErrorCode::kIo, credentials.error().message, credentials.error().hint);
+  if (const Keys* fixed = std::get_if<Keys>(&*credentials)) return attempt(request, *fixed, deadline);
+  HELIUM_ASSIGN(const Keys keys, temporary_keys_.get(std::get<Role>(*credentials), deadline));
+  HELIUM_ASSIGN(Response response, attempt(request, keys, deadline));
+  // The response to a HEAD request has no error code, so only the status can show that the keys were revoked.
+  const bool is_refused = (response.status == 400 || response.status == 403) && !is_retryable(response);
+  if (is_refused && !std::exchange(has_replaced_keys, true) && temporary_keys_.report_refusal(keys))
+    return fail(ErrorCode::kUnavailable, error_of(response).message);
   return response;
 }
 

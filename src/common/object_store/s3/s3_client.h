@@ -7,9 +7,10 @@
 // - The request body was corrupted in transit.
 // - The request conflicted with another put.
 // - The caller's `accept` function rejected the response with kUnavailable.
+// - The server refused temporary keys, and there may be newer ones. This happens once for each request.
 //
-// The keys are reloaded for every request, so they can be changed while the process runs. The class is thread safe and
-// has no threads of its own.
+// The credentials are reloaded for every attempt, so they can be changed while the process runs. The class is thread
+// safe and has no threads of its own.
 
 #pragma once
 
@@ -20,6 +21,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/object_store/s3/http_connection.h"
 #include "common/object_store/s3/s3_config.h"
+#include "common/object_store/s3/temporary_keys.h"
 
 namespace helium::s3 {
 
@@ -40,6 +42,7 @@ struct Limits {
   uint64_t multipart_from_bytes = 64 << 20;
   uint64_t part_bytes = 16 << 20;  // The size of each part of a multipart upload. S3 requires at least 5 MiB.
   size_t keys_per_request = 1000;  // The batch size for listing and removing, at most 1000.
+  Duration refresh_pause{1000};    // The shortest time between two refreshes of temporary keys.
 };
 
 class Client {
@@ -64,6 +67,7 @@ class Client {
 
  private:
   using Clock = std::chrono::steady_clock;
+  Result<Response> attempt_with_keys(const Request& request, Clock::time_point deadline, bool& has_replaced_keys);
   Result<Response> attempt(Request request, const Keys& keys, Clock::time_point deadline);
   Result<std::unique_ptr<HttpConnection>> acquire_connection(bool is_large, Clock::time_point deadline);
   void release_connection(std::unique_ptr<HttpConnection> connection, bool is_large);
@@ -72,6 +76,7 @@ class Client {
   const S3Access access_;
   const Limits limits_;
   std::atomic<bool> canceled_ = false;
+  TemporaryKeys temporary_keys_{bucket_, access_.ca_file, limits_.refresh_pause, canceled_};
   Mutex mutex_;
   CondVar changed_;
   std::vector<std::unique_ptr<HttpConnection>> idle_ GUARDED_BY(mutex_);

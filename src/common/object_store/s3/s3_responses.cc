@@ -7,8 +7,10 @@
 #include <cctype>
 #include <charconv>
 #include <climits>
+#include <nlohmann/json.hpp>
 
 #include "common/base/check.h"
+#include "common/base/timestamp.h"
 
 namespace helium::s3 {
 namespace {
@@ -26,10 +28,13 @@ struct Element {
   std::string text;
   std::vector<Element> children;
 
-  std::string_view text_of(std::string_view child) const {
+  // Returns an empty element if there is no such child.
+  const Element& child_named(std::string_view child) const {
+    static const Element missing;
     const auto found = std::ranges::find(children, child, &Element::name);
-    return found == children.end() ? std::string_view() : found->text;
+    return found == children.end() ? missing : *found;
   }
+  std::string_view text_of(std::string_view child) const { return child_named(child).text; }
   std::string safe_text_of(std::string_view child) const {
     const std::string_view word = text_of(child);
     const auto is_safe_char = [](unsigned char c) { return std::isalnum(c) || c == '-' || c == '.'; };
@@ -75,6 +80,16 @@ Result<Element> parse_xml(std::string_view xml, std::string_view root) {
   return malformed(fmt::format("element {} is missing", root));
 }
 
+Result<IssuedKeys> checked_keys(Keys keys, std::string_view expiration) {
+  for (const std::string* part : {&keys.id, &keys.secret, &keys.session_token}) {
+    if (part->empty() || std::ranges::any_of(*part, [](char c) { return c <= ' ' || c > '~'; }))
+      return malformed("the temporary keys are missing or malformed");
+  }
+  const Result<Timestamp> expires_at = parse_timestamp(expiration);
+  if (!expires_at) return malformed("the temporary keys have no expiration time");
+  return IssuedKeys{std::move(keys), std::chrono::floor<std::chrono::seconds>(*expires_at).time_since_epoch().count()};
+}
+
 }  // namespace
 
 std::optional<std::pair<std::string, std::string>> parse_header(std::string_view line) {
@@ -107,7 +122,9 @@ Result<ContentRange> parse_content_range(std::string_view text) {
 
 ErrorResponse parse_error_response(std::string_view xml) {
   const Result<Element> error = parse_xml(xml, "Error");
-  return error ? ErrorResponse{error->safe_text_of("Code"), error->safe_text_of("Region")} : ErrorResponse();
+  if (error) return {error->safe_text_of("Code"), error->safe_text_of("Region")};
+  const Result<Element> token_service_error = parse_xml(xml, "ErrorResponse");
+  return {token_service_error ? token_service_error->child_named("Error").safe_text_of("Code") : "", ""};
 }
 
 Result<ListPage> parse_list_page(std::string_view xml) {
@@ -129,6 +146,23 @@ Result<std::string> parse_upload_id(std::string_view xml) {
   HELIUM_ASSIGN(const Element result, parse_xml(xml, "InitiateMultipartUploadResult"));
   if (result.text_of("UploadId").empty()) return malformed("element UploadId is missing");
   return std::string(result.text_of("UploadId"));
+}
+
+Result<IssuedKeys> parse_instance_keys(std::string_view json) {
+  const auto document = nlohmann::json::parse(json, nullptr, false);
+  const auto text_of = [&](const char* name) {
+    const auto found = document.find(name);
+    return found != document.end() && found->is_string() ? found->get<std::string>() : "";
+  };
+  return checked_keys({text_of("AccessKeyId"), text_of("SecretAccessKey"), text_of("Token")}, text_of("Expiration"));
+}
+
+Result<IssuedKeys> parse_web_identity_keys(std::string_view xml) {
+  HELIUM_ASSIGN(const Element response, parse_xml(xml, "AssumeRoleWithWebIdentityResponse"));
+  const Element& issued = response.child_named("AssumeRoleWithWebIdentityResult").child_named("Credentials");
+  const auto text_of = [&](const char* name) { return std::string(issued.text_of(name)); };
+  return checked_keys({text_of("AccessKeyId"), text_of("SecretAccessKey"), text_of("SessionToken")},
+                      text_of("Expiration"));
 }
 
 Status parse_copy(std::string_view xml) {

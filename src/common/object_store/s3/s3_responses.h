@@ -7,12 +7,14 @@
 
 #pragma once
 
+#include <ctime>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "common/object_store/object_store.h"
+#include "common/object_store/s3/s3_config.h"
 
 namespace helium::s3 {
 
@@ -39,6 +41,14 @@ struct ListPage {
 };
 Result<ListPage> parse_list_page(std::string_view xml);
 Result<std::string> parse_upload_id(std::string_view xml);
+
+// Temporary keys, which consist only of characters that are safe in a header.
+struct IssuedKeys {
+  Keys keys;
+  std::time_t expires_at = 0;
+};
+Result<IssuedKeys> parse_instance_keys(std::string_view json);     // From the instance metadata service.
+Result<IssuedKeys> parse_web_identity_keys(std::string_view xml);  // From AssumeRoleWithWebIdentity.
 
 // These functions check responses that can report a failure despite having status 200.
 Status parse_copy(std::string_view xml);

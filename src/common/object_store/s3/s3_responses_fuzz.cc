@@ -18,6 +18,8 @@ void parse_as_everything(std::string_view text) {
     for (const ObjectInfo& object : page->objects) CHECK(!object.key.empty());
   }
   if (const auto id = s3::parse_upload_id(text)) CHECK(!id->empty());
+  for (const auto& issued : {s3::parse_instance_keys(text), s3::parse_web_identity_keys(text)})
+    CHECK(!issued || !issued->keys.session_token.contains('\n'));
   (void)s3::parse_copy(text);
   (void)s3::parse_completion(text);
   (void)s3::parse_removals(text);
@@ -37,7 +39,14 @@ std::string as_document(std::string_view text) {
                                     "InitiateMultipartUploadResult",
                                     "UploadId",
                                     "CompleteMultipartUploadResult",
-                                    "DeleteResult"};
+                                    "DeleteResult",
+                                    "AssumeRoleWithWebIdentityResponse",
+                                    "AssumeRoleWithWebIdentityResult",
+                                    "Credentials",
+                                    "AccessKeyId",
+                                    "SecretAccessKey",
+                                    "SessionToken",
+                                    "Expiration"};
   std::string xml;
   std::vector<std::string> open;
   const auto end_element = [&] {

@@ -37,7 +37,7 @@ Status has_etag(const s3::Response& response) {
 
 Result<std::unique_ptr<S3Store>> S3Store::create(const StoreLocation& location, const s3::Limits& limits) {
   HELIUM_ASSIGN(s3::Bucket bucket, s3::parse_bucket(location));
-  HELIUM_TRY(s3::load_keys(location.s3.keys_file));
+  HELIUM_TRY(s3::load_credentials(location.s3.keys_file));
   return std::unique_ptr<S3Store>(new S3Store(std::move(bucket), location.s3, limits));
 }
 

@@ -183,5 +183,74 @@ TEST_F(S3, KeysMayChangeUnderARunningStore) {
   EXPECT_EQ(store_->size("a"), 10u);
 }
 
+// The store has no keys of its own, and gets them from the server's instance metadata service.
+class S3WithARole : public S3 {
+ protected:
+  void SetUp() override {
+    server_eval("set(secret='not issued')");
+    ::unsetenv("AWS_ACCESS_KEY_ID");
+    ::unsetenv("AWS_SECRET_ACCESS_KEY");
+    ::setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", (location_.s3.endpoint + "/").c_str(), 1);
+    limits_.refresh_pause = 0ms;
+    S3::SetUp();
+  }
+};
+
+TEST_F(S3WithARole, ConcurrentRequestsShareOneSetOfKeys) {
+  reopen();
+  server_eval("issued.clear()");
+  {
+    std::vector<std::jthread> readers;
+    for (int i = 0; i < 8; ++i) readers.emplace_back([&] { EXPECT_EQ(text("a"), "0123456789"); });
+  }
+  EXPECT_EQ(server_eval("len(issued)"), "1");
+}
+
+TEST_F(S3WithARole, KeysAreReplacedBeforeTheyExpireAndKeptWhileTheServiceIsDown) {
+  server_eval("set(key_lifetime_s=4, server_grace_s=3600) or issued.clear()");
+  reopen();
+  while (server_eval("len(issued)") != "2") {
+    ASSERT_EQ(text("a"), "0123456789");
+    std::this_thread::sleep_for(50ms);
+  }
+  EXPECT_EQ(server_eval("refused"), "0") << "the refresh must not wait for a refusal";
+  server_eval("inject('503', '/latest/', times=None)");
+  // The first failed refresh comes at half of the lifetime, and errors begin only at its end.
+  Result<Bytes> read;
+  while ((read = store_->get("a"))) std::this_thread::sleep_for(50ms);
+  EXPECT_TRUE(error_text(read).ends_with("the instance metadata service reported an error (HTTP 503 SlowDown)"))
+      << error_text(read);
+  server_eval("heal()");
+  EXPECT_EQ(text("a"), "0123456789");
+}
+
+TEST_F(S3WithARole, RevokedKeysAreReplacedOnceForARequest) {
+  server_eval("issued.clear()");
+  EXPECT_EQ(store_->size("a"), 10u);
+  server_eval("inject('403', 'GET /helium', times=None)");
+  EXPECT_EQ(code_of(store_->get("a")), ErrorCode::kIo);
+  EXPECT_EQ(server_eval("len(issued)"), "2");
+}
+
+TEST(S3Keys, TheTokenGoesToAmazonOnlyIfTheBucketIsThere) {
+  const auto endpoint_for = [](const char* s3_endpoint) {
+    const StoreLocation location{"s3://helium", {.endpoint = s3_endpoint, .region = "north-1"}};
+    return s3::token_service_endpoint({}, s3::parse_bucket(location).value());
+  };
+  EXPECT_EQ(endpoint_for("https://s3.north-1.amazonaws.com:443"), "https://sts.north-1.amazonaws.com");
+  EXPECT_EQ(endpoint_for("https://s3.north-1.amazonaws.com.cn"), "https://sts.north-1.amazonaws.com.cn");
+  EXPECT_EQ(endpoint_for("https://ceph.example.org:8443/"), "https://ceph.example.org:8443");
+}
+
+TEST(S3Keys, IssuedKeysCannotAddAHeader) {
+  const auto parse = [](const std::string& token) {
+    return s3::parse_instance_keys(R"({"AccessKeyId": "a", "SecretAccessKey": "b", "Token": ")" + token +
+                                   R"(", "Expiration": "1970-01-02T00:00:01.5Z"})");
+  };
+  EXPECT_EQ(parse("c").value().expires_at, 86'401);
+  EXPECT_FALSE(parse("c\\r\\nhost: x"));
+  EXPECT_FALSE(s3::parse_instance_keys("[1]"));
+}
+
 }  // namespace
 }  // namespace helium

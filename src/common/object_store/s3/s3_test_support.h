@@ -36,7 +36,9 @@ class TestS3Server {
     eval("reset()");
     ::setenv("AWS_ACCESS_KEY_ID", eval("key_id").c_str(), 1);
     ::setenv("AWS_SECRET_ACCESS_KEY", eval("secret").c_str(), 1);
-    ::unsetenv("AWS_SESSION_TOKEN");
+    for (const char* name : {"AWS_SESSION_TOKEN", "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ENDPOINT_URL_STS",
+                             "AWS_EC2_METADATA_SERVICE_ENDPOINT"})
+      ::unsetenv(name);
     return new_s3_location(eval("endpoint"), eval("bucket"));
   }
   // Evaluates a Python expression over the members of S3Server and returns its value.
