@@ -1,7 +1,10 @@
 #include "broker/server.h"
 
+#include <fcntl.h>
 #include <grpcpp/grpcpp.h>
+#include <grpcpp/server_posix.h>
 
+#include "broker/acceptor.h"
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
@@ -22,7 +25,26 @@ struct StreamPeer {
   std::unique_ptr<auth::TokenWatch> watch{};
 };
 
-StreamPeer authenticate_peer(grpc::CallbackServerContext& context, auth::Action action) {
+// Remembers the peer of each socket that was given to gRPC, which names such a connection "fd:NUMBER". gRPC closes a
+// socket only after its last call has ended, so a call never finds the entry of a later connection.
+class PeerTable {
+ public:
+  void add(int socket, const auth::Peer& peer) {
+    const MutexLock lock(mutex_);
+    peers_["fd:" + std::to_string(socket)] = peer;
+  }
+  auth::Peer find(const std::string& name) const {
+    const MutexLock lock(mutex_);
+    const auto found = peers_.find(name);
+    return found == peers_.end() ? auth::Peer{.is_remote = true} : found->second;
+  }
+
+ private:
+  mutable Mutex mutex_;
+  std::map<std::string, auth::Peer> peers_ GUARDED_BY(mutex_);
+};
+
+StreamPeer authenticate_peer(grpc::CallbackServerContext& context, const PeerTable& peers, auth::Action action) {
   const auto& metadata = context.client_metadata();
   const auto metadata_value = [&](const char* key) {
     const auto found = metadata.find(key);
@@ -31,7 +53,7 @@ StreamPeer authenticate_peer(grpc::CallbackServerContext& context, auth::Action 
   const ClusterIdentity client_cluster{metadata_value(kClusterIdName), decode_dir(metadata_value(kClusterDirName))};
   const Status same = check_same_cluster(own_cluster(), client_cluster, "this storage broker");
   if (!same) return {{grpc::StatusCode::FAILED_PRECONDITION, same.error().full_text()}};
-  const Result<auth::Caller> caller = auth::authenticate(metadata_value(kTokenMetadata));
+  const Result<auth::Caller> caller = auth::authenticate(metadata_value(kTokenMetadata), peers.find(context.peer()));
   if (!caller) return {{grpc::StatusCode::UNAUTHENTICATED, caller.error().full_text()}};
   if (const Status allowed = caller->authorize(action); !allowed)
     return {{grpc::StatusCode::PERMISSION_DENIED, allowed.error().full_text()}};
@@ -179,58 +201,68 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
 
 class Service final : public v1::Broker::CallbackService {
  public:
-  explicit Service(Hub& hub) : hub_(hub) {}
+  Service(Hub& hub, const PeerTable& peers) : hub_(hub), peers_(peers) {}
   grpc::ServerBidiReactor<v1::TimelineProgress, v1::PublishReply>* Publish(
       grpc::CallbackServerContext* context) override {
-    return new PublishReactor(hub_, authenticate_peer(*context, auth::Action::kPublish));
+    return new PublishReactor(hub_, authenticate_peer(*context, peers_, auth::Action::kPublish));
   }
   grpc::ServerWriteReactor<v1::TimelineProgress>* Subscribe(grpc::CallbackServerContext* context,
                                                             const v1::SubscribeRequest* request) override {
     const auto reactor = std::make_shared<SubscribeReactor>(hub_);
-    reactor->start(*request, authenticate_peer(*context, auth::Action::kSubscribe));
+    reactor->start(*request, authenticate_peer(*context, peers_, auth::Action::kSubscribe));
     return reactor.get();  // The reactor keeps itself alive through self_.
   }
 
  private:
   Hub& hub_;
+  const PeerTable& peers_;
 };
 
 }  // namespace
 
 struct BrokerServer::Impl {
-  explicit Impl(Hub::Limits limits) : hub(limits), service(hub) {}
+  explicit Impl(Hub::Limits limits) : hub(limits), service(hub, peers) {}
   Hub hub;
+  PeerTable peers;
   Service service;
   std::unique_ptr<grpc::Server> server;
-  int port = 0;
+  uint16_t port = 0;
+  std::unique_ptr<Acceptor> acceptor;
 };
 
 Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& address, Hub::Limits limits) {
   redirect_grpc_log();
+  Result<Fd> listener = tcp_listen(address);
+  if (!listener) {
+    return fail(ErrorCode::kIo, "could not listen on " + to_string(address) + ": the address is in use or is not local",
+                "Choose another address with --listen.");
+  }
   auto impl = std::make_unique<Impl>(limits);
+  impl->port = local_port(*listener);
   grpc::ServerBuilder builder;
-  builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);  // A second broker must fail instead of sharing the port.
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, kKeepaliveMs / 2);
   builder.SetMaxReceiveMessageSize(kMessageSizeMax);
-  builder.AddListeningPort(to_string(address), grpc::InsecureServerCredentials(), &impl->port);
   builder.RegisterService(&impl->service);
   impl->server = builder.BuildAndStart();
-  if (!impl->server || impl->port == 0) {
-    return fail(ErrorCode::kIo, "could not listen on " + to_string(address) + ": the address is in use or is not local",
-                "Choose another address with --listen.");
-  }
+  if (!impl->server) return fail(ErrorCode::kIo, "could not start the gRPC server");
+  impl->acceptor = std::make_unique<Acceptor>(std::move(*listener), [&self = *impl](Fd socket, const auth::Peer& peer) {
+    self.peers.add(socket.get(), peer);
+    ::fcntl(socket.get(), F_SETFL, O_NONBLOCK);
+    grpc::AddInsecureChannelFromFd(self.server.get(), socket.release());
+  });
   return std::unique_ptr<BrokerServer>(new BrokerServer(std::move(impl)));
 }
 
 BrokerServer::BrokerServer(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 BrokerServer::~BrokerServer() { stop(); }
 
-uint16_t BrokerServer::port() const { return static_cast<uint16_t>(impl_->port); }
+uint16_t BrokerServer::port() const { return impl_->port; }
 Hub::Counts BrokerServer::counts() const { return impl_->hub.counts(); }
 
 void BrokerServer::stop() {
+  impl_->acceptor.reset();
   // The deadline "now" makes gRPC cancel all streams immediately. A grace period would be useless, because the streams
   // never end by themselves.
   impl_->server->Shutdown(std::chrono::system_clock::now());

@@ -11,6 +11,7 @@ std::string_view role_name(Role role) {
     case Role::kCompute: return "compute";
     case Role::kReader: return "read-only compute";
     case Role::kReplica: return "replica";
+    case Role::kNode: return "node";
   }
   return "unknown role";
 }
@@ -27,6 +28,7 @@ bool permits(const Claims& claims, Action action, const std::optional<TenantTime
     case Role::kCompute: return is_own && is(kReadPages, kStreamWal, kReadTail, kWriteWal);
     case Role::kReader: return is_own && is(kReadTimelineStatus, kLease, kReadPages, kStreamWal);
     case Role::kReplica: return is_own && is(kStreamWal);
+    case Role::kNode: return is(kCallAsNode);
   }
   return false;
 }

@@ -19,8 +19,12 @@ enum class Role : uint8_t {
   kCompute = 5,  // A primary endpoint. It gets a new token each time it starts.
   kReader = 6,   // A read-only endpoint. It gets a new token each time it starts.
   kReplica = 7,  // An external WAL consumer, such as a stock standby or pg_receivewal.
+  kNode = 8,     // The agent of a node.
 };
 std::string_view role_name(Role role);
+
+// Identifies a machine of a cluster. Ids begin at 1 and are never reused.
+using NodeId = uint64_t;
 
 struct Claims {
   Role role = Role::kBroker;  // The default role has no permissions.
@@ -28,6 +32,7 @@ struct Claims {
   // unique number of its current start (Keyring::next_start_number()).
   uint64_t number = 0;
   TenantTimelineId timeline{};  // The timeline that a compute, reader or replica is restricted to.
+  NodeId node = 0;              // The node on which the holder runs. 0 for a replica, and in a cluster without nodes.
   bool is_endpoint() const { return role == Role::kCompute || role == Role::kReader; }
   friend bool operator==(const Claims&, const Claims&) = default;
 };
@@ -44,6 +49,7 @@ enum class Action {
   kWriteWal,
   kPublish,  // Publish progress to the broker.
   kSubscribe,
+  kCallAsNode,  // Make the requests with which a node reports its state and gets its orders.
 };
 
 // Returns whether `claims` allow `action`. `timeline` is the timeline that the action applies to, if any.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 
 #include "common/auth/base64.h"
 #include "common/base/crc32c.h"
@@ -24,6 +25,11 @@ std::string encode_lines(std::string_view kind, const Trust& trust, std::string_
   for (const PublicKey& key : trust.keys) text += fmt::format("key {}\n", key_text(key.bytes));
   for (const auto& [name, digest] : trust.replicas) text += fmt::format("replica {} {}\n", name, digest);
   for (const std::string& address : trust.safekeepers) text += fmt::format("safekeeper {}\n", address);
+  for (const auto& [id, node] : trust.nodes) {
+    text += fmt::format("node {} {}", id, node.host);
+    for (const PublicKey& key : node.keys) text += " " + key_text(key.bytes);
+    text += "\n";
+  }
   return text + checksum_line(text);
 }
 
@@ -58,11 +64,27 @@ Result<RawKey> decode_key(std::string_view text) {
   return load<RawKey>(bytes->data());
 }
 
+Status decode_node(std::string_view line, Trust& trust) {
+  const auto [id_text, after_id] = split_at(line, ' ');
+  auto [host, keys] = split_at(after_id, ' ');
+  NodeId id = 0;
+  std::from_chars(id_text.data(), id_text.data() + id_text.size(), id);
+  if (id == 0 || host.empty()) return fail(ErrorCode::kCorrupt, "the line of a node is malformed");
+  TrustedNode& node = trust.nodes[id] = {std::string(host), {}};
+  for (std::string_view text; !keys.empty();) {
+    std::tie(text, keys) = split_at(keys, ' ');
+    HELIUM_ASSIGN(const RawKey key, decode_key(text));
+    node.keys.push_back({key});
+  }
+  return {};
+}
+
 Result<Trust> decode_trust(const NamedLines& lines) {
   Trust trust;
   for (const auto& [name, value] : lines) {
     if (name == "replica") trust.replicas.emplace(split_at(value, ' '));
     if (name == "safekeeper") trust.safekeepers.emplace(value);
+    if (name == "node") HELIUM_TRY(decode_node(value, trust));
     if (name != "key") continue;
     HELIUM_ASSIGN(const RawKey key, decode_key(value));
     trust.keys.push_back({key});
@@ -83,9 +105,18 @@ std::optional<Claims> check_token(const Trust& trust, std::string_view token) {
              : std::nullopt;
 }
 
+bool is_valid_from(const Trust& trust, const Claims& claims, const Peer& peer, NodeId own_node) {
+  if (trust.nodes.empty() || claims.role == Role::kReplica) return true;
+  const auto node = trust.nodes.find(claims.node);
+  if (node == trust.nodes.end()) return false;
+  if (claims.is_endpoint()) return true;
+  return peer.is_remote ? peer.key && std::ranges::count(node->second.keys, *peer.key) > 0 : claims.node == own_node;
+}
+
 std::string encode_credentials(const Credentials& credentials) {
   std::string own = fmt::format("token {}\n", credentials.token);
   if (!credentials.admin_verifier.empty()) own += fmt::format("verifier {}\n", credentials.admin_verifier);
+  if (credentials.node_key) own += fmt::format("node-key {}\n", key_text(credentials.node_key->bytes));
   return encode_lines(kCredentialsKind, credentials.trust, own);
 }
 
@@ -93,7 +124,11 @@ Result<Credentials> decode_credentials(std::string_view text) {
   HELIUM_ASSIGN(const NamedLines lines, decode_lines(kCredentialsKind, text));
   HELIUM_ASSIGN(Trust trust, decode_trust(lines));
   if (!unverified_claims(value_of(lines, "token"))) return fail(ErrorCode::kCorrupt, "the token is malformed");
-  return Credentials{std::move(trust), value_of(lines, "token"), value_of(lines, "verifier")};
+  Credentials credentials{std::move(trust), value_of(lines, "token"), value_of(lines, "verifier")};
+  if (lines.contains("node-key")) {
+    HELIUM_ASSIGN(credentials.node_key.emplace().bytes, decode_key(value_of(lines, "node-key")));
+  }
+  return credentials;
 }
 
 std::string encode_keyring(const KeyringState& state) {

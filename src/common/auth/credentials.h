@@ -12,9 +12,16 @@
 #include <set>
 #include <vector>
 
+#include "common/auth/node_tls.h"
 #include "common/auth/token.h"
 
 namespace helium::auth {
+
+struct TrustedNode {
+  std::string host;             // The name or address at which other nodes reach it.
+  std::vector<PublicKey> keys;  // The keys of its TLS certificate. It has two while it renews its key.
+  friend bool operator==(const TrustedNode&, const TrustedNode&) = default;
+};
 
 // The data that a process needs to decide which tokens and addresses it trusts.
 struct Trust {
@@ -24,6 +31,7 @@ struct Trust {
   std::map<std::string, std::string> replicas;
   // The safekeepers' addresses ("host:port"). A compute can make a daemon connect only to these.
   std::set<std::string> safekeepers;
+  std::map<NodeId, TrustedNode> nodes{};  // Empty unless the cluster can have several machines.
   friend bool operator==(const Trust&, const Trust&) = default;
 };
 
@@ -32,12 +40,18 @@ std::string token_digest(std::string_view token);
 // Returns the claims of a token, or nullopt if `trust` does not accept it.
 std::optional<Claims> check_token(const Trust& trust, std::string_view token);
 
+// Returns whether a token with valid `claims` counts when it arrives from `peer` at a server on `own_node`. Its node
+// must still be in the cluster. A daemon's token must also come from that node, so that a server which has received the
+// token cannot use it elsewhere. Endpoints and replicas have no certificate with which they could prove that.
+bool is_valid_from(const Trust& trust, const Claims& claims, const Peer& peer, NodeId own_node);
+
 struct Credentials {
   Trust trust;
   std::string token;
   // The SCRAM verifier that a primary sets for the role cloud_admin if that role has no password. It is empty for all
   // other processes.
   std::string admin_verifier;
+  std::optional<SecretKey> node_key{};  // The TLS key of the process's node. Endpoints do not get it.
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
 std::string encode_credentials(const Credentials& credentials);

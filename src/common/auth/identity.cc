@@ -5,11 +5,12 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 
+#include <algorithm>
+
 #include "common/auth/credentials.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
-#include "common/io/peer_owner.h"
 
 namespace helium::auth {
 namespace {
@@ -34,13 +35,23 @@ class CredentialsSnapshot {
     return claims;
   }
 
+  bool has_node(NodeId node) const { return node == 0 || credentials.trust.nodes.contains(node); }
+
+  NodeTls node_tls() {
+    const MutexLock lock(mutex_);
+    if (!node_tls_) node_tls_ = make_node_tls(credentials.node_key);
+    return node_tls_;
+  }
+
   const std::string text;
   const Credentials credentials;
   const uid_t owner;
+  const NodeId own_node = unverified_claims(credentials.token)->node;
 
  private:
   Mutex mutex_;
   std::set<std::string> verified_digests_ GUARDED_BY(mutex_){token_digest(credentials.token)};
+  NodeTls node_tls_ GUARDED_BY(mutex_);
 };
 
 class CredentialsFile {
@@ -86,9 +97,10 @@ CredentialsFile& credentials_file() {
 
 class TokenWatcher {
  public:
-  void add(const TokenWatch* watch, std::string token, std::function<void()> on_revoked) {
+  // `token` is empty if only the node is watched.
+  void add(const TokenWatch* watch, std::string token, NodeId node, std::function<void()> on_revoked) {
     const MutexLock lock(mutex_);
-    watched_[watch] = {std::move(token), std::move(on_revoked), nullptr};
+    watched_[watch] = {std::move(token), node, std::move(on_revoked), nullptr};
     if (is_running_) return;
     Result<std::thread> thread = start_thread([this] { run(); });
     is_running_ = thread.has_value();
@@ -105,6 +117,7 @@ class TokenWatcher {
  private:
   struct Watched {
     std::string token;
+    NodeId node = 0;
     std::function<void()> on_revoked;
     std::shared_ptr<CredentialsSnapshot> verified_with;
   };
@@ -114,8 +127,8 @@ class TokenWatcher {
       const MutexLock lock(mutex_);
       const std::shared_ptr<CredentialsSnapshot> snapshot = credentials_file().current();
       for (auto& [watch, each] : watched_) {
-        if (snapshot && std::exchange(each.verified_with, snapshot) != snapshot && !snapshot->verify(each.token))
-          each.on_revoked();
+        if (!snapshot || std::exchange(each.verified_with, snapshot) == snapshot) continue;
+        if (!snapshot->has_node(each.node) || (!each.token.empty() && !snapshot->verify(each.token))) each.on_revoked();
       }
     }
   }
@@ -158,22 +171,23 @@ ClientToken own_client_token() {
   return snapshot ? ClientToken{snapshot->credentials.token, snapshot->owner} : ClientToken{};
 }
 
-Status check_server(int socket, const ClientToken& client_token, Timeout timeout) {
-  if (!client_token.server_uid) return {};
-  HELIUM_ASSIGN(const uid_t owner, peer_owner(socket, timeout));
-  if (owner == *client_token.server_uid || owner == 0) return {};
-  return fail(ErrorCode::kUnavailable,
-              fmt::format("the port belongs to a process of another user (uid {}), so no token was sent", owner));
+bool has_nodes() {
+  const auto snapshot = credentials_file().current();
+  return snapshot && !snapshot->credentials.trust.nodes.empty();
 }
 
-Result<Fd> connect_to_daemon(const HostPort& address, const ClientToken& client_token, Timeout timeout) {
-  // The TCP handshake gets this short timeout, because the server's kernel completes it even if the daemon is busy.
-  // Waiting for the daemon to accept the connection, in check_server(), may take the caller's full `timeout`.
-  constexpr Timeout kHandshakeTimeout{5000};
-  HELIUM_ASSIGN(Fd socket, tcp_connect(address, std::min(timeout, kHandshakeTimeout)));
-  Status checked = check_server(socket.get(), client_token, timeout);
-  if (!checked) return fail(std::move(checked).error().context("could not connect to " + helium::to_string(address)));
-  return socket;
+std::optional<NodeId> node_at(const std::string& host, const PublicKey& key) {
+  const auto snapshot = credentials_file().current();
+  if (!snapshot) return std::nullopt;
+  for (const auto& [id, node] : snapshot->credentials.trust.nodes) {
+    if (node.host == host && std::ranges::count(node.keys, key) > 0) return id;
+  }
+  return std::nullopt;
+}
+
+NodeTls own_node_tls() {
+  const auto snapshot = credentials_file().current();
+  return snapshot ? snapshot->node_tls() : make_node_tls(std::nullopt);
 }
 
 Status Caller::authorize(Action action, const std::optional<TenantTimelineId>& timeline) const {
@@ -185,10 +199,16 @@ Status Caller::authorize(Action action, const std::optional<TenantTimelineId>& t
                   : fmt::format("permission denied: a {} token does not allow this request", role_name(claims->role)));
 }
 
-Result<Caller> authenticate(std::string_view token) {
+Result<Caller> authenticate(std::string_view token, const Peer& peer) {
   const auto snapshot = credentials_file().current();
   if (!snapshot) return Caller{std::nullopt, ""};
-  if (const std::optional<Claims> claims = snapshot->verify(token)) return Caller{claims, std::string(token)};
+  if (const std::optional<Claims> claims = snapshot->verify(token)) {
+    if (is_valid_from(snapshot->credentials.trust, *claims, peer, snapshot->own_node))
+      return Caller{claims, std::string(token)};
+    return fail(ErrorCode::kUnavailable,
+                "authentication failed: the token belongs to another node, or to one that is not in the cluster",
+                "Run 'helium node list' to see the nodes of this cluster.");
+  }
   return fail(ErrorCode::kUnavailable,
               token.empty() ? "authentication failed: a token is required"
                             : "authentication failed: the token is not valid for this cluster",
@@ -201,7 +221,10 @@ bool is_safekeeper_address(const std::string& address) {
 }
 
 TokenWatch::TokenWatch(const Caller& caller, std::function<void()> on_revoked) {
-  if (caller.claims) token_watcher().add(this, caller.token, std::move(on_revoked));
+  if (caller.claims) token_watcher().add(this, caller.token, caller.claims->node, std::move(on_revoked));
+}
+TokenWatch::TokenWatch(NodeId node, std::function<void()> on_revoked) {
+  token_watcher().add(this, "", node, std::move(on_revoked));
 }
 TokenWatch::~TokenWatch() { token_watcher().remove(this); }
 

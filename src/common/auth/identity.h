@@ -17,6 +17,7 @@
 #include <memory>
 
 #include "common/auth/claims.h"
+#include "common/auth/node_tls.h"
 #include "common/io/net.h"
 
 namespace helium::auth {
@@ -33,6 +34,13 @@ std::optional<Claims> own_claims();
 // Returns Credentials::admin_verifier, or "" if authentication is off.
 std::string own_admin_verifier();
 
+// Returns true if the credentials list nodes. Connections to other machines then use TLS (transport.h).
+bool has_nodes();
+// Returns the id of the node that has this host and this key.
+std::optional<NodeId> node_at(const std::string& host, const PublicKey& key);
+// Returns the TLS configuration with this process's node key, if it has one.
+NodeTls own_node_tls();
+
 // -- Client side
 
 // A token, together with the user that a server must run as to receive it.
@@ -43,13 +51,6 @@ struct ClientToken {
 // Returns this process's token for the cluster's daemons, which must run as the user that owns the keys.
 ClientToken own_client_token();
 
-// Checks that the process at the other end of `socket` runs as a user that `client_token` allows. Call it before
-// sending any secret or trusting any received data. Returns the errors of peer_owner(), or kUnavailable if the server
-// runs as another user.
-Status check_server(int socket, const ClientToken& client_token, Timeout timeout);
-// Connects with tcp_connect() and then calls check_server().
-Result<Fd> connect_to_daemon(const HostPort& address, const ClientToken& client_token, Timeout timeout);
-
 // -- Server side
 
 struct Caller {
@@ -58,18 +59,20 @@ struct Caller {
   // Returns kUnavailable if the claims do not allow `action` on `timeline`.
   Status authorize(Action action, const std::optional<TenantTimelineId>& timeline = std::nullopt) const;
 };
-// Verifies the token that a client presented. Returns kUnavailable if it is missing or invalid.
-Result<Caller> authenticate(std::string_view token);
+// Verifies the token that `peer` presented. Returns kUnavailable if it is missing or invalid.
+Result<Caller> authenticate(std::string_view token, const Peer& peer);
 
 // Returns whether a daemon may connect to this "host:port" when a compute supplies it as a safekeeper address.
 bool is_safekeeper_address(const std::string& address);
 
-// While it exists, a TokenWatch calls `on_revoked` within a second after the caller's token becomes invalid.
+// While it exists, a TokenWatch calls `on_revoked` within a second after the caller's token becomes invalid, or
+// after the node is removed from the cluster.
 // `on_revoked` runs on another thread and may be called more than once. It must return quickly and must not destroy any
 // TokenWatch.
 class TokenWatch {
  public:
   TokenWatch(const Caller& caller, std::function<void()> on_revoked);
+  TokenWatch(NodeId node, std::function<void()> on_revoked);
   ~TokenWatch();
   TokenWatch(const TokenWatch&) = delete;
   TokenWatch& operator=(const TokenWatch&) = delete;

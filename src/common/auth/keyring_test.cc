@@ -38,7 +38,7 @@ TEST(Keyring, AnInterruptedRotationLocksNoProcessOut) {
       expect_all_take_all(keys);
     }
   }
-  EXPECT_FALSE(authenticate(first));
+  EXPECT_FALSE(authenticate(first, {}));
   EXPECT_EQ(own_claims(), (Claims{Role::kSafekeeper, 1}));
 }
 
@@ -57,8 +57,8 @@ TEST(Identity, ADamagedOrRemovedFileDoesNotDisableAuthentication) {
   EXPECT_FALSE(load_credentials(file));
   std::filesystem::remove(file);
   EXPECT_FALSE(load_credentials(file));
-  EXPECT_FALSE(authenticate(""));
-  EXPECT_TRUE(authenticate(keys.token({Role::kControl})));
+  EXPECT_FALSE(authenticate("", {}));
+  EXPECT_TRUE(authenticate(keys.token({Role::kControl}), {}));
   EXPECT_FALSE(Caller().authorize(Action::kStreamWal));
 }
 

@@ -11,8 +11,8 @@
 namespace helium::auth {
 namespace {
 
-constexpr std::string_view kTokenPrefix = "helium1_";
-constexpr size_t kKeyIdSize = 8, kSignedSize = 49, kSignatureSize = 64;
+constexpr std::string_view kTokenPrefix = "helium1_", kNodeTokenPrefix = "helium2_";
+constexpr size_t kKeyIdSize = 8, kSignedSize = 49, kNodeSignedSize = 57, kSignatureSize = 64;
 
 struct FreeEvp {
   void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
@@ -29,12 +29,15 @@ Evp<EVP_PKEY> key_pair(const SecretKey& key) {
 
 const uint8_t* octets(const void* data) { return static_cast<const uint8_t*>(data); }
 
-std::string signed_part(ByteView token) { return std::string(kTokenPrefix).append(as_text(token.first(kSignedSize))); }
+std::string_view prefix_for(size_t signed_size) { return signed_size == kSignedSize ? kTokenPrefix : kNodeTokenPrefix; }
+
+std::string signed_part(ByteView fields) { return std::string(prefix_for(fields.size())).append(as_text(fields)); }
 
 std::optional<Bytes> token_bytes(std::string_view token) {
-  if (!token.starts_with(kTokenPrefix)) return std::nullopt;
+  const size_t signed_size = token.starts_with(kTokenPrefix) ? kSignedSize : kNodeSignedSize;
+  if (!token.starts_with(prefix_for(signed_size))) return std::nullopt;
   std::optional<Bytes> bytes = from_base64(token.substr(kTokenPrefix.size()), Base64::kUrl);
-  return bytes && bytes->size() == kSignedSize + kSignatureSize ? bytes : std::nullopt;
+  return bytes && bytes->size() == signed_size + kSignatureSize ? bytes : std::nullopt;
 }
 
 bool is_signed_by(const PublicKey& key, ByteView token) {
@@ -42,11 +45,11 @@ bool is_signed_by(const PublicKey& key, ByteView token) {
   const Evp<EVP_PKEY> verifier(
       EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
   const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
-  const std::string text = signed_part(token);
-  const bool is_valid =
-      verifier && context && EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
-      EVP_DigestVerify(context.get(), octets(&token[kSignedSize]), kSignatureSize, octets(text.data()), text.size()) ==
-          1;
+  const std::string text = signed_part(token.first(token.size() - kSignatureSize));
+  const bool is_valid = verifier && context &&
+                        EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
+                        EVP_DigestVerify(context.get(), octets(token.last(kSignatureSize).data()), kSignatureSize,
+                                         octets(text.data()), text.size()) == 1;
   ERR_clear_error();
   return is_valid;
 }
@@ -67,6 +70,7 @@ std::string sign_token(const SecretKey& key, const Claims& claims) {
   out.u64(claims.number);
   out.raw(std::as_bytes(std::span(claims.timeline.tenant.bytes)));
   out.raw(std::as_bytes(std::span(claims.timeline.timeline.bytes)));
+  if (claims.node != 0) out.u64(claims.node);
   const std::string text = signed_part(out.view());
   const Evp<EVP_PKEY> pair = key_pair(key);
   const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
@@ -75,15 +79,16 @@ std::string sign_token(const SecretKey& key, const Claims& claims) {
   CHECK(context && EVP_DigestSignInit(context.get(), nullptr, nullptr, nullptr, pair.get()) == 1);
   CHECK(EVP_DigestSign(context.get(), signature, &size, octets(text.data()), text.size()) == 1);
   out.raw(signature, sizeof signature);
-  return std::string(kTokenPrefix) + to_base64(out.view(), Base64::kUrl);
+  return text.substr(0, kTokenPrefix.size()) + to_base64(out.view(), Base64::kUrl);
 }
 
 std::optional<Claims> unverified_claims(std::string_view token) {
   const std::optional<Bytes> bytes = token_bytes(token);
   if (!bytes) return std::nullopt;
   ByteReader in(ByteView(*bytes).subspan(kKeyIdSize));
-  const Claims claims{static_cast<Role>(in.u8()), in.u64(), {{in.array<16>()}, {in.array<16>()}}};
-  if (claims.role < Role::kControl || claims.role > Role::kReplica) return std::nullopt;
+  Claims claims{static_cast<Role>(in.u8()), in.u64(), {{in.array<16>()}, {in.array<16>()}}};
+  if (token.starts_with(kNodeTokenPrefix)) claims.node = in.u64();
+  if (claims.role < Role::kControl || claims.role > Role::kNode) return std::nullopt;
   return claims;
 }
 

@@ -9,6 +9,8 @@
 //       33    16  timeline
 //       49    64  signature of "helium1_" and the 49 bytes before it
 //
+// In a cluster with nodes, the prefix is "helium2_", and the node's id (8 bytes) comes before the signature.
+//
 // Only one algorithm is supported, and tokens have no expiry time. The functions are pure and thread safe. See
 // docs/formats/token.md. Source: RFC 8032.
 
@@ -31,6 +33,7 @@ struct PublicKey {
 struct SecretKey {
   std::array<uint8_t, 32> bytes{};  // Any 32 random bytes form a valid key.
   PublicKey public_key() const;
+  friend bool operator==(const SecretKey&, const SecretKey&) = default;
 };
 
 std::string sign_token(const SecretKey& key, const Claims& claims);

@@ -10,7 +10,7 @@
 #include <set>
 #include <thread>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
 #include "common/base/threads/backoff.h"
@@ -30,11 +30,12 @@ constexpr milliseconds kConnectTimeout{500};
 
 using StreamFunction = std::function<grpc::Status(v1::Broker::Stub&, grpc::ClientContext&)>;
 
-// Opens a connection and runs `run_stream` on it. The socket is connected here and not by gRPC, so that the server's
-// user can be checked before the token is sent.
+// Opens a connection and runs `run_stream` on it. The socket is connected here and not by gRPC, so that the server
+// can be checked before the token is sent.
 grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& context, const StreamFunction& run_stream) {
   const auth::ClientToken pass = auth::own_client_token();
-  Result<Fd> socket = auth::connect_to_daemon(broker, pass, kConnectTimeout);
+  Result<auth::Channel> channel = auth::connect_to_daemon(broker, pass, kConnectTimeout);
+  Result<Fd> socket = channel ? auth::plain_socket_for(std::move(*channel)) : fail(channel.error());
   if (!socket) return {grpc::StatusCode::UNAVAILABLE, socket.error().full_text()};
   if (!pass.token.empty()) context.AddMetadata(kTokenMetadata, pass.token);
   ::fcntl(socket->get(), F_SETFL, O_NONBLOCK);

@@ -68,6 +68,7 @@ struct Connection {
   std::string output;
   size_t sent_bytes = 0;
   bool has_received = false;
+  bool is_within_machine = false, requires_tls = false;
   std::optional<TlsSession> tls;  // If set, `input` holds decrypted bytes and `output` holds encrypted ones.
 };
 using ConnectionPtr = std::shared_ptr<Connection>;
@@ -170,6 +171,8 @@ class BasicServer::Impl {
     // has a request in a handler. Drop the new connection.
     if (connections_.size() >= limits_.max_connections) return {};
     const auto connection = std::make_shared<Connection>(io_);
+    connection->is_within_machine = is_within_machine(descriptor.get());
+    connection->requires_tls = options_.requires_tls && options_.requires_tls(descriptor);
     HELIUM_TRY(adopt(connection->socket, std::move(descriptor)));
     connection->peer = numeric_host(address, size);
     connections_.insert(connection);
@@ -265,6 +268,7 @@ class BasicServer::Impl {
       if (!context) return close(connection);
       connection->tls.emplace(context);
     }
+    if (connection->requires_tls && !connection->tls) return close(connection);
     size_t size = bytes.size();
     if (connection->tls) {
       const Result<std::string> plain = connection->tls->decrypt(bytes);
@@ -286,7 +290,10 @@ class BasicServer::Impl {
     while (!error && connection->input.size() > 0 && !exchange.parser.is_done()) {
       connection->input.consume(exchange.parser.put(connection->input.cdata(), error));
       if (!error && !exchange.request && exchange.parser.is_header_done()) {
-        exchange.request = Request{.peer = connection->peer, .is_tls = connection->tls.has_value()};
+        exchange.request = Request{.peer = connection->peer,
+                                   .is_tls = connection->tls.has_value(),
+                                   .is_within_machine = connection->is_within_machine,
+                                   .peer_key = connection->tls ? connection->tls->peer_key() : std::nullopt};
         exchange.validity = convert_headers(exchange.parser.get(), *exchange.request);
       }
     }

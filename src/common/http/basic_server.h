@@ -58,6 +58,8 @@ class BasicServer {
     // Optional. If set, the listener accepts TLS as well as plain HTTP, and Request::is_tls shows which was used. It is
     // called for each TLS connection and must not block. If it returns null, the connection is closed.
     std::function<TlsContext()> tls_context = {};
+    // Optional. It is called for each accepted socket. If it returns true, plain HTTP is closed without a response.
+    std::function<bool(const Fd& socket)> requires_tls = {};
   };
 
   // Starts serving on a listening TCP or Unix socket. Fails if the system has no free threads or descriptors.

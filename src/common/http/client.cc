@@ -10,6 +10,7 @@
 #include <functional>
 #include <nlohmann/json.hpp>
 
+#include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/http/remote_client.h"
@@ -106,19 +107,20 @@ Result<Fd> connect_to_socket(const std::filesystem::path& path, const auth::Clie
 
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
-  const Result<Fd> socket = is_socket_address(server) ? connect_to_socket(server.host, pass)
-                                                      : tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
+  Result<Fd> socket = is_socket_address(server) ? connect_to_socket(server.host, pass)
+                                                : tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
   // Report every failure to connect as kUnavailable, even a timeout. kTimeout would mean that the server may have
   // executed the request, but nothing has been sent yet.
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
-  if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(socket->get(), pass, timeout));
   set_send_timeout(*socket, timeout);
+  auth::Channel channel(std::move(*socket));
+  if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(channel, server, pass, timeout));
   const std::string headers = format_headers(pass, method, path, body.size());
-  if (const Status sent = send_all(*socket, {as_bytes(headers), as_bytes(body)}); !sent) {
+  if (const Status sent = channel.send_all({as_bytes(headers), as_bytes(body)}); !sent) {
     return fail(ErrorCode::kUnavailable, sent.error().message);
   }
   const bool is_trusted = pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status");
-  return receive_response([&](MutableByteView space) { return recv_some(*socket, space, timeout); },
+  return receive_response([&](MutableByteView space) { return channel.recv_some(space, timeout); },
                           is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
 }
 

@@ -3,10 +3,12 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "common/auth/token.h"
 #include "common/base/cluster_identity.h"
 
 namespace helium::http {
@@ -21,6 +23,8 @@ struct Request {
   std::string body;
   std::string peer;  // The client's IP address. It is empty for a Unix socket.
   bool is_tls = false;
+  bool is_within_machine = true;              // See the function of this name in common/io/net.h.
+  std::optional<auth::PublicKey> peer_key{};  // The key of the client's certificate, if the server requests one.
 
   // Returns the value of a header, or an empty string if the request lacks it. `name` must be in lower case.
   std::string header(const std::string& name) const {

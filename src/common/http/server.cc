@@ -12,7 +12,7 @@
 #include <optional>
 #include <vector>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/check.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/basic_server.h"
@@ -96,12 +96,6 @@ std::optional<Response> check_cluster(const Request& request, const ClusterIdent
   return json_error(421, same.error());  // HTTP status 421 is "Misdirected Request".
 }
 
-Result<auth::Caller> authenticate_request(const Request& request) {
-  constexpr std::string_view kBearer = "Bearer ";
-  const std::string header = request.header("authorization");
-  return auth::authenticate(header.starts_with(kBearer) ? header.substr(kBearer.size()) : "");
-}
-
 Result<Fd> listen_on_socket(const std::filesystem::path& path) {
   HELIUM_ASSIGN(const Fd dir, open_file(path.parent_path(), O_PATH | O_DIRECTORY));
   return listen_in(dir, path.filename().string());
@@ -134,6 +128,13 @@ std::optional<Response> check_permission(const Request& request, auth::Action ac
 }
 
 }  // namespace
+
+Result<auth::Caller> authenticate_request(const Request& request) {
+  constexpr std::string_view kBearer = "Bearer ";
+  const std::string header = request.header("authorization");
+  return auth::authenticate(header.starts_with(kBearer) ? header.substr(kBearer.size()) : "",
+                            {.is_remote = !request.is_within_machine, .key = request.peer_key});
+}
 
 Response error_response(const Error& error) {
   int status = 500;
@@ -216,13 +217,14 @@ Status Server::start(const HostPort& address) {
   BasicServer::Options options{
       .handler = [impl = impl_.get()](const Request& request) { return impl->handle(request); },
       .make_error = [](int status, const std::string& message) { return json_error(status, message); },
-      .limits = kManagementLimits};
-  options.check_headers = [cluster, is_socket, listen_host = address.host,
-                           machine = machine_name()](const Request& request) {
+      .limits = kManagementLimits,
+      .tls_context = [] { return auth::has_nodes() ? auth::own_node_tls() : nullptr; },
+      .requires_tls = auth::requires_tls};
+  options.check_headers = [cluster, listen_host = address.host, machine = machine_name()](const Request& request) {
     std::optional<Response> rejection = check_browser(request, listen_host, machine);
     if (!rejection) rejection = check_encoding(request);
     if (!rejection) rejection = check_cluster(request, cluster);
-    if (!rejection) rejection = check_token(request, is_socket || request.peer.starts_with("127."));
+    if (!rejection) rejection = check_token(request, request.is_within_machine || request.peer.starts_with("127."));
     return rejection;
   };
   if (cluster.is_known()) {

@@ -19,7 +19,7 @@
 #include <string>
 #include <string_view>
 
-#include "common/auth/claims.h"
+#include "common/auth/identity.h"
 #include "common/base/result.h"
 #include "common/http/message.h"
 #include "common/io/net.h"
@@ -33,6 +33,8 @@ namespace helium::http {
 // Converts an error to a response. kNotFound becomes 404, kExists 409, kInvalid 400, kLsnTooOld and kLsnInFuture 406,
 // kUnavailable and kTimeout 503, and all others 500. The message and the hint are sent, but the detail is not.
 Response error_response(const Error& error);
+// Returns the caller of a request, for a handler that needs its claims. Errors: those of auth::authenticate().
+Result<auth::Caller> authenticate_request(const Request& request);
 
 class Server {
  public:

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "common/auth/certificates.h"
+#include "common/auth/node_tls.h"
 #include "common/base/result.h"
 #include "common/io/net.h"
 
@@ -47,6 +48,7 @@ class TlsSession {
   void finish();
 
   bool is_established() const;
+  std::optional<auth::PublicKey> peer_key() const { return auth::peer_key_of(ssl_.get()); }
   bool has_output() const;
   std::string take_output();
 

@@ -33,19 +33,34 @@ std::unexpected<Error> fail_net(std::string_view what, int error) {
   return result;
 }
 
-Result<sockaddr_in> resolve(const HostPort& address) {
+union SocketAddress {
+  sockaddr any;
+  sockaddr_in v4;
+  sockaddr_in6 v6;
+
+  bool is_v4() const { return any.sa_family == AF_INET; }
+  socklen_t size() const { return is_v4() ? sizeof(v4) : sizeof(v6); }
+  in_port_t& port() { return is_v4() ? v4.sin_port : v6.sin6_port; }
+};
+
+Result<SocketAddress> resolve(const HostPort& address) {
   addrinfo hints{};
-  hints.ai_family = AF_INET;
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
-  if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found); error != 0) {
+  int error = 0;
+  for (const int family : {AF_INET, AF_INET6}) {
+    hints.ai_family = family;
+    error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found);
+    if (error == 0 || error == EAI_AGAIN) break;  // A name server that is down must not be waited for twice.
+  }
+  if (error != 0) {
     return fail(ErrorCode::kUnavailable,
                 fmt::format("could not resolve host '{}': {}", address.host, gai_strerror(error)));
   }
-  sockaddr_in result;
-  std::memcpy(&result, found->ai_addr, sizeof(result));
+  SocketAddress result{};
+  std::memcpy(&result, found->ai_addr, found->ai_addrlen);
   freeaddrinfo(found);
-  result.sin_port = htons(address.port);
+  result.port() = htons(address.port);
   return result;
 }
 
@@ -68,13 +83,18 @@ std::vector<iovec> to_iovecs(std::initializer_list<ByteView> parts) {
 
 }  // namespace
 
-std::string to_string(const HostPort& address) { return fmt::format("{}:{}", address.host, address.port); }
+std::string to_string(const HostPort& address) {
+  const bool is_ipv6 = address.host.contains(':') && !address.host.contains('/');
+  return is_ipv6 ? fmt::format("[{}]:{}", address.host, address.port)
+                 : fmt::format("{}:{}", address.host, address.port);
+}
 
 Result<HostPort> parse_host_port(std::string_view text) {
   const size_t colon = text.rfind(':');
   HostPort address;
   if (colon != std::string_view::npos && colon > 0) {
-    address.host = text.substr(0, colon);
+    const bool has_brackets = colon > 2 && text.starts_with('[') && text[colon - 1] == ']';
+    address.host = has_brackets ? text.substr(1, colon - 2) : text.substr(0, colon);
     const std::string_view port = text.substr(colon + 1);
     const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), address.port);
     if (!port.empty() && error == std::errc() && end == port.data() + port.size()) return address;
@@ -83,23 +103,32 @@ Result<HostPort> parse_host_port(std::string_view text) {
 }
 
 Result<Fd> tcp_listen(const HostPort& address) {
-  HELIUM_ASSIGN(const sockaddr_in socket_address, resolve(address));
-  Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  HELIUM_ASSIGN(const SocketAddress socket_address, resolve(address));
+  Fd fd(socket(socket_address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
   if (!fd) return fail_errno("could not create a socket", errno);
   const int one = 1;
   setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
   const std::string what = fmt::format("could not listen on {}", to_string(address));
-  if (bind(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0)
-    return fail_errno(what, errno);
+  if (bind(fd.get(), &socket_address.any, socket_address.size()) != 0) return fail_errno(what, errno);
   if (listen(fd.get(), 512) != 0) return fail_errno(what, errno);
   return fd;
 }
 
 uint16_t local_port(const Fd& socket) {
-  sockaddr_in socket_address{};
+  SocketAddress socket_address{};
   socklen_t size = sizeof(socket_address);
-  if (getsockname(socket.get(), reinterpret_cast<sockaddr*>(&socket_address), &size) != 0) return 0;
-  return ntohs(socket_address.sin_port);
+  if (getsockname(socket.get(), &socket_address.any, &size) != 0) return 0;
+  return ntohs(socket_address.port());
+}
+
+bool is_within_machine(int socket) {
+  SocketAddress local{}, remote{};
+  socklen_t local_size = sizeof(local), remote_size = sizeof(remote);
+  if (getsockname(socket, &local.any, &local_size) != 0) return false;
+  if (local.any.sa_family == AF_UNIX) return true;
+  if (getpeername(socket, &remote.any, &remote_size) != 0) return false;
+  return local.is_v4() ? local.v4.sin_addr.s_addr == remote.v4.sin_addr.s_addr
+                       : IN6_ARE_ADDR_EQUAL(&local.v6.sin6_addr, &remote.v6.sin6_addr);
 }
 
 Result<Fd> tcp_accept(const Fd& listener) {
@@ -117,11 +146,11 @@ Result<Fd> tcp_accept(const Fd& listener) {
 
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
   check_may_block("opened a network connection");
-  HELIUM_ASSIGN(const sockaddr_in socket_address, resolve(address));
+  HELIUM_ASSIGN(const SocketAddress socket_address, resolve(address));
   const std::string what = fmt::format("could not connect to {}", to_string(address));
-  Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  Fd fd(socket(socket_address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (!fd) return fail_errno("could not create a socket", errno);
-  if (connect(fd.get(), reinterpret_cast<const sockaddr*>(&socket_address), sizeof(socket_address)) != 0) {
+  if (connect(fd.get(), &socket_address.any, socket_address.size()) != 0) {
     if (errno != EINPROGRESS) return fail_net(what, errno);
     pollfd poll_fd{fd.get(), POLLOUT, 0};
     int ready;
@@ -207,6 +236,14 @@ Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<
     if (n == 0) return fail(ErrorCode::kClosed, "");
     if (errno != EINTR) return fail_net("could not receive data", errno);
   }
+}
+
+Result<size_t> recv_nonblocking(const Fd& socket, MutableByteView bytes) {
+  const ssize_t n = recv(socket.get(), bytes.data(), bytes.size(), MSG_DONTWAIT);
+  if (n > 0) return static_cast<size_t>(n);
+  if (n == 0) return fail(ErrorCode::kClosed, "");
+  if (errno == EAGAIN || errno == EINTR) return size_t{0};
+  return fail_net("could not receive data", errno);
 }
 
 bool is_readable(const Fd& socket) {

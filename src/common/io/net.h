@@ -27,15 +27,20 @@ struct HostPort {
 };
 std::string to_string(const HostPort& address);
 inline std::string format_as(const HostPort& address) { return to_string(address); }
-// Parses an address such as "127.0.0.1:5454". Returns kInvalid if it is malformed.
+// Parses an address such as "127.0.0.1:5454" or "[fd00::7]:5454". `host` has no brackets. Returns kInvalid if it is
+// malformed.
 Result<HostPort> parse_host_port(std::string_view text);
 
 using Timeout = std::chrono::milliseconds;
 
+// A host name that has both kinds of address resolves to the IPv4 one.
+//
 // Listens on `address` with SO_REUSEADDR. Port 0 selects a free port, which local_port() returns. If the address is in
 // use, the error message states that.
 Result<Fd> tcp_listen(const HostPort& address);
 uint16_t local_port(const Fd& socket);
+// Returns true for a Unix socket, and for a TCP connection whose ends have the same IP address.
+bool is_within_machine(int socket);
 // Waits for a connection and sets TCP_NODELAY on it. Returns kClosed after shutdown_socket() on the listener.
 Result<Fd> tcp_accept(const Fd& listener);
 // Connects within `timeout` and sets TCP_NODELAY.
@@ -52,6 +57,8 @@ Status recv_exact(const Fd& socket, MutableByteView bytes);
 // Receives the available bytes, at least one, and returns their number. Waits for at most `timeout`, or indefinitely if
 // it is nullopt.
 Result<size_t> recv_some(const Fd& socket, MutableByteView bytes, std::optional<Timeout> timeout = {});
+// Receives the available bytes without waiting, and returns their number, which may be zero.
+Result<size_t> recv_nonblocking(const Fd& socket, MutableByteView bytes);
 // Returns true if a receive would not block.
 bool is_readable(const Fd& socket);
 // Sets a timeout for all later receives, which fail with kTimeout when it expires.

@@ -10,6 +10,9 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 
+#include <algorithm>
+#include <array>
+#include <bit>
 #include <fstream>
 #include <sstream>
 
@@ -25,13 +28,36 @@ struct TcpSocketInfo {
   bool is_accepted() const { return state == TCP_ESTABLISHED && inode != 0; }
 };
 
-std::optional<TcpSocketInfo> query_sock_diag(const sockaddr_in& local, const sockaddr_in& remote) {
+// One end of a connection, in network byte order. An IPv4 address is in the first word.
+struct TcpEnd {
+  uint8_t family = 0;
+  uint16_t port = 0;
+  std::array<uint32_t, 4> address{};
+};
+
+// `get_name` is getsockname() or getpeername().
+std::optional<TcpEnd> end_of(int socket, int (*get_name)(int, sockaddr*, socklen_t*)) {
+  sockaddr_storage name{};
+  socklen_t size = sizeof name;
+  if (get_name(socket, reinterpret_cast<sockaddr*>(&name), &size) != 0) return std::nullopt;
+  if (name.ss_family == AF_INET) {
+    const auto v4 = load<sockaddr_in>(reinterpret_cast<const std::byte*>(&name));
+    return TcpEnd{AF_INET, v4.sin_port, {v4.sin_addr.s_addr}};
+  }
+  if (name.ss_family != AF_INET6) return std::nullopt;
+  const auto v6 = load<sockaddr_in6>(reinterpret_cast<const std::byte*>(&name));
+  return TcpEnd{AF_INET6, v6.sin6_port, std::bit_cast<std::array<uint32_t, 4>>(v6.sin6_addr)};
+}
+
+std::optional<TcpSocketInfo> query_sock_diag(const TcpEnd& local, const TcpEnd& remote) {
   const Fd netlink(::socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
   struct {
     nlmsghdr head;
     inet_diag_req_v2 body;
-  } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {AF_INET, IPPROTO_TCP, 0, 0, ~0u, {}}};
-  request.body.id = {local.sin_port, remote.sin_port, {local.sin_addr.s_addr}, {remote.sin_addr.s_addr}, 0, {~0u, ~0u}};
+  } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0}, {local.family, IPPROTO_TCP, 0, 0, ~0u, {}}};
+  request.body.id = {local.port, remote.port, {}, {}, 0, {~0u, ~0u}};
+  std::ranges::copy(local.address, request.body.id.idiag_src);
+  std::ranges::copy(remote.address, request.body.id.idiag_dst);
   struct {
     nlmsghdr head;
     inet_diag_msg body;
@@ -42,11 +68,14 @@ std::optional<TcpSocketInfo> query_sock_diag(const sockaddr_in& local, const soc
   return TcpSocketInfo{response.body.idiag_state, response.body.idiag_uid, response.body.idiag_inode};
 }
 
-std::optional<TcpSocketInfo> read_proc_table(const sockaddr_in& local, const sockaddr_in& remote) {
+std::optional<TcpSocketInfo> read_proc_table(const TcpEnd& local, const TcpEnd& remote) {
   for (const auto& [table, mapped] :
        {std::pair("/proc/net/tcp", ""), std::pair("/proc/net/tcp6", "0000000000000000FFFF0000")}) {
-    const std::string addresses = fmt::format(": {0}{1:08X}:{2:04X} {0}{3:08X}:{4:04X} ", mapped, local.sin_addr.s_addr,
-                                              ntohs(local.sin_port), remote.sin_addr.s_addr, ntohs(remote.sin_port));
+    const auto text_of = [prefix = mapped](const TcpEnd& end) {
+      return end.family == AF_INET ? fmt::format("{}{:08X}:{:04X}", prefix, end.address[0], ntohs(end.port))
+                                   : fmt::format("{:08X}:{:04X}", fmt::join(end.address, ""), ntohs(end.port));
+    };
+    const std::string addresses = fmt::format(": {} {} ", text_of(local), text_of(remote));
     std::ifstream file(table);
     for (std::string line; std::getline(file, line);) {
       const size_t at = line.find(addresses);
@@ -69,15 +98,13 @@ Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table) {
   const auto closed_error = [] {
     return fail(ErrorCode::kUnavailable, "the server closed the connection immediately");
   };
-  sockaddr_in local{}, remote{};
-  socklen_t size = sizeof local;
-  if (::getsockname(socket, reinterpret_cast<sockaddr*>(&local), &size) != 0 || local.sin_family != AF_INET)
-    return fail(ErrorCode::kUnavailable, "the connection does not use IPv4");
-  if (::getpeername(socket, reinterpret_cast<sockaddr*>(&remote), &size) != 0) return closed_error();
+  const std::optional<TcpEnd> local = end_of(socket, ::getsockname), remote = end_of(socket, ::getpeername);
+  if (!local) return fail(ErrorCode::kUnavailable, "the connection does not use TCP");
+  if (!remote) return closed_error();
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   for (timespec delay{0, kBackoffNs.first};; delay.tv_nsec = kBackoffNs.next(delay.tv_nsec)) {
-    std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? query_sock_diag(remote, local) : std::nullopt;
-    if (!peer) peer = read_proc_table(remote, local);
+    std::optional<TcpSocketInfo> peer = table == SocketTable::kAny ? query_sock_diag(*remote, *local) : std::nullopt;
+    if (!peer) peer = read_proc_table(*remote, *local);
     if (peer && peer->is_accepted()) return peer->owner;
     if (std::chrono::steady_clock::now() >= deadline)
       return fail(ErrorCode::kTimeout, peer ? "timed out waiting for the server to accept the connection"

@@ -18,7 +18,7 @@ namespace helium {
 // Selects the source of the information. kProc lets tests force the fallback to /proc/net/tcp.
 enum class SocketTable { kAny, kProc };
 
-// Returns the uid that owns the other end of `socket`, which must be a connected IPv4 socket.
+// Returns the uid that owns the other end of `socket`, which must be a connected TCP socket.
 Result<uid_t> peer_owner(int socket, Timeout timeout, SocketTable table = SocketTable::kAny);
 
 }  // namespace helium

@@ -7,7 +7,7 @@
 #include <chrono>
 #include <map>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
 
 namespace helium::walclient {
@@ -24,7 +24,8 @@ Timeout remaining(Clock::time_point deadline) {
 
 }  // namespace
 
-PgSocket::PgSocket(Fd socket, uint32_t payload_max) : socket_(std::move(socket)), payload_max_(payload_max) {}
+PgSocket::PgSocket(auth::Channel channel, uint32_t payload_max)
+    : channel_(std::move(channel)), payload_max_(payload_max) {}
 
 Result<bool> PgSocket::fill(size_t need, std::optional<Timeout> timeout) {
   if (begin_ == end_) begin_ = end_ = 0;
@@ -36,21 +37,14 @@ Result<bool> PgSocket::fill(size_t need, std::optional<Timeout> timeout) {
     if (buffer_.size() < need + kMinFreeSpace) buffer_.resize(std::max<size_t>(2 * need, 4 * kMinFreeSpace));
   }
   const MutableByteView free_space(buffer_.data() + end_, buffer_.size() - end_);
-  if (timeout && timeout->count() == 0) {
-    const ssize_t n = recv(socket_.get(), free_space.data(), free_space.size(), MSG_DONTWAIT);
-    if (n > 0) {
-      end_ += static_cast<size_t>(n);
-      return true;
-    }
-    if (n < 0 && (errno == EAGAIN || errno == EINTR)) return false;
-  }
-  Result<size_t> n = recv_some(socket_, free_space, timeout);
+  Result<size_t> n =
+      timeout == Timeout(0) ? channel_.recv_nonblocking(free_space) : channel_.recv_some(free_space, timeout);
   if (!n) {
     if (n.error().code == ErrorCode::kTimeout) return false;
     return fail(std::move(n).error());
   }
   end_ += *n;
-  return true;
+  return *n > 0;
 }
 
 Result<std::optional<PgSocket::Message>> PgSocket::receive(std::optional<Timeout> timeout) {
@@ -93,7 +87,7 @@ Result<ByteView> PgSocket::receive_startup(Timeout timeout) {
   }
 }
 
-Status PgSocket::send(ByteView whole_messages) { return send_all(socket_, whole_messages); }
+Status PgSocket::send(ByteView whole_messages) { return channel_.send_all(whole_messages); }
 
 Status PgSocket::send_message(char type, std::initializer_list<ByteView> payload) {
   size_t size = 0;
@@ -101,13 +95,13 @@ Status PgSocket::send_message(char type, std::initializer_list<ByteView> payload
   const auto header = wire::encode_message_header(type, size);
   CHECK(payload.size() <= 2);
   const ByteView* parts = payload.begin();
-  return send_all(socket_,
-                  {header, payload.size() > 0 ? parts[0] : ByteView(), payload.size() > 1 ? parts[1] : ByteView()});
+  return channel_.send_all(
+      {header, payload.size() > 0 ? parts[0] : ByteView(), payload.size() > 1 ? parts[1] : ByteView()});
 }
 
 Result<Bytes> PgSocket::send_copy_data_now(ByteView head, ByteView tail) {
   const auto header = wire::encode_message_header('d', head.size() + tail.size());
-  HELIUM_ASSIGN(size_t sent, send_nonblocking(socket_, {header, head, tail}));
+  HELIUM_ASSIGN(size_t sent, channel_.send_nonblocking({header, head, tail}));
   Bytes unsent;
   for (const ByteView part : {ByteView(header), head, tail}) {
     const size_t done = std::min(sent, part.size());
@@ -117,13 +111,13 @@ Result<Bytes> PgSocket::send_copy_data_now(ByteView head, ByteView tail) {
   return unsent;
 }
 
-void PgSocket::shutdown_receive() { ::shutdown(socket_.get(), SHUT_RD); }
+void PgSocket::shutdown_receive() { ::shutdown(fd().get(), SHUT_RD); }
 
 void PgSocket::close_gracefully() {
-  ::shutdown(socket_.get(), SHUT_WR);
+  ::shutdown(fd().get(), SHUT_WR);
   const auto deadline = Clock::now() + std::chrono::seconds(1);
   std::byte discarded[4096];
-  while (Clock::now() < deadline && recv_some(socket_, discarded, remaining(deadline))) {
+  while (Clock::now() < deadline && recv_some(fd(), discarded, remaining(deadline))) {
   }
 }
 
@@ -144,8 +138,8 @@ Result<PgSocket> connect_wal_service(const HostPort& address, const TenantTimeli
   const auto deadline = Clock::now() + timeout;
   auth::ClientToken pass = auth::own_client_token();
   if (!token.empty()) pass.token = token;
-  HELIUM_ASSIGN(Fd fd, auth::connect_to_daemon(address, pass, timeout));
-  PgSocket socket(std::move(fd));
+  HELIUM_ASSIGN(auth::Channel channel, auth::connect_to_daemon(address, pass, timeout));
+  PgSocket socket(std::move(channel));
   std::map<std::string, std::string> parameters{
       {"user", "cloud_admin"},
       {"replication", "true"},

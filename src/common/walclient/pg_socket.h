@@ -11,6 +11,7 @@
 #include <optional>
 #include <string>
 
+#include "common/auth/channel.h"
 #include "common/base/bytes.h"
 #include "common/base/ids.h"
 #include "common/base/result.h"
@@ -22,7 +23,9 @@ namespace helium::walclient {
 class PgSocket {
  public:
   // `payload_max` limits the payload of a received message, in bytes.
-  explicit PgSocket(Fd socket, uint32_t payload_max = 8 * 1024 * 1024);
+  explicit PgSocket(auth::Channel channel, uint32_t payload_max = 8 * 1024 * 1024);
+  explicit PgSocket(Fd socket, uint32_t payload_max = 8 * 1024 * 1024)
+      : PgSocket(auth::Channel(std::move(socket)), payload_max) {}
   void set_payload_max(uint32_t payload_max) { payload_max_ = payload_max; }
 
   struct Message {
@@ -45,8 +48,10 @@ class PgSocket {
   // must send() before anything else.
   Result<Bytes> send_copy_data_now(ByteView head, ByteView tail);
 
-  const Fd& fd() const { return socket_; }
-  void shutdown() { shutdown_socket(socket_); }
+  auth::Channel& channel() { return channel_; }
+  // The socket, for polling and for its options. Its bytes may be encrypted.
+  const Fd& fd() const { return channel_.fd(); }
+  void shutdown() { shutdown_socket(fd()); }
   // Makes the receiver see the end of the stream; sending still works.
   void shutdown_receive();
   // Shuts down sending and reads for up to a second until the peer closes, so that the peer receives the last message.
@@ -56,7 +61,7 @@ class PgSocket {
   // Reads more bytes of a message whose size is `need`. Returns false on timeout.
   Result<bool> fill(size_t need, std::optional<Timeout> timeout);
 
-  Fd socket_;
+  auth::Channel channel_;
   uint32_t payload_max_;
   Bytes buffer_;  // The unconsumed bytes are [begin_, end_).
   size_t begin_ = 0;

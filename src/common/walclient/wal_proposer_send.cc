@@ -97,7 +97,7 @@ void WalProposer::Impl::send_next(Peer& peer, Clock::time_point now) {
 
 void WalProposer::Impl::send_unsent(Peer& peer) {
   if (!peer.in_loop || peer.unsent.empty()) return;
-  const Result<size_t> sent = send_nonblocking(peer.socket->fd(), {peer.unsent});
+  const Result<size_t> sent = peer.socket->channel().send_nonblocking({peer.unsent});
   if (!sent) return peer.socket->shutdown();
   peer.unsent.erase(peer.unsent.begin(), peer.unsent.begin() + static_cast<ptrdiff_t>(*sent));
   if (peer.unsent.empty()) update_epoll_events(peer);

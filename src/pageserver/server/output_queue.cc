@@ -40,7 +40,7 @@ bool OutputQueue::push(Bytes frame) {
 bool OutputQueue::push_copy(ByteView frames) {
   const MutexLock lock(mutex_);
   if (frames_.empty() && !closed_ && !finishing_)
-    frames = frames.subspan(send_nonblocking(socket_, {frames}).value_or(0));
+    frames = frames.subspan(channel_.send_nonblocking({frames}).value_or(0));
   return !frames.empty() && push_locked(Bytes(frames.begin(), frames.end()));
 }
 
@@ -70,7 +70,7 @@ bool OutputQueue::send_more(Clock::time_point now) {
 void OutputQueue::send_locked(Clock::time_point now) {
   while (!frames_.empty()) {
     const ByteView unsent = ByteView(frames_.front()).subspan(first_frame_offset_);
-    const Result<size_t> sent = send_nonblocking(socket_, {unsent});
+    const Result<size_t> sent = channel_.send_nonblocking({unsent});
     if (!sent) return close_locked();
     if (*sent > 0) last_progress_ = now;
     queued_ -= *sent;
@@ -86,14 +86,14 @@ void OutputQueue::close_locked() {
   closed_ = true;
   frames_.clear();
   queued_ = 0;
-  shutdown_socket(socket_);
+  shutdown_socket(socket());
   changed_.notify_all();
 }
 
 void OutputQueue::finish() {
   const MutexLock lock(mutex_);
   finishing_ = true;
-  ::shutdown(socket_.get(), SHUT_RD);
+  ::shutdown(socket().get(), SHUT_RD);
   changed_.notify_all();
 }
 

@@ -14,6 +14,7 @@
 #include <set>
 #include <thread>
 
+#include "common/auth/channel.h"
 #include "common/base/bytes.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/fd.h"
@@ -26,9 +27,12 @@ class OutputQueue {
   static constexpr size_t kMaxBytes = 16 << 20;
   static constexpr std::chrono::seconds kTimeout{10};
 
-  explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout) : socket_(std::move(socket)), timeout_(timeout) {}
+  explicit OutputQueue(Fd socket, Clock::duration timeout = kTimeout)
+      : channel_(std::move(socket)), timeout_(timeout) {}
 
-  const Fd& socket() const { return socket_; }
+  const Fd& socket() const { return channel_.fd(); }
+  // The connection's thread may start TLS on the channel before the first push(), and receive from it.
+  auth::Channel& channel() { return channel_; }
 
   // Waits until `bytes` fit in addition to the queued and reserved bytes, or until both are zero. Returns false if the
   // connection has ended.
@@ -56,7 +60,7 @@ class OutputQueue {
   void send_locked(Clock::time_point now) REQUIRES(mutex_);
   void close_locked() REQUIRES(mutex_);
 
-  const Fd socket_;
+  auth::Channel channel_;
   const Clock::duration timeout_;
   mutable Mutex mutex_;
   CondVar changed_;

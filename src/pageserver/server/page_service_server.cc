@@ -2,7 +2,7 @@
 
 #include <atomic>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
@@ -21,7 +21,7 @@ using wire::ClientMessage;
 struct PageServiceServer::Connection {
   Connection(Fd socket, Clock::duration timeout) : output(std::move(socket), timeout) {}
   OutputQueue output;
-  RequestReader input{output.socket()};
+  RequestReader input{output.channel()};
   Bytes pending_output;  // Responses that the connection's own thread produced. It sends them before it blocks.
   wire::Hello hello;
   std::optional<auth::TokenWatch> token_watch;
@@ -250,6 +250,8 @@ Status check_hello(const auth::Caller& caller, const wire::Hello& hello) {
 }  // namespace
 
 void PageServiceServer::serve(const std::shared_ptr<Connection>& connection) {
+  // A client that fails to start TLS gets no error response, because that would not be encrypted.
+  if (!auth::accept_client(connection->output.channel(), std::chrono::seconds(10))) return;
   if (auto status = handshake(connection); !status) {
     if (status.error().code == ErrorCode::kClosed) return;
     log::info("page service client refused", {{"error", status.error()}});
@@ -284,7 +286,7 @@ Status PageServiceServer::handshake(const std::shared_ptr<Connection>& connectio
   }
   const auto* hello = std::get_if<wire::Hello>(&message);
   if (!hello) return fail(ErrorCode::kCorrupt, "the first message must be Hello");
-  HELIUM_ASSIGN(const auth::Caller caller, auth::authenticate(token));
+  HELIUM_ASSIGN(const auth::Caller caller, auth::authenticate(token, connection->output.channel().peer()));
   HELIUM_TRY(check_hello(caller, *hello));
   connection->token_watch.emplace(caller, [&socket = connection->output.socket()] { shutdown_socket(socket); });
   HELIUM_ASSIGN(connection->timeline, tenants_.find(hello->timeline));

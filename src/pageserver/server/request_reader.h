@@ -4,14 +4,14 @@
 
 #pragma once
 
-#include "common/io/net.h"
+#include "common/auth/channel.h"
 #include "common/wire/page_service.h"
 
 namespace helium::pageserver {
 
 class RequestReader {
  public:
-  explicit RequestReader(const Fd& socket) : socket_(socket) {}
+  explicit RequestReader(auth::Channel& channel) : channel_(channel) {}
 
   // Returns true if next() would not block.
   bool has_next() const {
@@ -40,12 +40,12 @@ class RequestReader {
   Status receive_more() {
     if (!unread_.empty()) std::memmove(buffer_.data(), unread_.data(), unread_.size());
     unread_ = ByteView(buffer_).first(unread_.size());
-    HELIUM_ASSIGN(const size_t received, recv_some(socket_, MutableByteView(buffer_).subspan(unread_.size())));
+    HELIUM_ASSIGN(const size_t received, channel_.recv_some(MutableByteView(buffer_).subspan(unread_.size())));
     unread_ = ByteView(buffer_).first(unread_.size() + received);
     return {};
   }
 
-  const Fd& socket_;
+  auth::Channel& channel_;
   Bytes buffer_ = Bytes(wire::kFrameHeaderSize + kMaxPayloadBytes);
   ByteView unread_;
 };

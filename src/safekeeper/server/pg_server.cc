@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
@@ -29,6 +29,7 @@ class Connection {
       : safekeeper_(safekeeper), socket_(std::move(socket)) {}
 
   Status run() {
+    HELIUM_TRY(auth::accept_client(socket_->channel(), kStartupTimeout));
     HELIUM_TRY(run_startup());
     while (true) {
       HELIUM_ASSIGN(const auto message, socket_->receive(std::nullopt));
@@ -72,7 +73,7 @@ class Connection {
 
   Status authenticate() {
     HELIUM_ASSIGN(const std::string token, request_token());
-    Result<auth::Caller> caller = auth::authenticate(token);
+    Result<auth::Caller> caller = auth::authenticate(token, socket_->channel().peer());
     if (!caller) {
       log::info("could not authenticate a WAL service client", {{"error", caller.error()}});
       return send_error("FATAL", "28P01", caller.error().message, caller.error().hint);

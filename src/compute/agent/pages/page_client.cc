@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "common/auth/identity.h"
+#include "common/auth/transport.h"
 #include "common/base/log.h"
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
@@ -36,12 +36,12 @@ bool is_permanent_refusal(ErrorCode code) {
          code == ErrorCode::kCorrupt;
 }
 
-Result<wire::ServerMessage> receive_message(const Fd& socket, Bytes& payload) {
+Result<wire::ServerMessage> receive_message(auth::Channel& socket, Bytes& payload) {
   std::array<std::byte, wire::kFrameHeaderSize> head;
-  HELIUM_TRY(recv_exact(socket, head));
+  HELIUM_TRY(socket.recv_exact(head));
   HELIUM_ASSIGN(const wire::FrameHeader header, wire::decode_frame_header(head));
   payload.resize(header.payload_size);
-  HELIUM_TRY(recv_exact(socket, payload));
+  HELIUM_TRY(socket.recv_exact(payload));
   return wire::decode_server_message(header.type, payload);
 }
 
@@ -58,7 +58,7 @@ void PageClient::stop() {
   {
     const MutexLock lock(mutex_);
     stopping_ = true;
-    if (socket_) shutdown_socket(*socket_);
+    if (socket_) shutdown_socket(socket_->fd());
     changed_.notify_all();
   }
   if (reader_.joinable()) reader_.join();
@@ -88,7 +88,7 @@ void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
 }
 
 void PageClient::disconnect_if_obsolete() {
-  if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(*socket_);
+  if (socket_ && (stopping_ || std::ranges::count(pageservers_, connected_to_) == 0)) shutdown_socket(socket_->fd());
 }
 
 HostPort PageClient::pageserver() const {
@@ -136,10 +136,10 @@ void PageClient::post(uint64_t id, Bytes frame, Callback done, const PageRetry& 
 // Sends from the caller's thread if that does not block, which saves one thread switch per page.
 void PageClient::send_or_queue(ByteView frame) {
   if (!sender_busy_ && unsent_.empty()) {
-    const ssize_t sent = ::send(socket_->get(), frame.data(), frame.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (sent > 0) frame = frame.subspan(static_cast<size_t>(sent));
-    if (sent < 0 && errno != EAGAIN && errno != EINTR) {
-      shutdown_socket(*socket_);  // The reader thread reconnects, and the frame is resent from pending_.
+    const Result<size_t> sent = socket_->send_nonblocking({frame});
+    frame = frame.subspan(sent.value_or(0));
+    if (!sent) {
+      shutdown_socket(socket_->fd());  // The reader thread reconnects, and the frame is resent from pending_.
       return;
     }
   }
@@ -176,11 +176,11 @@ void PageClient::run_sender() {
       }
       continue;
     }
-    const std::shared_ptr<Fd> socket = socket_;
+    const std::shared_ptr<auth::Channel> socket = socket_;
     const Bytes batch = std::exchange(unsent_, {});
     sender_busy_ = true;
     lock.unlock();
-    if (Status sent = send_all(*socket, batch); !sent) shutdown_socket(*socket);
+    if (Status sent = socket->send_all(batch); !sent) shutdown_socket(socket->fd());
     lock.lock();
     sender_busy_ = false;
   }
@@ -208,14 +208,14 @@ Result<PageClient::Connection> PageClient::connect_any() {
 }
 
 Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver, uint16_t version) {
-  HELIUM_ASSIGN(Fd socket, auth::connect_to_daemon(pageserver, auth::own_client_token(), kConnectTimeout));
-  enable_keepalive(socket);
+  HELIUM_ASSIGN(auth::Channel socket, auth::connect_to_daemon(pageserver, auth::own_client_token(), kConnectTimeout));
+  enable_keepalive(socket.fd());
   HELIUM_TRY(handshake(socket, version));
-  return Connection{std::make_shared<Fd>(std::move(socket)), pageserver, version};
+  return Connection{std::make_shared<auth::Channel>(std::move(socket)), pageserver, version};
 }
 
-Status PageClient::handshake(const Fd& socket, uint16_t version) {
-  set_recv_timeout(socket, kHandshakeTimeout);
+Status PageClient::handshake(auth::Channel& socket, uint16_t version) {
+  set_recv_timeout(socket.fd(), kHandshakeTimeout);
   Bytes handshake_bytes;
   if (own_cluster().is_known() || auth::is_enabled())
     handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
@@ -223,7 +223,7 @@ Status PageClient::handshake(const Fd& socket, uint16_t version) {
   const Bytes hello = wire::encode(
       wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
   handshake_bytes.insert(handshake_bytes.end(), hello.begin(), hello.end());
-  HELIUM_TRY(send_all(socket, handshake_bytes));
+  HELIUM_TRY(socket.send_all(handshake_bytes));
   Bytes payload;
   HELIUM_ASSIGN(const wire::ServerMessage response, receive_message(socket, payload));
   if (const auto* error = std::get_if<wire::ErrorReply>(&response)) return fail(error->error);
@@ -234,7 +234,7 @@ Status PageClient::handshake(const Fd& socket, uint16_t version) {
                                                  "{}",
                                                  ack->pg_version, options_.pg_version));
   }
-  set_recv_timeout(socket, milliseconds(0));
+  set_recv_timeout(socket.fd(), milliseconds(0));
   return {};
 }
 
@@ -268,7 +268,7 @@ void PageClient::run_reader() {
       has_logged = false;
       backoff = kReconnectBackoff.first;
       connects_.fetch_add(1);
-      const std::shared_ptr<Fd>& socket = connection->socket;
+      const std::shared_ptr<auth::Channel>& socket = connection->socket;
       use_connection(*connection);
       connected_ = true;
       const Status ended = read_responses(*socket);
@@ -276,7 +276,7 @@ void PageClient::run_reader() {
       {
         // The sender thread may be in the middle of a frame on the old socket, so the socket is only shut down here,
         // not closed.
-        shutdown_socket(*socket);
+        shutdown_socket(socket->fd());
         MutexLock lock(mutex_);
         socket_.reset();
         connect_error_ = ended.error().full_text();
@@ -305,7 +305,7 @@ void PageClient::run_reader() {
 }
 
 // Reads and dispatches responses until the connection ends, and returns the reason as an error.
-Status PageClient::read_responses(const Fd& socket) {
+Status PageClient::read_responses(auth::Channel& socket) {
   Bytes buffer(kReceiveBuffer);
   wire::ReplyAssembler assembler;
   size_t begin = 0;
@@ -333,7 +333,7 @@ Status PageClient::read_responses(const Fd& socket) {
     std::memmove(buffer.data(), buffer.data() + begin, end - begin);
     end -= begin;
     begin = 0;
-    HELIUM_ASSIGN(const size_t received_bytes, recv_some(socket, MutableByteView(buffer).subspan(end)));
+    HELIUM_ASSIGN(const size_t received_bytes, socket.recv_some(MutableByteView(buffer).subspan(end)));
     if (received_bytes == 0) return fail(ErrorCode::kClosed, "the pageserver closed the connection");
     end += received_bytes;
   }

@@ -30,6 +30,7 @@
 #include <thread>
 #include <vector>
 
+#include "common/auth/channel.h"
 #include "common/base/ids.h"
 #include "common/base/result.h"
 #include "common/base/threads/mutex.h"
@@ -153,14 +154,14 @@ class PageClient {
 
   void run_reader();
   struct Connection {
-    std::shared_ptr<Fd> socket;
+    std::shared_ptr<auth::Channel> socket;
     HostPort pageserver;
     uint16_t version = 0;
   };
   Result<Connection> connect_any();
   Result<Connection> connect(const HostPort& pageserver, uint16_t version);
-  Status handshake(const Fd& socket, uint16_t version);
-  Status read_responses(const Fd& socket);
+  Status handshake(auth::Channel& socket, uint16_t version);
+  Status read_responses(auth::Channel& socket);
   void use_connection(const Connection& link);
   void disconnect_if_obsolete() REQUIRES(mutex_);
   void dispatch(const wire::ServerMessage& message);
@@ -187,7 +188,7 @@ class PageClient {
   std::map<uint64_t, Pending> pending_ GUARDED_BY(mutex_);
   Bytes unsent_ GUARDED_BY(mutex_);              // Bytes queued for the current connection.
   bool sender_busy_ GUARDED_BY(mutex_) = false;  // The sender thread is writing to the socket, so no other thread may.
-  std::shared_ptr<Fd> socket_ GUARDED_BY(mutex_);
+  std::shared_ptr<auth::Channel> socket_ GUARDED_BY(mutex_);
   std::vector<HostPort> pageservers_ GUARDED_BY(mutex_) = options_.pageservers;
   HostPort connected_to_ GUARDED_BY(mutex_);  // This field and the next three are valid while socket_ is set.
   bool may_request_progress_ GUARDED_BY(mutex_) = false;
