@@ -82,7 +82,7 @@ foreach(component
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
-    diff/file diff/base
+    diff/file diff/merge_report diff/base
     diff
     control/state control/node control/clients control/backup control/core control/people control/restore
     control/api

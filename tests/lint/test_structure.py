@@ -39,7 +39,7 @@ def test_services_include_only_their_own_and_common_headers():
         allowed = {"common", service} | ({"control"} if service == "cli" else set())
         violations += [f"{path} includes {header}" for header in re.findall(r'^#include "(.*)"', text, re.M)
                        if header.split("/")[0] not in allowed and not header.endswith(".pb.h")
-                       and not (service in ("control", "cli") and header.startswith("diff/file/"))]
+                       and not (service in ("control", "cli") and header.startswith(("diff/file/", "diff/merge_report/")))]
     assert violations == []
 
 
