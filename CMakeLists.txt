@@ -82,9 +82,9 @@ foreach(component
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
-    diff/file diff/merge_report diff/base
+    diff/file diff/merge_report diff/base diff/row_read
     diff
-    control/state control/node control/clients control/backup control/core control/people control/restore
+    control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
     control/api
     cli)
   add_subdirectory(src/${component})

@@ -14,12 +14,14 @@
 #include "diff/base/job.h"
 #include "diff/base/session.h"
 #include "diff/file/database.h"
+#include "diff/row_read/row_job.h"
 
 namespace helium::diff {
 namespace {
 
 constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
     {"diff", [](const nlohmann::json&) -> Result<nlohmann::json> { return fail(ErrorCode::kInternal, "not built"); }},
+    {"row", run_row_job},
 };
 
 Result<nlohmann::json> run_job() try {

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <set>
 
+#include "control/core/endpoints/points_in_time.h"
+
 namespace helium::control {
 namespace {
 
@@ -82,8 +84,8 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
 }
 
 Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
-  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), &Endpoint::is_point_in_time) < kPointsPerProject)
-    return {};
+  const auto counts = [](const Endpoint& each) { return each.is_point_in_time && !is_job_endpoint(each); };
+  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), counts) < kPointsPerProject) return {};
   return fail(kNotAllowed,
               fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));

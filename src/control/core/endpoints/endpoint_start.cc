@@ -10,6 +10,7 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/old_primaries.h"
+#include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/usage.h"
 #include "control/clients/history_check.h"
@@ -257,6 +258,8 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
   const state::TenantConfig& tenant = *cluster.config.find_tenant(endpoint.tenant);
   // A static endpoint may read a history timeline, under the rules of the branch whose history that is.
   if (endpoint.mode == EndpointMode::kStatic) timeline = &state::current_timeline_of(tenant, *timeline);
+  // A job may read a snapshot, and a deleted branch that others descend from.
+  if (is_job_endpoint(endpoint) && !tenant.project.deleted && !timeline->branch.is_listed()) return {};
   if (endpoint.is_point_in_time) {
     const std::vector<Endpoint> endpoints = endpoints_on(cluster, {endpoint.tenant, timeline->id});
     if (const Endpoint* primary = primary_among(endpoints, timeline->id))

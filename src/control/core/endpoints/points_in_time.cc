@@ -68,7 +68,7 @@ Status register_point(state::Cluster& cluster, Endpoint endpoint) {
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
                                        const clients::PointInTime& moment) {
   HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
-  const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
+  const NamedLock named_lock(point_lock_name(endpoint), std::chrono::seconds(25));
   if (!named_lock)
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
   HELIUM_TRY(register_point(cluster, endpoint));
@@ -79,7 +79,7 @@ Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::strin
 Status remove_suspended_points(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   for (const Endpoint& endpoint : endpoints) {
     if (!endpoint.is_point_in_time) continue;
-    const NamedLock named_lock("keep " + endpoint.name, Timeout(0));
+    const NamedLock named_lock(point_lock_name(endpoint), Timeout(0));
     if (!named_lock || find_compute(cluster, endpoint)) continue;
     const Result<state::WorkLock> timeline_lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
     if (!timeline_lock || find_compute(cluster, endpoint)) continue;

@@ -8,6 +8,14 @@
 
 namespace helium::control {
 
+// Jobs such as diffs have point-in-time endpoints of their own (control/jobs/computes.h), whose names have this prefix.
+inline constexpr std::string_view kJobEndpointPrefix = "job-";
+inline bool is_job_endpoint(const Endpoint& endpoint) {
+  return endpoint.is_point_in_time && endpoint.name.starts_with(kJobEndpointPrefix);
+}
+// Returns the name of the NamedLock that is held while a point-in-time endpoint is started or removed.
+inline std::string point_lock_name(const Endpoint& endpoint) { return "keep " + endpoint.name; }
+
 // Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_point() and
 // wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,

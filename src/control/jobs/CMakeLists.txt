@@ -1,0 +1,2 @@
+add_component(jobs DEPS core)
+target_compile_options(jobs PRIVATE ${HELIUM_BARELY_OPTIMIZED})
