@@ -19,6 +19,10 @@ tags:
   - {name: Roles}
   - {name: Databases}
   - {name: Snapshots}
+  - name: Diffs
+    description: >-
+      [Compare branches](../guides/diff.md) explains diffs and row histories. A viewer or a read-only key cannot use these
+      routes, because they return data. A result is deleted after a day.
   - {name: Upgrades}
   - {name: Operations}
   - {name: Logs}
@@ -589,6 +593,222 @@ paths:
         '200':
           description: Success.
           content: {application/json: {schema: {type: object, properties: {sql: {type: string}}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/diffs:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Diffs]
+      summary: Start a diff
+      description: >-
+        Compares the schema and the rows of one database in two states. The status is 422 if the branches have no common
+        history, and 429 if too many diffs are running.
+      parameters:
+        - name: wait
+          in: query
+          description: Seconds to wait for the end of the work before the response is sent.
+          schema: {type: number, minimum: 0, maximum: 10, default: 0}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                from: {$ref: '#/components/schemas/RequestedState'}
+                to: {$ref: '#/components/schemas/RequestedState'}
+                merge_base_with:
+                  type: string
+                  description: >-
+                    Without `from`, the diff starts at the merge base of `to` and the branch with this id. The default
+                    is the parent.
+                database_name: {type: string, description: The database. The default is the oldest one.}
+                role_name:
+                  type: string
+                  description: The role that reads the data. It must not be a superuser. The default is the database's owner.
+                tables:
+                  type: array
+                  items: {type: string}
+                  description: The tables to compare, named as in SQL. The default is all tables.
+                full: {type: boolean, default: false, description: Whether to read all rows instead of the changed blocks.}
+                schema_only: {type: boolean, default: false, description: Whether to compare only the schema.}
+              required: [to]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {diff: {$ref: '#/components/schemas/Diff'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/diffs/{diff_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/diff_id'}]
+    get:
+      tags: [Diffs]
+      summary: Get a diff
+      parameters:
+        - name: wait
+          in: query
+          description: Seconds to wait for the end of the work before the response is sent.
+          schema: {type: number, minimum: 0, maximum: 10, default: 0}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {diff: {$ref: '#/components/schemas/Diff'}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Diffs]
+      summary: Cancel or delete a diff
+      description: A running diff becomes `canceled` shortly afterwards. One that has ended is deleted.
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/diffs/{diff_id}/rows:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/diff_id'}]
+    get:
+      tags: [Diffs]
+      summary: List the changed rows of a table
+      description: A page also ends after about 1 MB. The status is 409 unless the diff has finished.
+      parameters:
+        - {name: table, in: query, required: true, description: The `id` of a table of the diff., schema: {type: integer}}
+        - name: limit
+          in: query
+          description: The number of rows.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+        - name: value_bytes
+          in: query
+          description: Longer values are cut. 0 stands for the maximum.
+          schema: {type: integer, minimum: 0, maximum: 16777216, default: 10000}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  rows: {type: array, items: {$ref: '#/components/schemas/DiffRow'}}
+                  pagination:
+                    type: object
+                    properties: {next: {type: string, description: 'The cursor of the next page, if there is one.'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/diffs/{diff_id}/sql:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/diff_id'}]
+    get:
+      tags: [Diffs]
+      summary: Get the SQL of a diff
+      description: >-
+        The pages together are a psql script that turns `from` into `to`. A page has at most 1 MB, and is empty while the
+        script is still being written.
+      parameters:
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  sql: {type: string}
+                  pagination:
+                    type: object
+                    properties: {next: {type: string, description: 'The cursor of the next page, if there is one.'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/row_histories:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Diffs]
+      summary: Start a row history
+      description: Lists the versions of one row, from the newest to the oldest.
+      parameters:
+        - name: wait
+          in: query
+          description: Seconds to wait for the end of the work before the response is sent.
+          schema: {type: number, minimum: 0, maximum: 10, default: 0}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                branch_id: {type: string, description: The branch or snapshot.}
+                timestamp: {type: string, format: date-time, description: The time at which the list begins. The default is now.}
+                lsn: {type: string, description: The LSN at which the list begins.}
+                database_name: {type: string, description: The database. The default is the oldest one.}
+                role_name:
+                  type: string
+                  description: The role that reads the data. It must not be a superuser. The default is the database's owner.
+                table: {type: string, description: 'The table, named as in SQL.'}
+                key:
+                  type: object
+                  additionalProperties: {type: string}
+                  description: The values of columns that identify the row.
+                limit: {type: integer, minimum: 1, maximum: 100, default: 10, description: The number of versions.}
+              required: [branch_id, table, key]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {row_history: {$ref: '#/components/schemas/RowHistory'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/row_histories/{row_history_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/row_history_id'}]
+    get:
+      tags: [Diffs]
+      summary: Get a row history
+      parameters:
+        - name: wait
+          in: query
+          description: Seconds to wait for the end of the work before the response is sent.
+          schema: {type: number, minimum: 0, maximum: 10, default: 0}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {row_history: {$ref: '#/components/schemas/RowHistory'}}}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Diffs]
+      summary: Cancel or delete a row history
+      description: A running row history becomes `canceled` shortly afterwards. One that has ended is deleted.
+      responses:
+        '204': {description: Success.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/compare_schema:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Diffs]
+      summary: Compare two schema dumps
+      description: >-
+        Returns the unified diff from the base branch's `pg_dump --schema-only` to this branch's, as Neon does. It wakes
+        an endpoint of each branch.
+      x-key: writer
+      parameters:
+        - {name: db_name, in: query, required: true, description: The database., schema: {type: string}}
+        - {name: base_branch_id, in: query, description: The base branch. The default is the parent., schema: {type: string}}
+        - {name: lsn, in: query, description: The LSN of this branch., schema: {type: string}}
+        - {name: timestamp, in: query, description: The time of this branch., schema: {type: string, format: date-time}}
+        - {name: base_lsn, in: query, description: The LSN of the base branch., schema: {type: string}}
+        - name: base_timestamp
+          in: query
+          description: The time of the base branch.
+          schema: {type: string, format: date-time}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {type: object, properties: {diff: {type: string}}}}}
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/endpoints:
@@ -2698,6 +2918,13 @@ components:
       description: The database's name.
       schema: {type: string}
     snapshot_id: {name: snapshot_id, in: path, required: true, description: The snapshot's id., schema: {type: string}}
+    diff_id: {name: diff_id, in: path, required: true, description: The diff's id., schema: {type: string}}
+    row_history_id:
+      name: row_history_id
+      in: path
+      required: true
+      description: The row history's id.
+      schema: {type: string}
     operation_id:
       name: operation_id
       in: path
@@ -3004,6 +3231,161 @@ components:
             database: {type: string, description: The database.}
             role: {type: string, description: The owner of the database.}
             password: {type: string, description: The role's password.}
+    RequestedState:
+      type: object
+      properties:
+        branch_id: {type: string, description: The branch or snapshot.}
+        timestamp: {type: string, format: date-time, description: A time in the branch's history. The default is now.}
+        lsn: {type: string, description: An LSN in the branch's history.}
+      required: [branch_id]
+    DiffState:
+      type: object
+      properties:
+        branch_id: {type: string, description: The branch or snapshot.}
+        branch_name: {type: string, description: Its name.}
+        lsn: {type: string, description: The LSN that was read.}
+        timestamp: {type: string, format: date-time, description: The time that was requested.}
+        is_merge_base: {type: boolean, description: Whether the state is a merge base.}
+    JobProgress:
+      type: object
+      properties:
+        phase: {type: string, description: The current step.}
+        message: {type: string, description: What that step is doing.}
+        done: {type: integer, description: The finished part of the step.}
+        total: {type: integer, description: 'The size of the step, or 0 if it is unknown.'}
+    Diff:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        status: {type: string, enum: [running, finished, failed, canceled], description: The status.}
+        progress: {$ref: '#/components/schemas/JobProgress'}
+        error: {type: object, properties: {message: {type: string, description: Why the work has failed.}}}
+        created_at: {type: string, format: date-time, description: The time of the request.}
+        ended_at: {type: string, format: date-time, description: The time at which the work ended.}
+        expires_at: {type: string, format: date-time, description: The time at which the result is deleted.}
+        database_name: {type: string, description: The database that was read.}
+        role_name: {type: string, description: The role that read it.}
+        from: {$ref: '#/components/schemas/DiffState'}
+        to: {$ref: '#/components/schemas/DiffState'}
+        full: {type: boolean, description: Whether all rows were read.}
+        schema_only: {type: boolean, description: Whether only the schema was compared.}
+        summary:
+          type: object
+          properties:
+            schema_changes: {type: integer, description: The number of schema changes. This and the next fields need a finished diff.}
+            tables_changed: {type: integer, description: The number of tables with changed rows.}
+            rows_added: {type: integer, description: The number of added rows.}
+            rows_removed: {type: integer, description: The number of removed rows.}
+            rows_changed: {type: integer, description: The number of changed rows.}
+            not_compared: {type: integer, description: The number of things that were not compared.}
+        schema_changes: {type: array, items: {$ref: '#/components/schemas/SchemaChange'}, description: 'The objects that differ.'}
+        tables: {type: array, items: {$ref: '#/components/schemas/DiffTable'}, description: 'The tables whose rows differ.'}
+        sequences: {type: array, items: {$ref: '#/components/schemas/DiffSequence'}, description: 'The sequences whose values differ.'}
+        not_compared: {type: array, items: {$ref: '#/components/schemas/NotCompared'}, description: 'What may differ although the diff does not show it.'}
+        statistics:
+          type: object
+          properties:
+            tables: {type: integer, description: The number of tables that were compared.}
+            whole_tables: {type: integer, description: How many of them were read completely.}
+            blocks_read: {type: integer, description: The blocks that were read in both states.}
+            rows_read: {type: integer, description: The rows that were read in both states.}
+    SchemaChange:
+      type: object
+      properties:
+        change: {type: string, enum: [added, removed, changed], description: The kind of change.}
+        kind: {type: string, description: 'The kind of object, such as `table` or `index`.'}
+        name: {type: string, description: The object's name.}
+        old_name: {type: string, description: 'Its former name, if it was renamed.'}
+        old_definition: {type: string, description: Its definition in `from`.}
+        new_definition: {type: string, description: Its definition in `to`.}
+    DiffColumn:
+      type: object
+      properties:
+        name: {type: string, description: The column's name.}
+        type: {type: string, description: Its type.}
+    DiffTable:
+      type: object
+      properties:
+        id: {type: integer, description: The table's number in this diff.}
+        name: {type: string, description: 'Its name with the schema, as in SQL.'}
+        old_name: {type: string, description: 'Its former name, if it was renamed.'}
+        columns: {type: array, items: {$ref: '#/components/schemas/DiffColumn'}, description: 'The columns of the rows, in their order.'}
+        key: {type: array, items: {type: string}, description: 'The columns that pair the rows. Without a key, rows are only added and removed.'}
+        rows_added: {type: integer, description: The number of added rows.}
+        rows_removed: {type: integer, description: The number of removed rows.}
+        rows_changed: {type: integer, description: The number of changed rows.}
+    DiffSequence:
+      type: object
+      properties:
+        name: {type: string, description: The sequence's name.}
+        old_value: {type: string, nullable: true, description: 'Its value in `from`, or null if it was unused.'}
+        new_value: {type: string, nullable: true, description: Its value in `to`. It can be up to 32 ahead of the last one used.}
+    NotCompared:
+      type: object
+      properties:
+        kind: {type: string, description: 'The kind of object, such as `unlogged_table`.'}
+        name: {type: string, description: The object's name. It can be empty.}
+        reason: {type: string, description: Why it was not compared.}
+    DiffRow:
+      type: object
+      properties:
+        change: {type: string, enum: [added, removed, changed], description: The kind of change.}
+        old:
+          type: object
+          nullable: true
+          additionalProperties: {type: string, nullable: true}
+          description: The row in `from`. Values are in PostgreSQL's text form, or null.
+        new:
+          type: object
+          nullable: true
+          additionalProperties: {type: string, nullable: true}
+          description: The row in `to`.
+        changed_columns: {type: array, items: {type: string}, description: 'The columns whose values differ.'}
+        truncated_columns: {type: array, items: {type: string}, description: 'The columns whose values were cut.'}
+        count: {type: integer, description: The number of equal rows. It exceeds 1 only in a table without a key.}
+    RowHistory:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        status: {type: string, enum: [running, finished, failed, canceled], description: The status.}
+        progress: {$ref: '#/components/schemas/JobProgress'}
+        error: {type: object, properties: {message: {type: string, description: Why the work has failed.}}}
+        created_at: {type: string, format: date-time, description: The time of the request.}
+        ended_at: {type: string, format: date-time, description: The time at which the work ended.}
+        expires_at: {type: string, format: date-time, description: The time at which the result is deleted.}
+        database_name: {type: string, description: The database that was read.}
+        role_name: {type: string, description: The role that read it.}
+        branch_id: {type: string, description: The branch or snapshot.}
+        branch_name: {type: string, description: Its name.}
+        lsn: {type: string, description: The LSN at which the list begins.}
+        timestamp: {type: string, format: date-time, description: The time that was requested.}
+        table: {type: string, description: The table that was requested.}
+        key: {type: object, additionalProperties: {type: string}, description: The key that was requested.}
+        columns: {type: array, items: {$ref: '#/components/schemas/DiffColumn'}, description: 'The columns in the newest state. All versions use these names.'}
+        versions: {type: array, items: {$ref: '#/components/schemas/RowVersion'}, description: 'The versions found so far, from the newest to the oldest.'}
+        end:
+          type: string
+          enum: [created, limit, retention]
+          description: >-
+            Why the list ends: nothing older was found, a limit was reached, or older history has expired or may not be
+            read.
+    RowVersion:
+      type: object
+      properties:
+        change:
+          type: string
+          enum: [added, changed, removed, unknown]
+          description: What the transaction did. It is `unknown` if the state before it cannot be read.
+        values:
+          type: object
+          nullable: true
+          additionalProperties: {type: string, nullable: true}
+          description: The row after the transaction, or null if it was deleted.
+        changed_columns: {type: array, items: {type: string}, description: 'The columns that the transaction changed.'}
+        truncated_columns: {type: array, items: {type: string}, description: 'The columns whose values were cut after 10,000 bytes.'}
+        xid: {type: integer, nullable: true, description: 'The id of the transaction, if it is known.'}
+        lsn: {type: string, nullable: true, description: 'The LSN of its commit, if that is known.'}
+        committed_at: {type: string, format: date-time, nullable: true, description: 'The time of its commit, if that is known.'}
     Snapshot:
       type: object
       properties:

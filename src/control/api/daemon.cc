@@ -36,6 +36,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
+#include "control/jobs/computes.h"
 
 namespace helium::api {
 namespace {
@@ -116,6 +117,14 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   // Resume the operations of commands that died before they had handed them over. A failure is retried next time.
   tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) (void)engine.resume(**cluster);
+  });
+  // Remove what jobs have left behind. A failure is retried next time.
+  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
+    const state::UnixMillis now = state::unix_millis();
+    if (const auto cluster = engine.borrow_cluster()) {
+      jobs::remove_old_jobs(**cluster, now);
+      (void)jobs::remove_abandoned_computes(**cluster);
+    }
   });
   // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
@@ -200,6 +209,7 @@ Status serve_cluster() {
     HELIUM_TRY(control::publish_all_routes(cluster));
   }
   repair_restored_branches(cluster);
+  HELIUM_TRY(jobs::open_jobs(cluster));
   HELIUM_TRY(engine.resume(cluster));
 
   std::atomic<int> active_requests = 0;

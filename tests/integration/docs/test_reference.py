@@ -66,7 +66,8 @@ def property_names(node):
 
 def test_the_server_knows_every_field_of_the_openapi_file():
     # The agent builds the fields of sessions and slow queries in SQL, and the API passes them on.
-    source = source_text("src/control/api") + (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
+    source = source_text("src/control/api") + source_text("src/control/jobs")
+    source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
 
 
@@ -87,6 +88,8 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
     request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):
+        if "Diffs" in operation["tags"]:  # changes/test_diff_api.py covers these
+            continue
         needs_console = operation.get("x-key") in ("none", "session")  # control/test_people.py covers these
         if method == "GET" and not needs_console and not any(each.get("required") for each in operation.get("parameters", ())):
             request(method, template)

@@ -179,27 +179,44 @@ std::string without_restrict_key(std::string dump) {
   return dump;
 }
 
-// Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
-std::string wake_for_schema(Call& call) {
-  const Input lsn = call.query["lsn"], time = call.query["timestamp"];
+// Wakes the branch's primary, or a point-in-time endpoint, and returns its name. `prefix` is that of the query
+// parameters "lsn" and "timestamp".
+std::string wake_for_schema(Call& call, const std::string& branch_id, const std::string& prefix) {
+  const Input lsn = call.query[prefix + "lsn"], time = call.query[prefix + "timestamp"];
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
-    return or_throw(
-        control::wake_point_in_time(call.cluster, std::string(call.branch().branch.id), {lsn.text(), time.text()}));
-  const std::string name = call.primary_of(call.branch()).name;
+    return or_throw(control::wake_point_in_time(call.cluster, branch_id, {lsn.text(), time.text()}));
+  const std::string name = call.primary_of(call.branch(branch_id)).name;
   or_throw(control::wake_endpoint(call.cluster, name));
   return name;
+}
+
+std::string schema_of(Call& call, const std::string& branch_id, const std::string& prefix = "") {
+  const std::string database = call.query["db_name"].required().text();
+  const std::string name = wake_for_schema(call, branch_id, prefix);
+  const control::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
+  return without_restrict_key(or_throw(control::run_schema_dump(call.cluster, endpoint, database)));
 }
 
 // Returns a database's schema as SQL. The route needs the permission to read passwords, because a dump may hold
 // secrets, for example in the bodies of functions.
 json dump_schema(Call& call) {
-  const std::string database = call.query["db_name"].required().text();
   call.query["format"].one_of({"sql"});
-  const std::string name = wake_for_schema(call);
-  const control::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
-  return {{"sql", without_restrict_key(or_throw(control::run_schema_dump(call.cluster, endpoint, database)))}};
+  return {{"sql", schema_of(call, std::string(call.branch().branch.id))}};
+}
+
+// Returns the unified diff from the dump of a base branch, by default the parent, to that of the path's branch. A
+// caller who may copy the base could dump the copy, so that is the permission which the base needs.
+json compare_schema(Call& call) {
+  const std::string branch_id = call.branch().branch.id;
+  const Input named = call.query["base_branch_id"];
+  const state::TimelineConfig* parent = control::parent_of(call.project(), call.branch());
+  if (!named && parent == nullptr) named.reject("is required, because the branch has no parent");
+  const std::string base_id = named ? named.text() : parent->branch.id;
+  check_may_copy(call, call.branch(base_id), call.branch(base_id).start_lsn);
+  const std::string base = schema_of(call, base_id, "base_"), own = schema_of(call, branch_id);
+  return {{"diff", or_throw(control::diff_schema_dumps(base, own, call.query["db_name"].text()))}};
 }
 
 }  // namespace
@@ -256,6 +273,7 @@ Routes catalog_routes() {
       {"DELETE", "B/databases/:database", changed_database_response, delete_database},
       {"GET", "P/connection_uri", connection_uri, nullptr, 200, Permission::kPasswords},
       {"GET", "B/schema", dump_schema, nullptr, 200, Permission::kPasswords},
+      {"GET", "B/compare_schema", compare_schema, nullptr, 200, Permission::kPasswords},
   };
 }
 

@@ -1,6 +1,7 @@
 #include "control/core/catalog/schema_dump.h"
 
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include <semaphore>
@@ -86,6 +87,22 @@ Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoin
     return fail(kObjectNotFound, fmt::format("database '{}' not found", database));
   return fail(
       Error{kTemporarilyUnavailable, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
+}
+
+Result<std::string> diff_schema_dumps(const std::string& old_dump, const std::string& new_dump,
+                                      const std::string& database) {
+  if (old_dump == new_dump) return "";
+  const Fd old_file(::memfd_create("schema", MFD_CLOEXEC));
+  if (!old_file) return fail_errno("could not create an in-memory file", errno);
+  HELIUM_TRY(pwrite_all(old_file, as_bytes(old_dump), 0));
+  HELIUM_ASSIGN(process::ProgramResult compared,
+                process::run_program({"/usr/bin/timeout", "-sKILL", "20", "/usr/bin/diff", "--unified", "--text",
+                                      "--label=a/" + database, "--label=b/" + database,
+                                      fmt::format("/proc/{}/fd/{}", ::getpid(), old_file.get()), "-"},
+                                     new_dump));
+  if (compared.status == 1) return std::move(compared.output);
+  return fail(Error{kTemporarilyUnavailable, "the comparison of the schemas failed or timed out",
+                    std::move(compared.error), "Try again later."});
 }
 
 }  // namespace helium::control

@@ -1,0 +1,185 @@
+// Handlers for diffs: /projects/{project}/diffs.
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "common/base/text/utf8_prefix.h"
+#include "common/io/durable_file.h"
+#include "control/api/access/restricted_keys.h"
+#include "control/api/handlers/diff_views.h"
+#include "control/api/handlers/job_requests.h"
+#include "control/core/operations/named_lock.h"
+#include "control/state/history_timelines.h"
+
+namespace helium::api {
+namespace {
+
+constexpr size_t kDiffPageBytes = 1 << 20, kDiffTableFiltersMax = 1000;
+constexpr int64_t kDiffValueBytesMax = 16 << 20;
+
+jobs::State fork_or_reject(Call& call, const jobs::NamedState& a, const jobs::NamedState& b) {
+  if (const std::optional<jobs::State> fork = jobs::find_fork(call.project(), a.state, b.state)) return *fork;
+  const auto name_of = [&](const jobs::NamedState& each) {
+    return jobs::describe_state(call.cluster, each)["branch_name"].get<std::string>();
+  };
+  reject_request(control::kNotAllowed,
+                 fmt::format("branches '{}' and '{}' have no common history", name_of(a), name_of(b)),
+                 "A schema-only branch, an anonymized branch and an upgraded branch each begin a new history. Use "
+                 "compare_schema to compare their schemas.");
+}
+
+// Makes the diff start at the merge base of its branch and another one, which by default is its parent.
+void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
+  const state::TimelineConfig& branch = call.any_branch(request.to.branch_id);
+  const Input named = call.body["merge_base_with"];
+  const state::TimelineConfig* other =
+      named ? &branch_or_key_parent(call, named.text()) : control::parent_of(call.project(), branch);
+  if (other == nullptr) {
+    reject_request(control::kInvalidRequest,
+                   fmt::format("branch '{}' has no parent to compare it with", branch.branch_name),
+                   "Name two states, such as an earlier time of this branch and the branch itself.");
+  }
+  if (other == &branch) named.reject("must name another branch");
+  const jobs::NamedState other_end{{call.project().id, other->id, Lsn::max()}, other->branch.id};
+  const jobs::State fork = fork_or_reject(call, other_end, request.to);
+  check_may_read(call, fork);
+  const state::TimelineConfig& owner =
+      state::current_timeline_of(call.project(), *call.project().find_timeline(fork.timeline));
+  request.from = {or_throw(jobs::lease_state(call.cluster, fork)), owner.branch.id};
+  request.is_from_merge_base = true;
+}
+
+json state_of_diff(const jobs::JobRecord& record, const char* side) {
+  return record.result.contains(side) ? record.result[side] : record.request.at(side);
+}
+
+// The caller's rights are checked at each request, because a diff is visible to everybody who could make it.
+jobs::JobRecord find_diff(Call& call, const std::string& id, Timeout wait = Timeout(0)) {
+  jobs::JobRecord record = find_visible_job(call, jobs::kDiffKind, id, wait);
+  for (const char* side : {"from", "to"}) check_may_read(call, state_of_diff(record, side));
+  return record;
+}
+
+diff::DiffReader open_diff(const jobs::JobRecord& record) {
+  return or_throw(diff::DiffReader::open(or_throw(jobs::diff_file(record.tenant, record.id))));
+}
+
+json diff_response(const jobs::JobRecord& record) {
+  json view = job_view(record);
+  for (const char* side : {"from", "to"}) (view[side] = state_of_diff(record, side)).erase("timeline_id");
+  for (const char* name : {"full", "schema_only"}) view[name] = record.request.at(name);
+  for (const char* name : {"database_name", "role_name"}) {
+    if (record.result.contains(name)) view[name] = record.result[name];
+  }
+  if (record.status == jobs::JobStatus::kFinished) {
+    const diff::DiffReader reader = open_diff(record);
+    view.update(diff_result_view(reader.summary(), or_throw(reader.document("schema_changes"))));
+  }
+  return {{"diff", std::move(view)}};
+}
+
+json create_diff(Call& call) {
+  const Input from = call.body["from"], to = call.body["to"].required();
+  call.body.check_known_fields(
+      {"from", "to", "merge_base_with", "database_name", "role_name", "tables", "full", "schema_only"});
+  for (const Input& side : {from, to}) {
+    if (side) side.check_known_fields({"branch_id", "timestamp", "lsn"});
+  }
+  if (from && call.body["merge_base_with"]) call.body["merge_base_with"].reject("cannot be combined with from");
+  const Timeout wait = read_wait(call);
+  jobs::DiffRequest request{.from = {},
+                            .to = {},
+                            .login = read_login(call),
+                            .is_full = call.body["full"].flag(),
+                            .is_schema_only = call.body["schema_only"].flag(),
+                            .key_id = call.key.id};
+  for (const Input& table : call.body["tables"].items(kDiffTableFiltersMax))
+    request.tables.push_back(table.required().text());
+  if (from) request.from = read_state(call, from);
+  request.to = read_state(call, to);
+  if (from)
+    fork_or_reject(call, request.from, request.to);
+  else
+    start_at_merge_base(call, request);
+
+  const jobs::JobRecord started = or_throw(jobs::start_diff(call.engine, call.cluster, request));
+  call.audit_details.insert({{"diff", started.id},
+                             {"from_branch", request.from.branch_id},
+                             {"from_lsn", to_string(request.from.state.lsn)},
+                             {"to_branch", request.to.branch_id},
+                             {"to_lsn", to_string(request.to.state.lsn)}});
+  return diff_response(find_diff(call, started.id, wait));
+}
+
+json get_diff(Call& call) { return diff_response(find_diff(call, call.path["diff"], read_wait(call))); }
+
+json delete_diff(Call& call) {
+  cancel_or_delete(find_diff(call, call.path["diff"]));
+  return nullptr;
+}
+
+int64_t read_cursor(const Call& call) {
+  return call.query["cursor"].text().empty() ? 0 : call.query["cursor"].integer(0, int64_t{1} << 53, 0);
+}
+
+json list_diff_rows(Call& call) {
+  const jobs::JobRecord record = find_diff(call, call.path["diff"]);
+  const diff::DiffReader reader = open_diff(record);
+  const std::vector<diff::DiffTable>& tables = reader.summary().tables;
+  const int64_t table_id = call.query["table"].required().integer(1, INT32_MAX, 0);
+  if (static_cast<size_t>(table_id) > tables.size())
+    reject_request(control::kObjectNotFound, "the diff has no table with this id");
+  const auto limit = static_cast<size_t>(call.query["limit"].integer(1, 1000, 100));
+  const int64_t value_bytes = call.query["value_bytes"].integer(0, kDiffValueBytesMax, 10'000);
+  // A row can be very large, and is read as a whole. So each project reads one page at a time.
+  const control::NamedLock named_lock("diff rows " + to_string(record.tenant), std::chrono::seconds(30));
+  if (!named_lock) reject_request(control::kTooManyRequests, "too many pages of diffs are being read", "Try again.");
+
+  json response{{"rows", json::array()}, {"pagination", json::object()}};
+  size_t bytes = 0;
+  int64_t last_id = read_cursor(call);
+  diff::RowFilter filter;
+  filter.after_id = last_id;
+  or_throw(reader.read_rows(table_id, filter, [&](const diff::RowChange& row) -> Result<bool> {
+    if (response["rows"].size() == limit || bytes >= kDiffPageBytes) {
+      response["pagination"]["next"] = std::to_string(last_id);
+      return false;
+    }
+    response["rows"].push_back(diff_row_view(tables[static_cast<size_t>(table_id) - 1], row,
+                                             static_cast<size_t>(value_bytes != 0 ? value_bytes : kDiffValueBytesMax)));
+    bytes += control::json_text(response["rows"].back()).size();
+    last_id = row.id;
+    return true;
+  }));
+  return response;
+}
+
+// While the script is still being written, the page is empty and has the same cursor.
+json get_diff_sql(Call& call) {
+  const jobs::JobRecord record = find_diff(call, call.path["diff"]);
+  const int64_t offset = read_cursor(call);
+  const auto path = or_throw(jobs::diff_script(call.engine, record.tenant, record.id, std::chrono::seconds(5)));
+  if (!path) return {{"sql", ""}, {"pagination", {{"next", std::to_string(offset)}}}};
+  const Fd file = or_throw(open_file(*path, O_RDONLY | O_NOFOLLOW));
+  std::string text(kDiffPageBytes + 1, '\0');
+  const ssize_t size = ::pread(file.get(), text.data(), text.size(), offset);
+  if (size < 0) throw fail_errno("could not read the SQL of a diff", errno).error();
+  text.resize(static_cast<size_t>(size));
+  if (text.size() <= kDiffPageBytes) return {{"sql", text}, {"pagination", json::object()}};
+  const size_t line_end = text.rfind('\n', kDiffPageBytes - 1);
+  text.resize(line_end != text.npos ? line_end + 1 : utf8_prefix(text, kDiffPageBytes).size());
+  return {{"sql", text}, {"pagination", {{"next", std::to_string(offset + static_cast<int64_t>(text.size()))}}}};
+}
+
+}  // namespace
+
+Routes diff_routes() {
+  return {
+      {"POST", "P/diffs", create_diff, nullptr, 201, Permission::kAnyWriter},
+      {"GET", "P/diffs/:diff", get_diff, nullptr, 200, Permission::kAnyWriter},
+      {"DELETE", "P/diffs/:diff", delete_diff, nullptr, 204, Permission::kAnyWriter},
+      {"GET", "P/diffs/:diff/rows", list_diff_rows, nullptr, 200, Permission::kAnyWriter},
+      {"GET", "P/diffs/:diff/sql", get_diff_sql, nullptr, 200, Permission::kAnyWriter},
+  };
+}
+
+}  // namespace helium::api
