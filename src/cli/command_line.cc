@@ -1,6 +1,7 @@
 #include "cli/command_line.h"
 
 #include "cli/arguments.h"
+#include "cli/changes/diff_command.h"
 #include "cli/colour.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
@@ -120,6 +121,7 @@ int run(int argc, char** argv) {
   add_project_commands(line);
   add_role_commands(line);
   add_database_commands(line);
+  add_diff_commands(line);
   add_context_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);

@@ -1,0 +1,25 @@
+// Waits for long work of the API, such as a diff. Shows its progress on stderr, and lets Ctrl-C cancel it.
+#pragma once
+
+#include <functional>
+
+#include "cli/remote/api_client.h"
+
+namespace helium::cli {
+
+struct JobPolling {
+  std::string path;   // GET returns the object. The query parameter "wait" is added.
+  std::string field;  // The field of the response that has the object, such as "diff".
+  std::function<bool(const nlohmann::json&)> is_running;
+  std::function<Status()> cancel;
+};
+
+// Polls until `is_running` is false for the object, and returns it. The first SIGINT or SIGTERM calls `cancel` and goes
+// on waiting, because the work may still succeed. The second one ends the process.
+Result<nlohmann::json> wait_for_job(const ApiClient& api, nlohmann::json object, const JobPolling& polling);
+
+// Sends POST `collection_path`, and waits for the diff or row history that it creates. Fails unless that finishes.
+Result<nlohmann::json> run_job(const ApiClient& api, const std::string& collection_path, const std::string& field,
+                               const nlohmann::json& body);
+
+}  // namespace helium::cli

@@ -1,0 +1,40 @@
+#include "cli/changes/state_argument.h"
+
+#include "cli/relative_time.h"
+#include "common/base/lsn.h"
+
+namespace helium::cli {
+namespace {
+
+Result<nlohmann::json> find_branch_or_snapshot(const ProjectClient& project, const std::string& name) {
+  Result<nlohmann::json> branch = project.find_branch(name);
+  if (branch || branch.error().code != ErrorCode::kNotFound) return branch;
+  const Result<nlohmann::json> listed = project.api.get(project.path + "/snapshots");
+  Result<nlohmann::json> snapshot = listed ? pick_by_name(listed->at("snapshots"), "snapshot", name) : listed;
+  return snapshot ? snapshot : branch;
+}
+
+}  // namespace
+
+Result<nlohmann::json> parse_moment(const std::string& text) {
+  // "now" is not sent as a time, because the clock of this machine may differ from the server's.
+  if (text == "now") return nlohmann::json::object();
+  if (parse_lsn(text)) return nlohmann::json{{"lsn", text}};
+  HELIUM_ASSIGN(const Timestamp time, parse_time(text, current_time()));
+  return nlohmann::json{{"timestamp", format_rfc3339(time)}};
+}
+
+Result<nlohmann::json> parse_state(const ProjectClient& project, const std::string& text) {
+  const size_t at = text.rfind('@');
+  Result<nlohmann::json> branch = find_branch_or_snapshot(project, text);
+  nlohmann::json state = nlohmann::json::object();
+  if (!branch && branch.error().code == ErrorCode::kNotFound && at != text.npos) {
+    HELIUM_ASSIGN(state, parse_moment(text.substr(at + 1)));
+    branch = find_branch_or_snapshot(project, text.substr(0, at));
+  }
+  HELIUM_TRY(branch);
+  state["branch_id"] = branch->at("id");
+  return state;
+}
+
+}  // namespace helium::cli
