@@ -15,6 +15,7 @@
 #include "diff/base/session.h"
 #include "diff/file/database.h"
 #include "diff/row_read/row_job.h"
+#include "diff/schema/sql_script.h"
 
 namespace helium::diff {
 namespace {
@@ -22,6 +23,7 @@ namespace {
 constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
     {"diff", [](const nlohmann::json&) -> Result<nlohmann::json> { return fail(ErrorCode::kInternal, "not built"); }},
     {"row", run_row_job},
+    {"sql", schema::run_sql_job},
 };
 
 Result<nlohmann::json> run_job() try {

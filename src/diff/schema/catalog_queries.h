@@ -1,0 +1,23 @@
+// The SQL that reads a catalog. Source: "System Catalogs" in the manuals of PostgreSQL 14 to 19.
+//
+// The queries identify an object by an address, such as "pg_proc:16400", or "pg_class:16384:2" for a column.
+
+#pragma once
+
+#include <string>
+
+namespace helium::diff::schema {
+
+// Returns a row for each object: its address, the name of its Kind, its OID, its number, the address of its parent, its
+// name, the address of its link, and JSON objects with its properties, fingerprints and details. In those, null and
+// false stand for an absent entry.
+std::string objects_query(int major_version);
+
+// Returns the address of an object, the address of what it depends on, and pg_depend.deptype.
+extern const char kDependenciesQuery[];
+
+// Returns one row that tells whether there are subscriptions, user mappings, security labels, and a readable table
+// helium.reserved_ids.
+extern const char kPresenceQuery[];
+
+}  // namespace helium::diff::schema

@@ -1,0 +1,209 @@
+#include "diff/schema/matching.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <map>
+#include <set>
+#include <tuple>
+
+#include "diff/schema/sql_text.h"
+
+namespace helium::diff::schema {
+namespace {
+
+// Parents are matched before their parts.
+int level_of(Kind kind) { return kind == Kind::kSchema ? 0 : !is_part(kind) ? 1 : kind == Kind::kDefault ? 3 : 2; }
+
+class Matcher {
+ public:
+  Matcher(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork)
+      : a_(a), b_(b), fork_(fork), result_(a.size(), b.size()) {}
+
+  Matching run() && {
+    for (int level = 0; level <= 3; ++level) {
+      if (fork_) match_by_oid(level);
+      if (fork_ && level == 2) match_columns_by_number();
+      match_by_key(level, [&](const Object& object, ObjectId link) {
+        if (object.kind == Kind::kPublicationMember) return std::to_string(link);
+        return name_key(object) + (object.has("partition key") ? "/partitioned" : "");
+      });
+    }
+    // The index of a partition has a generated name. It is the same index if it belongs to the same index of the
+    // parent.
+    for (size_t count = SIZE_MAX; count != 0;)
+      count = match_by_key(2, [](const Object& object, ObjectId link) {
+        return is_inherited(object) && link != kNone ? std::to_string(link) : "";
+      });
+    return std::move(result_);
+  }
+
+ private:
+  ObjectId in_b(ObjectId id) const { return id == kNone ? kNone : result_.to_b[id]; }
+
+  void match_by_oid(int level) {
+    std::map<std::pair<Kind, uint32_t>, ObjectId> candidates;
+    for (ObjectId id = 0; id < b_.size(); ++id)
+      if (level_of(b_[id].kind) == level) candidates[{b_[id].kind, b_[id].oid}] = id;
+    for (ObjectId id = 0; id < a_.size(); ++id) {
+      const Object& object = a_[id];
+      if (object.kind == Kind::kColumn || object.oid == 0) continue;
+      if (!fork_->is_linear && object.oid >= fork_->next_oid) continue;
+      const auto found = candidates.find({object.kind, object.oid});
+      if (found == candidates.end() || (is_part(object.kind) && in_b(object.parent) != b_[found->second].parent))
+        continue;
+      result_.add(id, found->second, true);
+      candidates.erase(found);
+    }
+  }
+
+  // The fork does not tell how many columns a table had. A column existed at the fork if either side still has a row of
+  // pg_attribute for it from before the fork, or for a column with a higher number.
+  void match_columns_by_number() {
+    std::vector<int32_t> last_at_fork(b_.size());  // by the table in B
+    const auto note = [&](const Object& column, ObjectId table) {
+      const auto xmin = static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
+      if (fork_->is_linear || static_cast<int32_t>(xmin - static_cast<uint32_t>(fork_->next_xid)) < 0)
+        last_at_fork[table] = std::max(last_at_fork[table], column.number);
+    };
+    const auto has_old_table = [&](ObjectId a_table) { return a_table != kNone && result_.is_by_oid[a_table]; };
+    std::map<std::pair<ObjectId, int32_t>, ObjectId> candidates;
+    for (ObjectId id = 0; id < b_.size(); ++id) {
+      if (b_[id].kind != Kind::kColumn || !has_old_table(result_.to_a[b_[id].parent])) continue;
+      note(b_[id], b_[id].parent);
+      candidates[{b_[id].parent, b_[id].number}] = id;
+    }
+    std::vector<ObjectId> columns;
+    for (ObjectId id = 0; id < a_.size(); ++id) {
+      if (a_[id].kind != Kind::kColumn || a_[id].oid == 0 || !has_old_table(a_[id].parent)) continue;
+      note(a_[id], in_b(a_[id].parent));
+      columns.push_back(id);
+    }
+    // A column of the fork that one side has dropped is not the same as a new column with its name.
+    for (const ObjectId id : columns) {
+      const ObjectId table = in_b(a_[id].parent);
+      if (a_[id].number > last_at_fork[table]) continue;
+      if (const auto found = candidates.find({table, a_[id].number}); found != candidates.end()) {
+        result_.add(id, found->second, true);
+        candidates.erase(found);
+      } else {
+        excluded_a_.insert(id);
+      }
+    }
+    if (fork_->is_linear) return;
+    for (const auto& [key, id] : candidates)
+      if (key.second <= last_at_fork[key.first]) excluded_b_.insert(id);
+  }
+
+  // Matches the remaining objects that have the same parent and the same key, and returns their number. `key_of` gets
+  // the link as an object of B, and returns an empty string for an object that has no key.
+  size_t match_by_key(int level, const auto& key_of) {
+    std::map<std::tuple<ObjectId, Kind, std::string>, ObjectId> candidates;
+    for (ObjectId id = 0; id < b_.size(); ++id)
+      if (level_of(b_[id].kind) == level && result_.to_a[id] == kNone && !excluded_b_.contains(id))
+        candidates.emplace(std::tuple(b_[id].parent, b_[id].kind, key_of(b_[id], b_[id].link)), id);
+    size_t count = 0;
+    for (ObjectId id = 0; id < a_.size(); ++id) {
+      const Object& object = a_[id];
+      if (level_of(object.kind) != level || result_.to_b[id] != kNone || excluded_a_.contains(id)) continue;
+      if (object.parent != kNone && in_b(object.parent) == kNone) continue;
+      const std::string key = key_of(object, in_b(object.link));
+      const auto found = candidates.find({in_b(object.parent), object.kind, key});
+      if (key.empty() || found == candidates.end()) continue;
+      result_.add(id, found->second, false);
+      candidates.erase(found);
+      ++count;
+    }
+    return count;
+  }
+
+  const Catalog &a_, &b_;
+  const std::optional<Fork>& fork_;
+  Matching result_;
+  std::set<ObjectId> excluded_a_, excluded_b_;  // These are not matched by name.
+};
+
+bool is_same_reference(const Matching& matching, ObjectId a, ObjectId b) {
+  return a == kNone || b == kNone ? a == b : matching.to_b[a] == b;
+}
+
+}  // namespace
+
+void Matching::add(ObjectId a, ObjectId b, bool by_oid) {
+  to_b[a] = b;
+  to_a[b] = a;
+  is_by_oid[a] = by_oid;
+}
+
+std::string name_key(const Object& object) {
+  const std::string& qualifier = object.kind == Kind::kOther ? object.detail("type") : object.detail("signature");
+  return object.name + '\0' + qualifier;
+}
+
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork) {
+  return Matcher(a, b, fork).run();
+}
+
+bool Comparison::has_same_dependencies(ObjectId id) const {
+  std::vector<ObjectId> needed;
+  for (const ObjectId dependency : a[id].dependencies) needed.push_back(matching.to_b[dependency]);
+  std::ranges::sort(needed);
+  return needed == b[matching.to_b[id]].dependencies;
+}
+
+bool Comparison::differs(ObjectId id, std::string_view property) const {
+  const Object &before = a[id], &after = b[matching.to_b[id]];
+  if (property == "link") return !is_same_reference(matching, before.link, after.link);
+  if (before.has(property) != after.has(property)) return true;
+  if (before.get(property) == after.get(property)) return false;
+  const auto old_hash = before.fingerprints.find(property), new_hash = after.fingerprints.find(property);
+  if (old_hash == before.fingerprints.end() || new_hash == after.fingerprints.end()) return true;
+  // Equal hashes have equal OIDs in them. Those mean the same objects if the dependencies correspond.
+  if (!old_hash->second.empty() && old_hash->second == new_hash->second && matching.is_by_oid[id] &&
+      has_same_dependencies(id))
+    return false;
+  return is_routine(before.kind) || !is_same_sql(before.get(property), after.get(property));
+}
+
+std::vector<std::string> Comparison::changed_properties(ObjectId id) const {
+  const Object &before = a[id], &after = b[matching.to_b[id]];
+  std::set<std::string> changed;
+  for (const Object* object : {&before, &after})
+    for (const auto& [property, value] : object->properties)
+      if (differs(id, property)) changed.insert(property);
+  if (differs(id, "link")) changed.insert("link");
+  // Equal text can name different objects, for example after two tables have swapped their names.
+  const auto has_names = [&](const std::string& property) {
+    return before.fingerprints.contains(property) || after.fingerprints.contains(property);
+  };
+  if (std::ranges::none_of(changed, has_names) && !has_same_dependencies(id)) {
+    if (before.has("definition")) changed.insert("definition");
+    if (before.kind == Kind::kColumn) changed.insert(before.has("generated") ? "generated" : "type");
+    if (before.kind == Kind::kDomain) changed.insert("type");
+  }
+  return {changed.begin(), changed.end()};
+}
+
+bool Comparison::is_renamed(ObjectId id) const {
+  const Object &before = a[id], &after = b[matching.to_b[id]];
+  // The name of an operator, an aggregate or a cast includes the names of types.
+  if (before.has_detail("own name") || before.detail("type") == "cast")
+    return before.detail("own name") != after.detail("own name");
+  return before.name != after.name;
+}
+
+bool Comparison::is_moved(ObjectId id) const {
+  return !is_same_reference(matching, a[id].parent, b[matching.to_b[id]].parent);
+}
+
+bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id) {
+  int32_t last = 0;
+  for (const ObjectId part : a_index.parts[id]) {
+    const ObjectId other = comparison.matching.to_b[part];
+    if (other == kNone || comparison.a[part].number == 0) continue;
+    if (comparison.b[other].number < last) return true;
+    last = comparison.b[other].number;
+  }
+  return false;
+}
+
+}  // namespace helium::diff::schema

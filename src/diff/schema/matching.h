@@ -1,0 +1,60 @@
+// Decides which objects of two catalogs are the same object, and how the two versions of an object differ. It is pure.
+//
+// An object that existed at the fork has the same OID or column number in both states, so a rename is known exactly.
+// After the fork both sides hand out the same numbers to different objects, so all others are matched by name.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "diff/schema/catalog.h"
+
+namespace helium::diff::schema {
+
+// The last state that two states share.
+struct Fork {
+  uint32_t next_oid = 0;
+  uint64_t next_xid = 0;
+  bool is_linear = false;  // One state is an ancestor of the other. The numbers are then not needed.
+};
+
+struct Matching {
+  Matching() = default;
+  Matching(size_t a_size, size_t b_size) : to_b(a_size, kNone), to_a(b_size, kNone), is_by_oid(a_size) {}
+  void add(ObjectId a, ObjectId b, bool by_oid);
+
+  std::vector<ObjectId> to_b;   // for each object of A, the same object in B, or kNone
+  std::vector<ObjectId> to_a;   // the reverse
+  std::vector<bool> is_by_oid;  // for each object of A
+};
+
+// Returns the text that identifies an object among those with the same parent.
+std::string name_key(const Object& object);
+
+// Without a fork, all objects are matched by name.
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork);
+
+// Two catalogs and their matching. The functions take an object of A that has a match.
+struct Comparison {
+  Catalog a, b;
+  Matching matching;
+
+  // Returns the names of the properties that differ, other than through a rename of another object. The list has
+  // "link" if Object::link differs.
+  std::vector<std::string> changed_properties(ObjectId id) const;
+  // Compares one property. Unlike changed_properties(), it accepts equal text that refers to different objects.
+  bool differs(ObjectId id, std::string_view property) const;
+  bool is_renamed(ObjectId id) const;
+  bool is_moved(ObjectId id) const;  // to another schema
+  // Returns whether the dependencies of the object in A are those of the object in B.
+  bool has_same_dependencies(ObjectId id) const;
+};
+
+// Returns whether the columns or enum values that an object has on both sides are in a different order.
+bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id);
+
+}  // namespace helium::diff::schema

@@ -1,0 +1,231 @@
+#include "diff/schema/migration.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "diff/schema/migrator.h"
+
+namespace helium::diff::schema {
+
+Migrator::Migrator(Comparison comparison, const MigrationOptions& options)
+    : options_(options),
+      original_(std::move(comparison)),
+      a_(original_.a),
+      b_(original_.b),
+      a_index_(a_),
+      b_index_(b_),
+      matching_(original_.matching),
+      current_(a_),
+      changed_(a_.size()),
+      removed_(a_.size()),
+      retyped_(a_.size()),
+      postponed_(a_.size()),
+      visited_(a_.size()),
+      dropped_(a_.size()),
+      started_(b_.size()),
+      exists_(b_.size()),
+      attached_(b_.size()) {}
+
+Migration Migrator::run() && {
+  decide();
+  std::vector<ObjectId> order;
+  for (ObjectId id = 0; id < b_.size(); ++id) {
+    order.push_back(id);
+    exists_[id] = !is_new(id);
+    if (b_[id].kind == Kind::kEnum && !is_new(id)) add_enum_values(id);
+  }
+  std::ranges::stable_sort(order, {}, [&](ObjectId id) { return std::pair(b_[id].kind, b_[id].number); });
+
+  release_objects();
+  drop_objects(false);
+  rename_objects();
+  for (const ObjectId id : order)
+    if (is_needed_by_rows(id)) ensure(id);
+  for (const ObjectId id : order)
+    if (b_[id].kind == Kind::kTable) attach(id);
+  drop_objects(true);
+
+  script_ = &result_.after;
+  for (const ObjectId id : order)
+    if (b_[id].kind == Kind::kColumn) set_not_null(id);
+  for (const ObjectId id : order) ensure(id);
+  set_properties();
+
+  // The body of a function can refer to objects that are created later. PostgreSQL does not track those dependencies.
+  for (std::string* script : {&result_.before, &result_.after})
+    if (has_routines_ && script->contains("CREATE OR REPLACE "))
+      script->insert(0, "SET LOCAL check_function_bodies = off;\n");
+  result_.altered_tables.assign(altered_tables_.begin(), altered_tables_.end());
+  return std::move(result_);
+}
+
+void Migrator::decide() {
+  for (ObjectId id = 0; id < a_.size(); ++id) {
+    if (matching_.to_b[id] != kNone) changed_[id] = original_.changed_properties(id);
+    if (a_[id].kind == Kind::kDefaultPrivileges) default_privileges_.push_back(id);
+  }
+  for (const ObjectId id : options_.already_dropped) visited_[id] = dropped_[id] = true;
+  for (ObjectId id = 0; id < a_.size(); ++id) {
+    if (removed_[id]) continue;
+    if (matching_.to_b[id] == kNone || dropped_[id] || needs_replacing(id)) {
+      remove(id);
+    } else if (a_[id].kind == Kind::kColumn && (has_changed(id, "type") || has_changed(id, "collation"))) {
+      retype(id);
+    } else if (a_[id].kind == Kind::kTable && is_reordered(original_, a_index_, id)) {
+      result_.notes.push_back(
+          fmt::format("The columns of {} stay in a different order.", b_.describe(matching_.to_b[id])));
+    }
+  }
+  // A column needs its old type until it has been converted, and a schema can hold objects that are moved out of it.
+  for (ObjectId id = 0; id < a_.size(); ++id) {
+    if (a_[id].kind == Kind::kSchema) postpone_drop(id);
+    if (!retyped_[id] || removed_[id]) continue;
+    for (const ObjectId needed : a_[id].dependencies)
+      if (a_[needed].kind != Kind::kColumn && !is_routine(a_[needed].kind)) postpone_drop(needed);
+  }
+}
+
+bool Migrator::has_changed(ObjectId id, std::string_view property) const {
+  return std::ranges::find(changed_[id], property) != changed_[id].end();
+}
+
+// Returns whether a partition that both sides have leaves its parent. It may be attached again.
+bool Migrator::is_detached(ObjectId table) const {
+  return a_[table].kind == Kind::kTable && a_[table].link != kNone &&
+         (has_changed(table, "link") || has_changed(table, "partition bound"));
+}
+
+// Returns whether PostgreSQL changes this column, index or constraint together with the one of the parent table.
+bool Migrator::follows_parent(ObjectId id) const { return is_inherited(a_[id]) && !is_detached(a_[id].parent); }
+
+bool Migrator::reuses_label(ObjectId enum_type) const {
+  return std::ranges::any_of(b_index_.parts[original_.matching.to_b[enum_type]], [&](ObjectId value) {
+    const ObjectId old = a_index_.find_part(enum_type, Kind::kEnumValue, b_[value].name);
+    return old != kNone && old != original_.matching.to_a[value];
+  });
+}
+
+bool Migrator::needs_replacing(ObjectId id) const {
+  const Object &before = a_[id], &after = b_[matching_.to_b[id]];
+  const auto changed = [&](auto... properties) { return (has_changed(id, properties) || ...); };
+  switch (before.kind) {
+    case Kind::kEnum:
+      return is_reordered(original_, a_index_, id) || (options_.has_only_known_rows && reuses_label(id)) ||
+             std::ranges::any_of(a_index_.parts[id], [&](ObjectId value) { return matching_.to_b[value] == kNone; });
+    case Kind::kDomain: return changed("type", "collation");
+    case Kind::kComposite: {
+      // ALTER TYPE can only append an attribute, and the order of the attributes is a part of every value.
+      const auto& columns = b_index_.parts[matching_.to_b[id]];
+      return is_reordered(original_, a_index_, id) ||
+             !std::ranges::is_partitioned(columns, [&](ObjectId column) { return !is_new(column); });
+    }
+    case Kind::kSequence:
+      return before.has("identity") != after.has("identity") || (before.has("identity") && changed("link"));
+    case Kind::kFunction:
+    case Kind::kProcedure: return changed("definition") && before.detail("interface") != after.detail("interface");
+    case Kind::kColumn:
+      if (!before.has("generated")) return after.has("generated");
+      // SET EXPRESSION exists since PostgreSQL 17.
+      return changed("virtual") || (after.has("generated") && changed("generated") && a_.major_version < 17);
+    case Kind::kConstraint:
+    case Kind::kIndex:
+      return !follows_parent(id) &&
+             (changed("definition", "unique", "invalid") || (changed("not valid") && after.has("not valid")) ||
+              (is_foreign_key(before) && changed("link")));
+    case Kind::kDefault:
+    case Kind::kView:
+    case Kind::kMaterializedView:
+    case Kind::kStatistics:
+    case Kind::kTrigger:
+    case Kind::kRule:
+    case Kind::kPolicy:
+    case Kind::kPublicationMember: return changed("definition", "access method", "constraint", "excluded");
+    case Kind::kPublication: return changed("all tables", "all sequences");
+    default: return false;
+  }
+}
+
+void Migrator::remove(ObjectId id) {
+  if (removed_[id]) return;
+  // The index of a partition cannot be dropped by itself.
+  if (a_[id].kind != Kind::kColumn && follows_parent(id) && !removed_[a_[id].parent] && !removed_[a_[id].link] &&
+      matching_.to_b[a_[id].parent] != kNone)
+    return remove(a_[id].link);
+  removed_[id] = true;
+  if (const ObjectId other = matching_.to_b[id]; other != kNone) matching_.to_b[id] = matching_.to_a[other] = kNone;
+  if (a_[id].kind != Kind::kSchema)
+    for (const ObjectId part : a_index_.parts[id]) remove(part);
+  for (const ObjectId other : a_index_.linked[id]) {
+    const Object& object = a_[other];
+    if (object.kind == Kind::kTable || (object.kind == Kind::kSequence && !object.has("identity"))) continue;
+    if (!is_inherited(object) || follows_parent(other)) remove(other);
+  }
+  for (const ObjectId dependent : a_index_.dependents[id]) remove_dependent(dependent, id);
+}
+
+// Frees an object from its dependency on `needed`, which is dropped or changes its type.
+void Migrator::remove_dependent(ObjectId id, ObjectId needed) {
+  if (matching_.to_b[id] == kNone) return;
+  const Object& object = a_[id];
+  switch (object.kind) {
+    case Kind::kColumn:
+      if (object.has("generated") && b_[matching_.to_b[id]].has("generated")) return remove(id);
+      if (a_[needed].kind != Kind::kColumn && !is_routine(a_[needed].kind)) retype(id);
+      return;
+    case Kind::kDomain:
+      if (is_routine(a_[needed].kind) || a_[needed].kind == Kind::kSequence) {
+        current_.objects[id].details["drop default"] = "yes";
+        return;
+      }
+      return remove(id);
+    case Kind::kTable:
+      return report(a_, id, fmt::format("it depends on {}, which must be dropped", a_.describe(needed)));
+    case Kind::kSchema:
+    case Kind::kExtension: return;
+    default: return remove(id);
+  }
+}
+
+void Migrator::retype(ObjectId column) {
+  if (retyped_[column]) return;
+  retyped_[column] = true;
+  const ObjectId relation = a_[column].parent;
+  if (is_view(a_[relation].kind) || a_[relation].kind == Kind::kComposite) return remove(relation);
+  for (const ObjectId part : a_index_.parts[column]) remove(part);
+  for (const ObjectId dependent : a_index_.dependents[column]) {
+    if (!a_[dependent].has_detail("plain")) remove_dependent(dependent, column);  // ALTER TABLE rebuilds a plain index.
+  }
+}
+
+void Migrator::postpone_drop(ObjectId id) {
+  if (!removed_[id] || postponed_[id]) return;
+  postponed_[id] = true;
+  for (const ObjectId needed : a_[id].dependencies) postpone_drop(needed);
+  if (is_part(a_[id].kind)) postpone_drop(a_[id].parent);
+  for (const ObjectId part : a_index_.parts[id])
+    if (a_[part].kind == Kind::kColumn || a_[part].kind == Kind::kEnumValue) postpone_drop(part);
+}
+
+void Migrator::emit(ObjectId id, const std::string& statement) {
+  while (is_part(b_[id].kind)) id = b_[id].parent;
+  emit_for_old(matching_.to_a[id], statement);
+}
+
+void Migrator::emit_for_old(ObjectId id, const std::string& statement) {
+  while (id != kNone && is_part(a_[id].kind)) id = a_[id].parent;
+  if (id != kNone && a_[id].kind == Kind::kTable) altered_tables_.insert(a_.full_name(id));
+  script_->append(statement).append(";\n");
+}
+
+void Migrator::report(const Catalog& catalog, ObjectId id, std::string_view reason) {
+  const std::string object = catalog.describe(id);
+  if (std::ranges::find(result_.unsupported, object, &Problem::object) == result_.unsupported.end())
+    result_.unsupported.push_back({object, fmt::format("Helium cannot migrate {}, because {}.", object, reason)});
+}
+
+Migration plan_migration(Comparison comparison, const MigrationOptions& options) {
+  return Migrator(std::move(comparison), options).run();
+}
+
+}  // namespace helium::diff::schema

@@ -1,0 +1,43 @@
+// Generates the SQL that turns one schema into another. It is pure. docs/reference/schema-diff.md describes the result.
+
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "diff/schema/matching.h"
+
+namespace helium::diff::schema {
+
+struct Problem {
+  std::string object;   // such as "column public.t.c"
+  std::string message;  // a full sentence that names the object
+};
+
+struct Migration {
+  // Each of these statements adds an enum value, and may be repeated. They must be committed before the scripts run,
+  // because a transaction cannot use a value that it has added.
+  std::vector<std::string> enum_values;
+  // The scripts that run before and after the rows are written, in one transaction. They are empty if there is nothing
+  // to do. After the first one, all tables, columns and sequences have their new names and types.
+  std::string before, after;
+  // The changes that the scripts do not make. The user must write scripts for them.
+  std::vector<Problem> unsupported;
+  std::vector<std::string> notes;  // sentences about harmless differences that remain, such as the order of columns
+  // The existing tables that the scripts alter or drop, as quoted and qualified names from before the scripts.
+  std::vector<std::string> altered_tables;
+};
+
+struct MigrationOptions {
+  // The database has exactly the rows of A, and the rows that it has between the scripts are equal as text in A and B.
+  // That holds for `diff --sql`. It does not hold for a merge, whose target has rows of its own.
+  bool has_only_known_rows = false;
+  std::set<ObjectId> already_dropped;  // constraints of A that the caller has dropped
+  std::set<ObjectId> set_later;        // sequences of B whose values the caller sets after the scripts
+};
+
+// Returns the migration from A to B.
+Migration plan_migration(Comparison comparison, const MigrationOptions& options = {});
+
+}  // namespace helium::diff::schema

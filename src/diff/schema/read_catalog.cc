@@ -1,0 +1,155 @@
+#include "diff/schema/read_catalog.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+#include <tuple>
+#include <unordered_map>
+
+#include "diff/schema/catalog_queries.h"
+
+namespace helium::diff::schema {
+namespace {
+
+// The columns of objects_query().
+enum Field { kAddress, kKind, kOid, kNumber, kParent, kName, kLink, kProperties, kFingerprints, kDetails };
+
+Properties parse_properties(const std::string& text) {
+  Properties properties;
+  const auto json = nlohmann::json::parse(text, nullptr, false);
+  if (!json.is_object()) return properties;
+  for (const auto& [key, value] : json.items()) {
+    if (value.is_string()) properties[key] = value.get<std::string>();
+    if (value.is_number()) properties[key] = value.dump();
+    if (value == true) properties[key] = "yes";
+  }
+  return properties;
+}
+
+// Turns addresses into objects.
+class Addresses {
+ public:
+  void add(const std::string& address, ObjectId id) { objects_[address] = id; }
+  // Makes `address` stand for `whole`, unless it is an object itself. For example, an array type stands for its element
+  // type, and a member of an extension stands for the extension.
+  void add_alias(const std::string& address, const std::string& whole) { aliases_.emplace(address, whole); }
+
+  ObjectId find(const std::string& address) const {
+    const auto found = objects_.find(address);
+    return found == objects_.end() ? kNone : found->second;
+  }
+  ObjectId resolve(std::string address) const {
+    for (int step = 0; step < 8; ++step) {
+      if (const ObjectId id = find(address); id != kNone) return id;
+      if (const auto alias = aliases_.find(address); alias != aliases_.end()) {
+        address = alias->second;
+      } else if (std::ranges::count(address, ':') == 2) {
+        address.resize(address.rfind(':'));  // A column that is not in the catalog stands for its relation.
+      } else {
+        break;
+      }
+    }
+    return kNone;
+  }
+
+ private:
+  std::unordered_map<std::string, ObjectId> objects_;
+  std::unordered_map<std::string, std::string> aliases_;
+};
+
+// Adds the objects, parents first. It leaves out those whose parent is missing, such as the tables of the schema
+// "helium" and the indexes of an extension's table. Returns the row of each object.
+Result<std::vector<const Row*>> add_objects(const std::vector<Row>& rows, Catalog& catalog, Addresses& addresses) {
+  std::vector<std::pair<Kind, const Row*>> sorted;
+  for (const Row& row : rows) {
+    const std::optional<Kind> kind = parse_kind(row.text(kKind));
+    if (!kind) return fail(ErrorCode::kCorrupt, "read the catalog: the server returned an unknown kind of object");
+    sorted.emplace_back(*kind, &row);
+  }
+  std::ranges::sort(sorted, {}, [](const auto& entry) {
+    const auto& [kind, row] = entry;
+    return std::tuple(kind != Kind::kSchema, is_part(kind), kind, row->oid(kOid), row->number(kNumber));
+  });
+  std::vector<const Row*> sources;
+  for (const auto& [kind, row] : sorted) {
+    Object object{.kind = kind,
+                  .oid = row->oid(kOid),
+                  .number = static_cast<int32_t>(row->number(kNumber)),
+                  .parent = addresses.find(row->text(kParent)),
+                  .name = row->text(kName),
+                  .properties = parse_properties(row->text(kProperties)),
+                  .fingerprints = parse_properties(row->text(kFingerprints)),
+                  .details = parse_properties(row->text(kDetails))};
+    if (object.parent == kNone && !row->is_null(kParent)) continue;
+    if (kind == Kind::kPublicationMember && addresses.find(row->text(kLink)) == kNone) continue;
+    std::erase_if(object.fingerprints, [&](const auto& entry) { return !object.has(entry.first); });
+    addresses.add(row->text(kAddress), catalog.size());
+    catalog.objects.push_back(std::move(object));
+    sources.push_back(row);
+  }
+  return sources;
+}
+
+void add_dependencies(const std::vector<Row>& rows, Catalog& catalog, const Addresses& addresses) {
+  for (const Row& row : rows) {
+    const std::string& address = row.text(0);
+    ObjectId id = addresses.find(address);
+    // The rule of a view, the index of a constraint and the expression of a generated column count as their owner.
+    if (id == kNone && !address.starts_with("pg_constraint:") && !address.starts_with("pg_trigger:")) {
+      id = addresses.resolve(address);
+      if (id != kNone && (catalog[id].kind == Kind::kExtension || catalog[id].kind == Kind::kTable)) continue;
+    }
+    const ObjectId needed = addresses.resolve(row.text(1));
+    if (id == kNone || needed == kNone || needed == id) continue;
+    Object& object = catalog.objects[id];
+    if (needed == object.parent || needed == object.link || catalog[needed].parent == id) continue;
+    object.dependencies.push_back(needed);
+  }
+  for (Object& object : catalog.objects) {
+    std::ranges::sort(object.dependencies);
+    object.dependencies.erase(std::ranges::unique(object.dependencies).begin(), object.dependencies.end());
+  }
+}
+
+// `helium branch create --reserve-ids` limits the sequences of a branch. That is not a change of the user's schema.
+Status restore_sequence_limits(Session& session, Catalog& catalog, const Addresses& addresses) {
+  HELIUM_ASSIGN(const auto rows,
+                session.query("SELECT sequence::oid, reserved_limit, original_limit FROM helium.reserved_ids"));
+  for (const Row& row : rows) {
+    const ObjectId id = addresses.find("pg_class:" + row.text(0));
+    if (id == kNone || catalog[id].kind != Kind::kSequence) continue;
+    Object& sequence = catalog.objects[id];
+    std::string& limit = sequence.properties[sequence.get("increment").starts_with('-') ? "minimum" : "maximum"];
+    if (limit == std::to_string(row.number(1))) limit = std::to_string(row.number(2));
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<Catalog> read_catalog(Session& session) {
+  Catalog catalog{.major_version = session.major_version()};
+  HELIUM_ASSIGN(const auto objects, session.query(objects_query(catalog.major_version)));
+  HELIUM_ASSIGN(const auto dependencies, session.query(kDependenciesQuery));
+  HELIUM_ASSIGN(const Row present, session.query_one(kPresenceQuery));
+
+  Addresses addresses;
+  HELIUM_ASSIGN(const auto sources, add_objects(objects, catalog, addresses));
+  for (const Row& row : dependencies)
+    if (row.text(2) == "i" || row.text(2) == "e") addresses.add_alias(row.text(0), row.text(1));
+  for (ObjectId id = 0; id < catalog.size(); ++id) {
+    const ObjectId link = addresses.resolve(sources[id]->text(kLink));
+    if (link != kNone && catalog[link].kind != Kind::kExtension && catalog[link].kind != Kind::kOther)
+      catalog.objects[id].link = link;
+  }
+  add_dependencies(dependencies, catalog, addresses);
+  HELIUM_TRY(check_references(catalog));
+
+  const std::string has_passwords = "Their options can contain passwords.";
+  if (present.boolean(0)) catalog.skipped.push_back({"subscriptions", has_passwords});
+  if (present.boolean(1)) catalog.skipped.push_back({"user_mappings", has_passwords});
+  if (present.boolean(2)) catalog.skipped.push_back({"security_labels", "The diff does not read security labels."});
+  if (present.boolean(3)) HELIUM_TRY(restore_sequence_limits(session, catalog, addresses));
+  return catalog;
+}
+
+}  // namespace helium::diff::schema

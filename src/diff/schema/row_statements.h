@@ -1,0 +1,43 @@
+// Turns the changed rows of one table into INSERT, UPDATE and DELETE statements. It is pure.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "diff/file/summary.h"
+
+namespace helium::diff::schema {
+
+// Each function appends complete statements to `out`. Rows that share a statement are held back until about 1 MB has
+// accumulated, or until flush(), which the caller must call before it changes from one kind of statement to another.
+class RowStatements {
+ public:
+  // `table` and `out` must outlive this object.
+  RowStatements(const DiffTable& table, std::string& out) : table_(table), out_(out) {}
+
+  // Uses the names and types of A. Without a key, it deletes `count` of the rows that have these values as text.
+  void remove(const Values& old_row, uint64_t count);
+  // These use the names and types of B.
+  void update(const Values& old_row, const Values& new_row);
+  void insert(const Values& new_row);
+  void flush();
+
+ private:
+  std::string table_name(const Relation& relation) const;
+  std::string key_condition(const Values& row, bool in_a) const;
+  void hold(std::string row, bool is_insert);
+
+  const DiffTable& table_;
+  std::string& out_;
+  std::vector<std::string> held_;
+  size_t held_bytes_ = 0;
+  bool holds_inserts_ = false;
+};
+
+// Returns an expression for the text of a column's value as COPY writes it. A cast to text can give another text.
+std::string text_of_column(const std::string& name);
+
+}  // namespace helium::diff::schema

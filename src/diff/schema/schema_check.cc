@@ -1,0 +1,147 @@
+// SchemaMerge::check()
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+#include "diff/schema/schema_merge.h"
+#include "diff/schema/sql_text.h"
+
+namespace helium::diff::schema {
+namespace {
+
+std::string shown_value(const Catalog& catalog, ObjectId id, const std::string& property) {
+  constexpr size_t kMaxBytes = 300;
+  const Object& object = catalog[id];
+  if (property == "link") return object.link == kNone ? "not set" : catalog.describe(object.link);
+  if (!object.has(property)) return "not set";
+  const std::string& text = object.get(property);
+  if (text.size() <= kMaxBytes) return "\"" + text + "\"";
+  size_t end = kMaxBytes;
+  while (end > 0 && (text[end] & 0xC0) == 0x80) --end;  // Do not cut a UTF-8 character.
+  return "\"" + text.substr(0, end) + "...\"";
+}
+
+// Returns whether dropping the object and creating it again loses data.
+bool holds_data(const Catalog& catalog, ObjectId id) {
+  const Object& object = catalog[id];
+  if (object.kind == Kind::kTable) return true;
+  return object.kind == Kind::kColumn && catalog[object.parent].kind == Kind::kTable && !object.has("generated");
+}
+
+// Returns the files of a table and of its partitions. They change when PostgreSQL rewrites the table.
+std::set<std::string> files_of(const CatalogIndex& index, ObjectId table) {
+  std::set<std::string> files;
+  for (const ObjectId id : index.partition_tree(table))
+    if (!index.catalog[id].has("partition key")) files.insert(index.catalog[id].detail("file"));
+  return files;
+}
+
+}  // namespace
+
+std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_view scripts) const {
+  const Fork same_database{.is_linear = true};
+  Comparison actual{.a = merged_.b, .b = migrated};
+  for (ObjectId id = 0; id < actual.a.size(); ++id) {
+    // A generated column may be created again, so it is found by its name.
+    const ObjectId old = merged_.matching.to_a[id];
+    if (actual.a[id].has("generated") || (old != kNone && merged_.a[old].has("virtual"))) actual.a.objects[id].oid = 0;
+  }
+  actual.matching = match(actual.a, actual.b, same_database);
+  const Catalog& expected = actual.a;
+
+  std::vector<Problem> problems;
+  std::vector<bool> is_lost(expected.size());
+  for (ObjectId id = 0; id < expected.size(); ++id) {
+    const ObjectId found = actual.matching.to_b[id];
+    is_lost[id] =
+        found == kNone || (holds_data(expected, id) && expected[id].oid != 0 && !actual.matching.is_by_oid[id]);
+  }
+  for (ObjectId id = 0; id < expected.size(); ++id) {
+    const Object& object = expected[id];
+    const ObjectId found = actual.matching.to_b[id], old = merged_.matching.to_a[id];
+    const auto add = [&](const std::string& message) { problems.push_back({expected.describe(id), message}); };
+    if ((is_part(object.kind) && is_lost[object.parent]) || is_inherited(object)) continue;
+    if (is_lost[id]) {
+      add(old == kNone ? fmt::format("The source has {}, but the scripts do not create it.", expected.describe(id))
+                       : fmt::format("The scripts drop {}, which the source did not drop.", merged_.a.describe(old)));
+      continue;
+    }
+    if (actual.is_renamed(id) || actual.is_moved(id))
+      add(fmt::format("After the scripts, {} must be named {}.", migrated.describe(found), expected.full_name(id)));
+    std::set<std::string> properties{"link"};
+    for (const auto& [property, value] : object.properties) properties.insert(property);
+    // The scripts may set more than the source did, but they must remove what the source has removed.
+    if (old != kNone)
+      for (const auto& [property, value] : merged_.a[old].properties) properties.insert(property);
+    for (const std::string& property : properties) {
+      if (property == "not null name" || !actual.differs(id, property)) continue;
+      const bool has_names = object.fingerprints.contains(property);
+      if (has_names && object.has_detail("stale")) continue;
+      // PostgreSQL does not always print a definition in the form in which it has read it.
+      const bool is_written = !actual.matching.is_by_oid[id] && object.kind != Kind::kColumn;
+      if (has_names && is_written && property == "definition" && scripts.contains(object.get(property)) &&
+          (object.kind == Kind::kConstraint || object.kind == Kind::kIndex || is_view(object.kind) ||
+           object.kind == Kind::kPolicy))
+        continue;
+      add(fmt::format("After the scripts, the property \"{}\" of {} is {}, but it must be {}.", property,
+                      expected.describe(id), shown_value(migrated, found, property),
+                      shown_value(expected, id, property)));
+    }
+  }
+
+  // What the source has dropped must be gone. Unless it holds data, it may serve as the object that takes its place.
+  const Matching survivors = match(merged_.a, migrated, same_database);
+  const auto remains = [&](ObjectId id) {
+    if (merged_.matching.to_b[id] != kNone || survivors.to_b[id] == kNone) return false;
+    const ObjectId base = target_.matching.to_a[id];
+    const bool has_old_data =
+        holds_data(merged_.a, id) && survivors.is_by_oid[id] && base != kNone && target_.matching.is_by_oid[base];
+    return has_old_data || actual.matching.to_a[survivors.to_b[id]] == kNone;
+  };
+  for (ObjectId id = 0; id < merged_.a.size(); ++id) {
+    const Object& object = merged_.a[id];
+    if (!remains(id) || is_inherited(object) || (is_part(object.kind) && remains(object.parent))) continue;
+    problems.push_back({merged_.a.describe(id),
+                        fmt::format("The source dropped {}, but the scripts do not.", merged_.a.describe(id))});
+  }
+  check_existing_rows(actual, problems);
+  return problems;
+}
+
+// The diff does not list the rows that have a new column's attmissingval. So the target's rows must get the same value.
+void SchemaMerge::check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const {
+  const Catalog &source = source_.b, &migrated = actual.b;
+  const CatalogIndex base_index(source_.a), source_index(source), target_index(merged_.a), migrated_index(migrated);
+  for (ObjectId id = 0; id < source.size(); ++id) {
+    const Object& column = source[id];
+    if (column.kind != Kind::kColumn || !holds_data(source, id) || source_.matching.to_a[id] != kNone) continue;
+    const ObjectId base_table = source_.matching.to_a[column.parent], merged = from_source_[id];
+    if (base_table == kNone || merged == kNone || source[column.parent].link != kNone) continue;
+    const ObjectId found = actual.matching.to_b[merged];
+    const ObjectId target_table = merged_.matching.to_a[merged_.b[merged].parent];
+    if (found == kNone || target_table == kNone) continue;
+    const std::optional<std::string> wanted = source_index.missing_value(id), got = migrated_index.missing_value(found);
+    if (wanted == got) continue;
+
+    // A rewrite stores the value in each row and clears attmissingval, so the value cannot be compared here.
+    const bool was_in_target = merged_.matching.to_a[merged] != kNone;
+    const auto earlier_files = was_in_target ? files_of(base_index, base_table) : files_of(target_index, target_table);
+    if (!got && files_of(migrated_index, migrated[found].parent) != earlier_files) continue;
+    const bool is_source_rewritten = files_of(source_index, column.parent) != files_of(base_index, base_table);
+    if (!wanted && is_source_rewritten && (was_in_target || column.has("not null"))) continue;
+    // Both sides have run the same migration, and a default such as now() gave each its own value.
+    const ObjectId value = source_index.find_part(id, Kind::kDefault, "");
+    if (was_in_target && wanted && got && value != kNone) {
+      const std::string& expression = source[value].get("definition");
+      if (expression.contains("()") || expression.contains("CURRENT_") || expression.starts_with("LOCALTIME")) continue;
+    }
+    problems.push_back(
+        {source.describe(id),
+         fmt::format("The existing rows got the value {} for {} in the source, but they get {} in the target.",
+                     quote_literal(wanted), source.describe(id), quote_literal(got))});
+  }
+}
+
+}  // namespace helium::diff::schema

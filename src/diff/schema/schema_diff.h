@@ -1,0 +1,41 @@
+// The schema's part of the diff job, and its two documents in the diff file:
+//
+// - "schema" has both catalogs and their matching.
+// - "schema_changes" is an array of the JSON form of SchemaChange.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/base/result.h"
+#include "diff/base/session.h"
+#include "diff/file/diff_file.h"
+#include "diff/schema/matching.h"
+
+namespace helium::diff::schema {
+
+// Reads both catalogs at the same time, and matches them.
+Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork);
+
+// A table, a partition or a sequence that both states have.
+struct RelationPair {
+  uint32_t a_oid = 0, b_oid = 0;
+  std::vector<std::pair<int, int>> columns;  // the attnum in A and the attnum in B of each column that both have
+};
+
+// The members of extensions are not included. Match them by name.
+std::vector<RelationPair> relation_pairs(const Comparison& comparison);
+
+// Writes the documents, adds to Summary::not_compared, and returns the number of schema changes. If
+// Summary::table_filters is not empty, the changes are limited as by select_tables(), so set it first.
+Result<size_t> write_schema_diff(const Comparison& comparison, DiffWriter& writer);
+
+// Errors: those of the reader.
+Result<Comparison> read_comparison(const DiffReader& reader);
+
+}  // namespace helium::diff::schema

@@ -1,0 +1,62 @@
+// The three-way merge of schemas, and the check of a migrated target. It is pure.
+
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "diff/schema/matching.h"
+#include "diff/schema/migration.h"
+
+namespace helium::diff::schema {
+
+// A table or a sequence of the source, as it is called in the target after the first script.
+struct TargetRelation {
+  std::string schema, name;
+  std::map<std::string, std::string> columns;  // By the name in the source. Columns that the target dropped are absent.
+};
+
+class SchemaMerge {
+ public:
+  // `diff` compares the base with the source. `target` is the catalog before any script has run, and `fork` is that of
+  // the base and the target. Without a fork, an object that the target renamed counts as dropped. If `tables` is not
+  // empty, only the changes of those tables are merged (see select_tables()).
+  SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork,
+              const std::vector<std::string>& tables = {});
+
+  // Lists what both sides changed in different ways. The merged schema has the target's version of it.
+  const std::vector<Problem>& conflicts() const { return conflicts_; }
+  // Returns whether the source has a change that the target lacks.
+  bool has_changes() const;
+  // Returns the scripts that make the source's changes in the target, except for those that it already has.
+  Migration migration() const;
+
+  // Takes the OID in the source. Returns nothing if the target has dropped the relation, or if it is not in the
+  // catalog, as is the case for a member of an extension.
+  std::optional<TargetRelation> target_relation(uint32_t source_oid) const;
+
+  // Checks the target's catalog after the scripts. It must have every change of the source, and every object of the
+  // target that the source did not drop. `scripts` is the text of all scripts that ran.
+  std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
+
+  // Compares the target with the merged schema.
+  const Comparison& merged() const { return merged_; }
+  // Returns the object of merged().b for an object of the source, or kNone.
+  ObjectId merged_object(ObjectId source_object) const { return from_source_[source_object]; }
+
+ private:
+  class Builder;
+  void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;
+
+  Comparison source_;                  // from the base to the source
+  Comparison target_;                  // from the base to the target
+  Comparison merged_;                  // from the target to the merged schema
+  std::vector<ObjectId> from_source_;  // for each object of the source, the merged object or kNone
+  std::vector<Problem> conflicts_;
+};
+
+}  // namespace helium::diff::schema

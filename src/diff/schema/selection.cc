@@ -1,0 +1,80 @@
+#include "diff/schema/selection.h"
+
+#include <algorithm>
+
+namespace helium::diff::schema {
+namespace {
+
+// Splits a name such as public."Order" into its parts, and folds unquoted letters to lowercase.
+std::vector<std::string> split_name(const std::string& text) {
+  std::vector<std::string> names(1);
+  bool is_quoted = false;
+  for (size_t i = 0; i < text.size(); ++i) {
+    const char c = text[i];
+    if (c == '"' && is_quoted && text[i + 1] == '"') {
+      names.back() += text[i++];
+    } else if (c == '"') {
+      is_quoted = !is_quoted;
+    } else if (c == '.' && !is_quoted) {
+      names.emplace_back();
+    } else {
+      names.back() += !is_quoted && c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+    }
+  }
+  return names;
+}
+
+bool is_named(const Catalog& catalog, ObjectId table, const std::string& filter) {
+  const std::string &name = catalog[table].name,
+                    schema = catalog[table].parent == kNone ? "" : catalog[catalog[table].parent].name;
+  const std::vector<std::string> names = split_name(filter);
+  return names == std::vector{name} || names == std::vector{schema, name} || filter == name ||
+         filter == schema + "." + name;
+}
+
+}  // namespace
+
+Selection select_tables(const Comparison& comparison, const std::vector<std::string>& tables) {
+  Selection selection{std::vector(comparison.a.size(), tables.empty()),
+                      std::vector(comparison.b.size(), tables.empty())};
+  if (tables.empty()) return selection;
+  const CatalogIndex indexes[] = {CatalogIndex(comparison.a), CatalogIndex(comparison.b)};
+  std::vector<std::pair<bool, ObjectId>> pending;  // whether the object is of B, and the object
+  const auto select = [&](bool in_b, ObjectId id) {
+    std::vector<bool>& selected = in_b ? selection.b : selection.a;
+    if (id == kNone || selected[id]) return;
+    selected[id] = true;
+    pending.emplace_back(in_b, id);
+  };
+  for (const bool in_b : {false, true}) {
+    const Catalog& catalog = indexes[in_b].catalog;
+    for (ObjectId id = 0; id < catalog.size(); ++id)
+      if (catalog[id].kind == Kind::kTable &&
+          std::ranges::any_of(tables, [&](const std::string& filter) { return is_named(catalog, id, filter); }))
+        select(in_b, id);
+  }
+  while (!pending.empty()) {
+    const auto [in_b, id] = pending.back();
+    pending.pop_back();
+    const CatalogIndex& index = indexes[in_b];
+    const Catalog& catalog = index.catalog;
+    const Object& object = catalog[id];
+    select(!in_b, in_b ? comparison.matching.to_a[id] : comparison.matching.to_b[id]);
+    if (object.kind == Kind::kSchema) continue;
+    if (object.kind == Kind::kTable) select(in_b, object.link);
+    for (const ObjectId part : index.parts[id]) select(in_b, part);
+    for (const ObjectId other : index.linked[id])
+      if (catalog[other].kind == Kind::kTable || catalog[other].kind == Kind::kSequence) select(in_b, other);
+    for (const ObjectId other : index.dependents[id])
+      if (catalog[other].kind == Kind::kStatistics && object.kind == Kind::kColumn) select(in_b, other);
+    if (!in_b) continue;
+    select(in_b, catalog.schema_of(id));
+    for (const ObjectId needed : object.dependencies) {
+      const Kind kind = catalog[needed].kind;
+      if (!is_part(kind) && !is_view(kind) && kind != Kind::kTable) select(in_b, needed);
+    }
+  }
+  return selection;
+}
+
+}  // namespace helium::diff::schema

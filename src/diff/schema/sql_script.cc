@@ -1,0 +1,317 @@
+#include "diff/schema/sql_script.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <map>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <ranges>
+
+#include "diff/base/job.h"
+#include "diff/schema/definitions.h"
+#include "diff/schema/row_plan.h"
+#include "diff/schema/row_statements.h"
+#include "diff/schema/schema_diff.h"
+#include "diff/schema/schema_merge.h"
+#include "diff/schema/sql_text.h"
+
+namespace helium::diff::schema {
+namespace {
+
+// The values in the diff file were printed with these settings (diff/base/session.h).
+constexpr std::string_view kScriptSettings = R"(SET LOCAL DateStyle = 'ISO, YMD';
+SET LOCAL IntervalStyle = postgres;
+SET LOCAL TimeZone = 'UTC';
+SET LOCAL extra_float_digits = 3;
+SET LOCAL bytea_output = hex;
+SET LOCAL lc_monetary = 'C';
+SET LOCAL xmloption = content;
+SET LOCAL array_nulls = on;
+SET LOCAL row_security = off;
+SET LOCAL client_min_messages = warning;
+SET CONSTRAINTS ALL IMMEDIATE;
+)";
+
+class ScriptWriter {
+ public:
+  ScriptWriter(const DiffReader& reader, const std::function<Status(std::string_view)>& write)
+      : reader_(reader), summary_(reader.summary()), write_(write) {}
+
+  Result<std::vector<Problem>> run() {
+    HELIUM_TRY(read_schemas());
+    HELIUM_TRY(plan());
+    // The migration begins with the state after `preparation`, so it undoes that by itself.
+    const std::string preparation = prepare();
+    const Migration migration = plan_migration(comparison_, options_);
+    problems_.insert(problems_.end(), migration.unsupported.begin(), migration.unsupported.end());
+
+    write_header(migration);
+    section("Triggers, rules and constraints that would interfere with the rows", preparation);
+    for (const size_t position : plan_.order | std::views::reverse) HELIUM_TRY(write_deletes(tables_[position]));
+    std::string restoration;
+    for (size_t i = 0; i < moved_.size(); ++i) restoration += set_rows_aside(moved_[i], i + 1);
+    section("Schema", migration.before);
+    section("Rows of the partitions that have changed", restoration);
+    for (const size_t position : plan_.order) HELIUM_TRY(write_updates_and_inserts(tables_[position]));
+    section("Schema, after the rows", migration.after);
+    write_sequences();
+    out_ += "\nCOMMIT;\n";
+    HELIUM_TRY(write_(out_));
+    return std::move(problems_);
+  }
+
+ private:
+  Status read_schemas() {
+    HELIUM_ASSIGN(comparison_, read_comparison(reader_));
+    const auto index_relations = [](const Catalog& catalog, std::map<uint32_t, ObjectId>& relations) {
+      for (ObjectId id = 0; id < catalog.size(); ++id)
+        if (catalog[id].kind == Kind::kTable || catalog[id].kind == Kind::kSequence) relations[catalog[id].oid] = id;
+    };
+    index_relations(comparison_.a, a_relations_);
+    index_relations(comparison_.b, b_relations_);
+    if (summary_.table_filters.empty()) return {};
+    // The goal is A with the changes of the selected tables.
+    const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true}, summary_.table_filters);
+    for (auto& [oid, id] : b_relations_) id = merge.merged_object(id);
+    comparison_ = merge.merged();
+    problems_ = merge.conflicts();
+    return {};
+  }
+
+  static ObjectId find(const std::map<uint32_t, ObjectId>& relations, const std::optional<Relation>& relation) {
+    const auto found = relation ? relations.find(relation->oid) : relations.end();
+    return found == relations.end() ? kNone : found->second;
+  }
+
+  Status plan() {
+    const CatalogIndex a_index(comparison_.a), b_index(comparison_.b);
+    moved_ = find_moved_partitions(comparison_);
+    for (const DiffTable& table : summary_.tables) {
+      TableWork work = plan_table(comparison_, a_index, b_index, table, find(a_relations_, table.a),
+                                  find(b_relations_, table.b), moved_);
+      HELIUM_TRY(for_each_row(table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
+        work.note_update(old_row, new_row);
+        return Status();
+      }));
+      tables_.push_back(std::move(work));
+    }
+    plan_ = plan_rows(comparison_, tables_, moved_);
+    options_.has_only_known_rows = true;
+    options_.already_dropped = plan_.dropped_constraints;
+    for (const DiffSequence& sequence : summary_.sequences)
+      options_.set_later.insert(find(b_relations_, sequence.b.relation));
+    return {};
+  }
+
+  // The diff already contains the effects of triggers and rules, so they must not run again.
+  std::string prepare() {
+    Catalog& a = comparison_.a;
+    std::string sql;
+    for (const ObjectId id : plan_.dropped_constraints)
+      sql += fmt::format("ALTER {} DROP CONSTRAINT {};\n", object_clause(a, a[id].parent), identifier(a[id].name));
+    for (ObjectId id = 0; id < a.size(); ++id) {
+      Object& object = a.objects[id];
+      if (plan_.written_tables.contains(id) && object.properties.erase("force row security"))
+        sql += fmt::format("ALTER TABLE {} NO FORCE ROW LEVEL SECURITY;\n", a.full_name(id));
+      if ((object.kind != Kind::kTrigger && object.kind != Kind::kRule) ||
+          !plan_.written_tables.contains(object.parent))
+        continue;
+      if (object.get("enabled") == "disabled" || object.get("enabled") == "replica") continue;
+      sql += fmt::format("ALTER TABLE {} DISABLE {} {};\n", a.full_name(object.parent),
+                         object.kind == Kind::kTrigger ? "TRIGGER" : "RULE", identifier(object.name));
+      object.properties["enabled"] = "disabled";
+    }
+    return sql;
+  }
+
+  void write_header(const Migration& migration) {
+    out_ +=
+        "-- This script turns the first state of a diff into the second. Run it with: psql -v ON_ERROR_STOP=1 -f FILE\n";
+    for (const NotCompared& entry : summary_.not_compared)
+      out_ += comment_line(
+          fmt::format("Not compared: {}{}{}. {}", entry.kind, entry.name.empty() ? "" : " ", entry.name, entry.reason));
+    for (const std::string& note : migration.notes) out_ += comment_line(note);
+    out_ += "SET client_encoding = 'UTF8';\nSET standard_conforming_strings = on;\n";
+    for (const std::string& statement : migration.enum_values) out_ += statement + ";\n";
+    out_ += "BEGIN;\n";
+    if (!problems_.empty()) {
+      out_ += "\n";
+      for (const Problem& problem : problems_) out_ += comment_line(problem.message);
+      out_ +=
+          "DO $$ BEGIN RAISE 'This script is incomplete. Add the changes that are listed above, and remove this line.'; END $$;\n\n";
+    }
+    // Operators of extensions, and the bodies of functions that constraints call, need a search path.
+    std::set<std::string> schemas{"public"};
+    for (const Catalog* catalog : {&comparison_.a, &comparison_.b})
+      for (const Object& object : catalog->objects)
+        if (object.kind == Kind::kExtension && object.parent != kNone)
+          schemas.insert(catalog->full_name(object.parent));
+    out_ += fmt::format("SET LOCAL search_path = pg_catalog, {};\n{}", join({schemas.begin(), schemas.end()}),
+                        kScriptSettings);
+  }
+
+  void section(std::string_view title, const std::string& sql) {
+    if (!sql.empty()) out_ += "\n" + comment_line(title) + sql;
+  }
+
+  Status write_deletes(const TableWork& work) {
+    if (!work.has_deletes()) return {};
+    out_ += "\n" + comment_line("Old rows of " + work.table->a->display_name());
+    RowStatements statements(*work.table, out_);
+    HELIUM_TRY(for_each_row(*work.table, Change::kDelete, [&](const Values& old_row, const Values&, uint64_t count) {
+      statements.remove(old_row, count);
+      return Status();
+    }));
+    if (work.has_reinserts) {
+      HELIUM_TRY(
+          for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
+            if (work.is_reinserted(old_row, new_row)) statements.remove(old_row, 1);
+            return Status();
+          }));
+    }
+    statements.flush();
+    return {};
+  }
+
+  Status write_updates_and_inserts(const TableWork& work) {
+    if (!work.table->b || work.table->updated + work.table->inserted == 0) return {};
+    out_ += "\n" + comment_line("Rows of " + work.table->b->display_name());
+    RowStatements statements(*work.table, out_);
+    HELIUM_TRY(for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
+      if (!work.is_reinserted(old_row, new_row)) statements.update(old_row, new_row);
+      return Status();
+    }));
+    if (work.has_reinserts) {
+      HELIUM_TRY(
+          for_each_row(*work.table, Change::kUpdate, [&](const Values& old_row, const Values& new_row, uint64_t) {
+            if (work.is_reinserted(old_row, new_row)) statements.insert(new_row);
+            return Status();
+          }));
+    }
+    HELIUM_TRY(
+        for_each_row(*work.table, Change::kInsert, [&](const Values&, const Values& new_row, uint64_t count) -> Status {
+          for (uint64_t i = 0; i < count; ++i) {
+            statements.insert(new_row);
+            HELIUM_TRY(write_if_large());
+          }
+          return {};
+        }));
+    statements.flush();
+    return {};
+  }
+
+  // Moves the remaining rows of partitions to a temporary table, and returns the statement that moves them back.
+  std::string set_rows_aside(const MovedPartitions& moved, size_t number) {
+    const auto& [a, b, matching] = comparison_;
+    const CatalogIndex b_index(b);
+    const ObjectId root = matching.to_b[moved.root];
+    std::vector<std::string> saved, columns, values, queries;
+    for (const ObjectId column : b_index.parts_of(root, Kind::kColumn)) {
+      if (b[column].has("generated")) continue;
+      columns.push_back(identifier(b[column].name));
+      if (const ObjectId old = matching.to_a[column]; old != kNone) {
+        saved.push_back(fmt::format("{} AS c{}", text_of_column(identifier(a[old].name)), saved.size() + 1));
+        values.push_back(fmt::format("c{}::{}", saved.size(), b[column].get("type")));
+      } else {
+        values.push_back(quote_literal(b_index.missing_value(column)));
+      }
+    }
+    const std::string name = fmt::format("helium_moved_rows_{}", number);
+    std::string deletes;
+    for (const ObjectId leaf : moved.leaves) {
+      queries.push_back(fmt::format("SELECT {} FROM {}", join(saved), a.full_name(leaf)));
+      deletes += "DELETE FROM " + a.full_name(leaf) + ";\n";
+    }
+    section("The partitions of " + a.full_name(moved.root) + " change, so some rows may belong in another one.",
+            fmt::format("CREATE TEMPORARY TABLE {} ON COMMIT DROP AS\n  {};\n{}", name, join(queries, "\n  UNION ALL "),
+                        deletes));
+    return fmt::format("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM pg_temp.{};\n", b.full_name(root),
+                       join(columns), join(values), name);
+  }
+
+  void write_sequences() {
+    std::string sql;
+    for (const DiffSequence& sequence : summary_.sequences) {
+      const SequenceValue& value = sequence.b;
+      sql += fmt::format("SELECT setval({}, {}, {});\n",
+                         quote_literal(identifier(value.relation.schema) + "." + identifier(value.relation.name)),
+                         value.last_value, value.is_called);
+    }
+    section("Sequences", sql);
+  }
+
+  Status for_each_row(const DiffTable& table, Change change,
+                      const std::function<Status(const Values&, const Values&, uint64_t)>& visit) {
+    if ((change == Change::kInsert ? table.inserted : change == Change::kUpdate ? table.updated : table.deleted) == 0)
+      return {};
+    report_progress("sql", "writing the rows of " + table.relation().display_name(), table.id - 1,
+                    summary_.tables.size());
+    return reader_.read_rows(table.id, {.change = change}, [&](const RowChange& row) -> Result<bool> {
+      const auto old_row = change == Change::kInsert ? Values() : decode_copy_line(row.old_line, table.columns.size());
+      const auto new_row = change == Change::kDelete ? Values() : decode_copy_line(row.new_line, table.columns.size());
+      if (!old_row || !new_row)
+        return fail(ErrorCode::kCorrupt, "read the diff file: a row has the wrong number of columns");
+      HELIUM_TRY(visit(*old_row, *new_row, row.count));
+      HELIUM_TRY(write_if_large());
+      return true;
+    });
+  }
+
+  Status write_if_large() {
+    constexpr size_t kPieceBytes = 1 << 20;
+    if (out_.size() < kPieceBytes) return {};
+    HELIUM_TRY(check_canceled());
+    HELIUM_TRY(write_(out_));
+    out_.clear();
+    return {};
+  }
+
+  const DiffReader& reader_;
+  const Summary& summary_;
+  const std::function<Status(std::string_view)>& write_;
+  Comparison comparison_;
+  std::map<uint32_t, ObjectId> a_relations_, b_relations_;  // by the OID in the diff file
+  std::vector<MovedPartitions> moved_;
+  std::vector<TableWork> tables_;
+  RowPlan plan_;
+  MigrationOptions options_;
+  std::vector<Problem> problems_;
+  std::string out_;
+};
+
+}  // namespace
+
+Result<std::vector<Problem>> write_sql_script(const DiffReader& reader,
+                                              const std::function<Status(std::string_view)>& write) {
+  return ScriptWriter(reader, write).run();
+}
+
+Result<nlohmann::json> run_sql_job(const nlohmann::json& job) {
+  const std::string path = job.at("output"), temporary = path + ".tmp";
+  HELIUM_ASSIGN(const DiffReader reader, DiffReader::open(job.at("diff_file").get<std::string>()));
+  std::FILE* file = std::fopen(temporary.c_str(), "we");
+  if (!file) return fail_errno("create the SQL script", errno);
+  uint64_t bytes = 0;
+  auto problems = write_sql_script(reader, [&](std::string_view piece) -> Status {
+    if (std::fwrite(piece.data(), 1, piece.size(), file) != piece.size())
+      return fail_errno("write the SQL script", errno);
+    bytes += piece.size();
+    return {};
+  });
+  if (std::fclose(file) != 0 && problems) problems = fail_errno("write the SQL script", errno);
+  if (problems && std::rename(temporary.c_str(), path.c_str()) != 0)
+    problems = fail_errno("write the SQL script", errno);
+  if (!problems) {
+    std::remove(temporary.c_str());
+    return fail(std::move(problems).error());
+  }
+  auto unsupported = nlohmann::json::array();
+  for (const Problem& problem : *problems)
+    unsupported.push_back({{"object", problem.object}, {"message", problem.message}});
+  return nlohmann::json{{"bytes", bytes}, {"unsupported", std::move(unsupported)}};
+}
+
+}  // namespace helium::diff::schema
