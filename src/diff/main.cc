@@ -14,6 +14,9 @@
 #include "diff/base/job.h"
 #include "diff/base/session.h"
 #include "diff/file/database.h"
+#include "diff/merge/merge_job.h"
+#include "diff/merge/merge_log.h"
+#include "diff/merge/sequences.h"
 #include "diff/row_read/row_job.h"
 #include "diff/schema/sql_script.h"
 
@@ -24,6 +27,9 @@ constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
     {"diff", [](const nlohmann::json&) -> Result<nlohmann::json> { return fail(ErrorCode::kInternal, "not built"); }},
     {"row", run_row_job},
     {"sql", schema::run_sql_job},
+    {"merge", merge::run_merge_job},
+    {"merges", merge::run_merges_job},
+    {"reserve_ids", merge::run_reserve_ids_job},
 };
 
 Result<nlohmann::json> run_job() try {

@@ -1,0 +1,140 @@
+#include "diff/merge/conflict_log.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+#include <set>
+#include <utility>
+#include <vector>
+
+namespace helium::diff::merge {
+namespace {
+
+nlohmann::json column_names(const TableLayout& table, const std::vector<size_t>& positions) {
+  nlohmann::json names = nlohmann::json::array();
+  for (const size_t i : positions) names.push_back(table.columns[i].name);
+  return names;
+}
+
+// Returns the fields that conflicts and equal changes share.
+nlohmann::json describe_row(const TableLayout& table, const RowVersions& row, std::string_view kind) {
+  std::set<std::string> truncated;
+  const auto value_json = [&](const Column& column, const Value& value) -> nlohmann::json {
+    if (!value) return nullptr;
+    if (value->size() > ConflictLog::kMaxValueBytes) truncated.insert(column.name);
+    return cut_text(*value, ConflictLog::kMaxValueBytes);
+  };
+  nlohmann::json entry = {{"schema", table.schema},
+                          {"table", table.name},
+                          {"kind", kind},
+                          {"key", nlohmann::json::object()},
+                          {"columns", nlohmann::json::array()}};
+  for (size_t i = 0; i < table.columns.size(); ++i) {
+    const Column& column = table.columns[i];
+    entry["columns"].push_back(column.name);
+    if (column.role == ColumnRole::kKey && (row.base || row.source)) {
+      entry["key"][column.name] = value_json(column, row.any()[i]);
+    }
+  }
+  for (const auto& [side, version] : {std::pair{"base", &row.base}, {"source", &row.source}, {"target", &row.target}}) {
+    nlohmann::json& values = entry[side];
+    if (!*version) continue;
+    values = nlohmann::json::object();
+    for (size_t i = 0; i < table.columns.size(); ++i) {
+      const Column& column = table.columns[i];
+      if (version != &row.target && column.role == ColumnRole::kTargetOnly) continue;
+      values[column.name] = value_json(column, (**version)[i]);
+    }
+  }
+  entry["truncated"] = truncated;
+  return entry;
+}
+
+}  // namespace
+
+Result<ConflictLog> ConflictLog::create(const MergeInput& input) {
+  ConflictLog log(input);
+  if (!input.reviewed_report_file.empty()) {
+    HELIUM_ASSIGN(log.reviewed_, MergeReport::open(input.reviewed_report_file));
+  }
+  HELIUM_ASSIGN(log.writer_, MergeReportWriter::create(input.report_file));
+  return log;
+}
+
+Result<std::optional<Resolution>> ConflictLog::add_conflict(const TableLayout& table, const RowVersions& row,
+                                                            const Verdict& verdict, TableOutcome& counts) {
+  nlohmann::json entry = describe_row(table, row, verdict.kind);
+  entry["conflicting_columns"] = column_names(table, verdict.conflicting_columns);
+  // Either choice loses an unrelated row, and the rows that referred to it then refer to the other one.
+  const bool is_serial = verdict.kind == "serial_key";
+  HELIUM_ASSIGN(std::optional<Resolution> resolution,
+                resolve(std::move(entry), conflict_id(table, row), conflict_version(table, row), !is_serial, counts));
+  if (is_serial && !resolution) has_serial_keys_ = true;
+  return resolution;
+}
+
+Result<std::optional<Resolution>> ConflictLog::add_conflict(const TableLayout& table, const TableConflict& conflict,
+                                                            TableOutcome& counts) {
+  nlohmann::json entry = describe_row(table, {.base = conflict.example}, conflict.kind);
+  entry["conflicting_columns"] = nlohmann::json::array();
+  entry["count"] = conflict.count;
+  entry["choices"] = conflict.only_choice ? nlohmann::json::array({to_string(*conflict.only_choice)})
+                                          : nlohmann::json::array({"source", "target"});
+  return resolve(std::move(entry), hash_values({std::string(conflict.kind), table.display_name()}, 32),
+                 hash_values({std::to_string(conflict.count), conflict.fingerprint}, 16), true, counts);
+}
+
+Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, const std::string& id,
+                                                       const std::string& version, bool allows_default,
+                                                       TableOutcome& counts) {
+  std::optional<Resolution> resolution;
+  bool is_stale = false;
+  if (const auto given = input_->resolutions.find(id); given != input_->resolutions.end()) {
+    is_stale = given->second.version != version;
+    if (!is_stale) resolution = given->second;
+  } else if (input_->default_choice && allows_default) {
+    resolution = Resolution{.choice = *input_->default_choice};
+    if (reviewed_) {
+      HELIUM_ASSIGN(const std::optional<nlohmann::json> reviewed, reviewed_->find_conflict(id));
+      is_stale = reviewed && reviewed->value("version", "") != version;
+      if (!reviewed || is_stale) resolution.reset();
+    }
+  }
+  if (resolution && entry.contains("choices") &&
+      !entry["choices"].get<std::set<std::string>>().contains(std::string(to_string(resolution->choice)))) {
+    resolution.reset();
+  }
+  ++counts.conflicts;
+  counts.unresolved += !resolution;
+  unresolved_ += !resolution;
+  entry["id"] = id;
+  entry["version"] = version;
+  entry["resolution"] = resolution ? nlohmann::json(to_string(resolution->choice)) : nlohmann::json();
+  entry["stale"] = is_stale;
+  HELIUM_TRY(writer_->add_conflict(counts.schema + "." + counts.name, id, resolution.has_value(), entry));
+  return resolution;
+}
+
+Status ConflictLog::add_equal_change(const TableLayout& table, const RowVersions& row, const Verdict& verdict,
+                                     TableOutcome& counts) {
+  if (++counts.equal > kMaxEqualChanges) return {};
+  nlohmann::json entry = describe_row(table, row, verdict.kind);
+  entry["equal_columns"] = column_names(table, verdict.equal_columns);
+  return writer_->add_equal_change(table.display_name(), entry);
+}
+
+std::optional<Problem> ConflictLog::problem() const {
+  if (unresolved_ == 0) return std::nullopt;
+  Problem problem{
+      .kind = "conflicts",
+      .message = fmt::format("{} {} no resolution", unresolved_, unresolved_ == 1 ? "conflict has" : "conflicts have"),
+      .hint = "Choose the source's or the target's version for each conflict."};
+  if (has_serial_keys_) {
+    problem.hint +=
+        " Both branches inserted rows with the same key from a sequence. Give the source's rows other keys, or resolve "
+        "each of those conflicts separately. To avoid this, create branches with --reserve-ids.";
+  }
+  return problem;
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,82 @@
+#include "diff/merge/merge_input.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+namespace helium::diff::merge {
+namespace {
+
+bool has_field(const nlohmann::json& object, const char* key) { return object.contains(key) && !object[key].is_null(); }
+
+std::string optional_text(const nlohmann::json& object, const char* key) {
+  return has_field(object, key) ? object[key].get<std::string>() : "";
+}
+
+Result<Choice> parse_choice(const std::string& text) {
+  for (const Choice choice : {Choice::kSource, Choice::kTarget, Choice::kEdit}) {
+    if (text == to_string(choice)) return choice;
+  }
+  return fail(ErrorCode::kInvalid, fmt::format("the choice \"{}\" is not source, target or edit", text));
+}
+
+Result<Resolution> parse_resolution(const nlohmann::json& entry) {
+  Resolution resolution{.version = entry.at("version").get<std::string>()};
+  HELIUM_ASSIGN(resolution.choice, parse_choice(entry.at("choice").get<std::string>()));
+  if (resolution.choice != Choice::kEdit) return resolution;
+  for (const auto& [name, value] : entry.at("values").items()) {
+    resolution.values[name] = value.is_null() ? Value() : Value(value.get<std::string>());
+  }
+  return resolution;
+}
+
+}  // namespace
+
+std::chrono::milliseconds parse_lock_timeout(const nlohmann::json& job) {
+  return std::chrono::milliseconds(std::clamp<int64_t>(job.value("lock_timeout_ms", int64_t{30'000}), 1, 3'600'000));
+}
+
+Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
+  MergeInput input;
+  input.diff_file = job.at("diff_file").get<std::string>();
+  input.report_file = job.at("report_file").get<std::string>();
+  input.reviewed_report_file = optional_text(job, "reviewed_report_file");
+  const std::string mode = job.at("mode").get<std::string>();
+  if (mode != "rehearse" && mode != "commit") return fail(ErrorCode::kInvalid, "the mode must be rehearse or commit");
+  input.is_rehearsal = mode == "rehearse";
+  input.is_undo = job.value("undo", false);
+  input.request_id = job.at("request_id").get<std::string>();
+  if (input.request_id.empty()) return fail(ErrorCode::kInvalid, "the request id is empty");
+  const nlohmann::json& source = job.at("source");
+  input.source = {.branch_id = source.at("branch_id").get<std::string>(),
+                  .timeline_id = source.at("timeline_id").get<std::string>(),
+                  .lsn = source.at("lsn").get<std::string>()};
+  input.generation = job.value("generation", int64_t{1});
+  if (job.contains("expected_previous") && !input.is_undo) {
+    input.expected_previous = optional_text(job, "expected_previous");
+  }
+  if (job.value("base_is_ancestor", input.is_undo || input.generation <= 1)) {
+    input.fork = schema::Fork{.is_linear = true};
+  } else if (has_field(job, "fork")) {
+    input.fork = schema::Fork{.next_oid = job["fork"].at("next_oid").get<uint32_t>(),
+                              .next_xid = job["fork"].at("next_xid").get<uint64_t>()};
+  }
+  if (has_field(job, "scripts")) {
+    input.scripts = {.before = optional_text(job["scripts"], "before"),
+                     .after = optional_text(job["scripts"], "after")};
+  }
+  if (has_field(job, "resolutions")) {
+    for (const nlohmann::json& entry : job["resolutions"]) {
+      HELIUM_ASSIGN(input.resolutions[entry.at("id").get<std::string>()], parse_resolution(entry));
+    }
+  }
+  if (has_field(job, "default_choice")) {
+    HELIUM_ASSIGN(input.default_choice, parse_choice(job["default_choice"].get<std::string>()));
+    if (input.default_choice == Choice::kEdit) return fail(ErrorCode::kInvalid, "the default choice cannot be edit");
+  }
+  input.lock_timeout = parse_lock_timeout(job);
+  return input;
+}
+
+}  // namespace helium::diff::merge

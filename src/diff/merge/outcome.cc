@@ -1,0 +1,132 @@
+#include "diff/merge/outcome.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+namespace helium::diff::merge {
+namespace {
+
+constexpr size_t kMaxProblemTextBytes = 2000;
+
+template <typename T, typename Convert>
+nlohmann::json bounded_list(const std::vector<T>& entries, Convert convert) {
+  nlohmann::json list = nlohmann::json::array();
+  for (size_t i = 0; i < entries.size() && i < kMaxListEntries; ++i) list.push_back(convert(entries[i]));
+  return list;
+}
+
+nlohmann::json counts_json(const TableOutcome& table) {
+  return {{"inserted", table.writes.inserted}, {"updated", table.writes.updated},
+          {"deleted", table.writes.deleted},   {"equal", table.equal},
+          {"conflicts", table.conflicts},      {"unresolved", table.unresolved}};
+}
+
+nlohmann::json problem_json(const Problem& problem) {
+  nlohmann::json json = {
+      {"kind", problem.kind}, {"message", cut_text(problem.message, kMaxProblemTextBytes)}, {"hint", problem.hint}};
+  if (!problem.object.empty()) json["object"] = problem.object;
+  if (!problem.constraint.empty()) json["constraint"] = problem.constraint;
+  if (!problem.detail.empty()) json["detail"] = cut_text(problem.detail, kMaxProblemTextBytes);
+  return json;
+}
+
+// Source of the codes: appendix A of the PostgreSQL manual.
+std::string constraint_hint(const std::string& sqlstate) {
+  if (sqlstate == "23503" || sqlstate == "23001") {
+    return "One branch refers to a row that the other branch deleted or changed. Restore that row or remove the "
+           "reference on either branch, and merge again. If you selected tables, select both tables of the foreign key.";
+  }
+  if (sqlstate == "23505" || sqlstate == "23P01") {
+    return "Both branches use the same value in different rows, or the source moved a unique value from one row to "
+           "another. Change one of the rows and merge again. A DEFERRABLE constraint allows values to move.";
+  }
+  return "The rows of one branch do not satisfy a constraint of the other, or the combined columns of a row do not. "
+         "Change the row or the constraint, and merge again.";
+}
+
+}  // namespace
+
+nlohmann::json to_json(const Outcome& outcome) {
+  TableOutcome total;
+  for (const TableOutcome& table : outcome.tables) {
+    total.writes.inserted += table.writes.inserted;
+    total.writes.updated += table.writes.updated;
+    total.writes.deleted += table.writes.deleted;
+    total.equal += table.equal;
+    total.conflicts += table.conflicts;
+    total.unresolved += table.unresolved;
+  }
+  nlohmann::json json = {
+      {"outcome", outcome.name}, {"enum_values", outcome.enum_values}, {"totals", counts_json(total)}};
+  if (outcome.xid) json["xid"] = *outcome.xid;
+  json["scripts"] = {
+      {"before", outcome.scripts.before}, {"after", outcome.scripts.after}, {"proposed", outcome.are_scripts_proposed}};
+  json["tables"] = bounded_list(outcome.tables, [](const TableOutcome& table) {
+    nlohmann::json entry = counts_json(table);
+    entry["schema"] = table.schema;
+    entry["name"] = table.name;
+    return entry;
+  });
+  json["sequences"] = bounded_list(outcome.sequences, [](const SequenceOutcome& sequence) {
+    return nlohmann::json{{"schema", sequence.schema},
+                          {"name", sequence.name},
+                          {"from", std::to_string(sequence.from)},
+                          {"to", std::to_string(sequence.to)}};
+  });
+  json["problems"] = bounded_list(outcome.problems, problem_json);
+  json["not_merged"] = bounded_list(outcome.not_merged, [](const NotMerged& entry) {
+    return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
+  });
+  return json;
+}
+
+std::string_view cut_text(std::string_view text, size_t max_bytes) {
+  if (text.size() <= max_bytes) return text;
+  while (max_bytes > 0 && (text[max_bytes] & 0xC0) == 0x80) --max_bytes;
+  return text.substr(0, max_bytes);
+}
+
+bool is_lock_error(const SqlError& error) {
+  return error.sqlstate == "55P03" || error.sqlstate == "40P01" || error.sqlstate == "40001";
+}
+
+std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, bool is_in_script) {
+  const std::string_view error_class = std::string_view(error.sqlstate).substr(0, 2);
+  for (const std::string_view other : {"", "08", "40", "53", "57", "58", "XX"}) {
+    if (error_class == other) return std::nullopt;
+  }
+  if (is_lock_error(error) || (error.sqlstate == "25006" && !is_in_script)) return std::nullopt;
+
+  Problem problem{.message = fmt::format("could not {}: {}", activity, error.message),
+                  .object = error.table.empty() ? "" : error.schema + "." + error.table,
+                  .constraint = error.constraint,
+                  .detail = error.detail};
+  if (error_class == "23") {
+    problem.kind = "constraint";
+    problem.hint = constraint_hint(error.sqlstate);
+  } else if (error.sqlstate == "42501") {
+    problem.kind = "permission";
+    problem.hint = "Merge as a role that owns the changed tables and sequences, and that may create schemas.";
+  } else if (is_in_script) {
+    problem.kind = "script";
+    problem.hint =
+        "Correct the script. It runs inside the merge's transaction, so it cannot commit or use CONCURRENTLY.";
+  } else if (error_class == "22") {
+    problem.kind = "invalid_value";
+    problem.hint = "Correct the edited value, or give the column the same type on both branches.";
+  } else if (error_class == "P0") {  // A function of the application raised it, such as a constraint trigger.
+    problem.kind = "constraint";
+    problem.hint = constraint_hint(error.sqlstate);
+  } else {
+    problem.kind = "unsupported";
+  }
+  if (error_class == "22" || error_class == "P0") {  // These messages often quote a value.
+    problem.message = fmt::format("could not {}: {}", activity,
+                                  error_class == "22" ? "a value is not valid" : "a function raised an error");
+    problem.detail = error.message;
+  }
+  return problem;
+}
+
+}  // namespace helium::diff::merge

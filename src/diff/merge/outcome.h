@@ -1,0 +1,73 @@
+// The result of the merge job (docs/internals/merge.md), and the explanation of errors that block a merge. It is pure.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <nlohmann/json_fwd.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "diff/base/session.h"
+#include "diff/merge/merge_input.h"
+
+namespace helium::diff::merge {
+
+// A reason why the merge cannot be applied. Only `detail` may contain values from rows.
+struct Problem {
+  std::string kind, message, hint, object, constraint, detail;
+};
+
+// Numbers of rows that the merge writes to the target.
+struct WriteCounts {
+  int64_t inserted = 0, updated = 0, deleted = 0;
+
+  bool operator==(const WriteCounts&) const = default;
+};
+
+struct TableOutcome {
+  std::string schema, name;
+  WriteCounts writes;
+  int64_t equal = 0, conflicts = 0, unresolved = 0;
+};
+
+struct SequenceOutcome {
+  std::string schema, name;
+  int64_t from = 0, to = 0;
+};
+
+struct NotMerged {
+  std::string object, reason;
+
+  bool operator==(const NotMerged&) const = default;
+};
+
+struct Outcome {
+  std::string_view name;  // "merged", "ready", "blocked" or "already_merged"
+  std::optional<uint64_t> xid;
+  Scripts scripts;
+  bool are_scripts_proposed = true;
+  std::vector<std::string> enum_values;
+  std::vector<TableOutcome> tables;
+  std::vector<SequenceOutcome> sequences;
+  std::vector<Problem> problems;
+  std::vector<NotMerged> not_merged;
+};
+
+inline constexpr size_t kMaxListEntries = 1000;  // for each list in the result. The totals count all tables.
+
+nlohmann::json to_json(const Outcome& outcome);
+
+// Returns the start of UTF-8 text, which has at most `max_bytes` bytes and ends between two characters.
+std::string_view cut_text(std::string_view text, size_t max_bytes);
+
+// Returns whether another transaction caused the error, so that a new attempt may succeed.
+bool is_lock_error(const SqlError& error);
+
+// Explains an error of the server. `activity` says what the merge did, such as "write the rows". Returns nothing if the
+// merge's content did not cause the error, as with a full disk or a shutdown.
+std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, bool is_in_script);
+
+}  // namespace helium::diff::merge

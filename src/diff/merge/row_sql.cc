@@ -1,0 +1,177 @@
+#include "diff/merge/row_sql.h"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <string_view>
+
+#include "diff/base/quote.h"
+
+namespace helium::diff::merge {
+namespace {
+
+std::string target_value(const Column& column) { return "t." + quote_identifier(column.name); }
+
+// Like output_text(), but faster for the common types whose cast to text gives the same result.
+std::string target_text(const Column& column) {
+  for (const std::string_view type : {"text", "smallint", "integer", "bigint", "uuid"}) {
+    if (column.storage_type == type && !column.is_domain) return target_value(column) + "::text COLLATE \"C\"";
+  }
+  return output_text(target_value(column));
+}
+
+// IS NULL would also be true for a composite value whose fields are all NULL.
+std::string is_unchanged(size_t i) {
+  return fmt::format("(s.old_{0} IS NULL AND s.new_{0} IS NOT DISTINCT FROM NULL)", i);
+}
+
+std::string join_or(const std::vector<std::string>& parts, std::string_view separator, std::string_view if_empty) {
+  return parts.empty() ? std::string(if_empty) : fmt::format("{}", fmt::join(parts, separator));
+}
+
+}  // namespace
+
+std::string output_text(const std::string& expression) {
+  return fmt::format("(CASE WHEN {0} IS DISTINCT FROM NULL THEN pg_catalog.concat({0}) COLLATE \"C\" END)", expression);
+}
+
+RowSql::RowSql(const TableLayout& table, size_t number)
+    : table_(table), stage_(fmt::format("pg_temp.helium_merge_{}", number)) {}
+
+std::string RowSql::target() const {
+  return (table_.is_partitioned ? "" : "ONLY ") + quote_qualified(table_.schema, table_.name);
+}
+
+std::string RowSql::create_stage() const {
+  std::string columns = table_.has_key ? "" : ", copies bigint";
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (column.is_written()) columns += fmt::format(", old_{} text COLLATE \"C\"", i);
+    if (column.role != ColumnRole::kTargetOnly) columns += fmt::format(", new_{} {}", i, column.storage_type);
+  }
+  return fmt::format("CREATE TEMPORARY TABLE {} (id bigint, op \"char\"{})", stage_, columns);
+}
+
+std::string RowSql::analyze_stage() const {
+  std::string columns = "op";
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (table_.columns[i].role == ColumnRole::kKey) columns += fmt::format(", new_{}", i);
+  }
+  return fmt::format("ANALYZE {} ({})", stage_, columns);
+}
+
+std::string RowSql::drop_stage() const { return fmt::format("DROP TABLE IF EXISTS {0}, {0}_delete", stage_); }
+
+std::string RowSql::convert_old_values(size_t i, bool uses_cast) const {
+  const Column& column = table_.columns[i];
+  const std::string value =
+      fmt::format("old_{}{}::{}", i, uses_cast ? "::" + column.converted_from : "", column.storage_type);
+  return fmt::format("UPDATE {0} SET old_{1} = {2} WHERE old_{1} IS NOT NULL", stage_, i, output_text(value));
+}
+
+std::string RowSql::clear_unchanged(size_t i) const {
+  return fmt::format("UPDATE {0} SET old_{1} = NULL, new_{1} = NULL WHERE op = 'u' AND old_{1} = {2}", stage_, i,
+                     output_text(fmt::format("new_{}", i)));
+}
+
+std::string RowSql::delete_empty_updates() const {
+  std::string conditions;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (table_.columns[i].is_written()) conditions += " AND " + is_unchanged(i);
+  }
+  return fmt::format("DELETE FROM {} s WHERE op = 'u'{}", stage_, conditions);
+}
+
+// The index's operator lets PostgreSQL use the index. The diff pairs rows by the text of their keys, so if the operator
+// ignores some differences, as those of citext and numeric do, the text must be equal too.
+std::string RowSql::keys_match() const {
+  std::vector<std::string> conditions;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (column.role != ColumnRole::kKey) continue;
+    const std::string staged = fmt::format("s.new_{}", i);
+    if (!column.equality.empty()) {
+      conditions.push_back(fmt::format("{}{} {} {}", target_value(column),
+                                       column.is_domain ? "::" + column.storage_type : "", column.equality, staged));
+    }
+    if (!column.has_exact_equality) conditions.push_back(target_text(column) + " = " + output_text(staged));
+  }
+  return join_or(conditions, " AND ", "false");
+}
+
+std::string RowSql::select_diverged() const {
+  std::string target_row, converted;
+  std::vector<std::string> in_delete, in_update;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    target_row += ", " + target_value(column);
+    if (column.is_written() && !column.converted_from.empty()) converted += fmt::format(", s.old_{0}, s.new_{0}", i);
+    if (column.role != ColumnRole::kValue) continue;
+    in_delete.push_back(fmt::format("{} IS DISTINCT FROM s.old_{}", target_text(column), i));
+    in_update.push_back(fmt::format("(NOT {} AND {})", is_unchanged(i), in_delete.back()));
+  }
+  return fmt::format(
+      "SELECT s.ctid, s.id, t.ctid IS NOT NULL{}{} FROM {} s LEFT JOIN {} t ON {} "
+      "WHERE CASE WHEN t.ctid IS NULL THEN s.op <> 'i' WHEN s.op = 'u' THEN {} WHEN s.op = 'd' THEN {} ELSE true END "
+      "ORDER BY s.id",
+      target_row, converted, stage_, target(), keys_match(), join_or(in_update, " OR ", "false"),
+      join_or(in_delete, " OR ", "false"));
+}
+
+// Two staged rows can be equal in the columns that the target has, so they are grouped first.
+std::string RowSql::find_rows_to_delete() const {
+  std::vector<std::string> staged, present;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (table_.columns[i].role != ColumnRole::kValue) continue;
+    staged.push_back(fmt::format("old_{}", i));
+    present.push_back(target_text(table_.columns[i]));
+  }
+  return fmt::format(
+      "CREATE TEMPORARY TABLE {0}_delete AS SELECT id, copies, relation, tid FROM ("
+      "SELECT s.id, s.copies, t.tableoid AS relation, t.ctid AS tid, row_number() OVER (PARTITION BY s.id) AS number "
+      "FROM (SELECT ARRAY[{1}] AS texts, min(id) AS id, sum(copies) AS copies FROM {0} WHERE op = 'd' GROUP BY 1) s "
+      "LEFT JOIN {2} t ON ARRAY[{3}] = s.texts) matches WHERE number <= copies; ANALYZE {0}_delete (tid)",
+      stage_, join_or(staged, ", ", "''::text"), target(), join_or(present, ", ", "''::text"));
+}
+
+std::string RowSql::count_missing_rows() const {
+  return fmt::format(
+      "SELECT coalesce(sum(missing), 0), min(id) FROM (SELECT id, copies - count(tid) AS missing FROM {}_delete "
+      "GROUP BY id, copies) counts WHERE missing > 0",
+      stage_);
+}
+
+std::string RowSql::delete_rows() const {
+  if (table_.has_key) {
+    return fmt::format("DELETE FROM {} t USING {} s WHERE s.op = 'd' AND {}", target(), stage_, keys_match());
+  }
+  return fmt::format("DELETE FROM {} t USING {}_delete s WHERE t.ctid = s.tid AND t.tableoid = s.relation", target(),
+                     stage_);
+}
+
+std::string RowSql::update_rows(const std::vector<bool>& is_updated) const {
+  std::vector<std::string> assignments;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (!is_updated[i]) continue;
+    assignments.push_back(fmt::format("{0} = CASE WHEN {1} THEN t.{0} ELSE s.new_{2} END",
+                                      quote_identifier(table_.columns[i].name), is_unchanged(i), i));
+  }
+  return fmt::format("UPDATE {} t SET {} FROM {} s WHERE s.op = 'u' AND {}", target(), fmt::join(assignments, ", "),
+                     stage_, keys_match());
+}
+
+std::string RowSql::insert_rows() const {
+  std::vector<std::string> names, values;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (column.role == ColumnRole::kTargetOnly || column.is_generated) continue;
+    names.push_back(quote_identifier(column.name));
+    values.push_back(fmt::format("s.new_{}", i));
+  }
+  return fmt::format(
+      "INSERT INTO {} {} SELECT {} FROM {} s{} WHERE s.op = 'i'", quote_qualified(table_.schema, table_.name),
+      names.empty() ? "" : fmt::format("({}) OVERRIDING SYSTEM VALUE", fmt::join(names, ", ")), fmt::join(values, ", "),
+      stage_, table_.has_key ? "" : ", pg_catalog.generate_series(1::bigint, s.copies)");
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,73 @@
+// Generates the SQL that stages, compares and writes the rows of one table. It is pure.
+//
+// The stage is a temporary table with one row for each change. With i as a position in TableLayout::columns, it has:
+//
+// | column | contents |
+// | --- | --- |
+// | id | RowChange::id |
+// | op | 'i' for an insert, 'u' for an update, or 'd' for a delete |
+// | copies | the number of equal rows. Only a table without a key has this column. |
+// | old_i | the base's value as text. A key column does not have it. |
+// | new_i | the source's value, or the key, in the target's type |
+//
+// In an update, both values of a column that the source did not change are NULL. Old values are text because the
+// comparison uses text: many types have no equality operator, and others have one that ignores some differences.
+//
+// All functions and non-standard operators are qualified, because the write runs with the application's search_path.
+
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+#include "diff/merge/table_layout.h"
+
+namespace helium::diff::merge {
+
+class RowSql {
+ public:
+  // `number` makes the names of the temporary tables unique. `table` must outlive this object.
+  RowSql(const TableLayout& table, size_t number);
+
+  const std::string& stage() const { return stage_; }
+  std::string target() const;  // the table's name, with ONLY unless it is partitioned
+
+  std::string create_stage() const;
+  std::string analyze_stage() const;
+  std::string drop_stage() const;
+
+  // Rewrites the old values of a column as the text that they have in the target's type. With `uses_cast` it reads them
+  // in the base's type and casts them, and otherwise it reads them in the target's type.
+  std::string convert_old_values(size_t column, bool uses_cast) const;
+  // Marks a column as unchanged in the updates in which only its type had changed.
+  std::string clear_unchanged(size_t column) const;
+  std::string delete_empty_updates() const;
+
+  // Selects the staged changes that cannot be applied as they are, because the target's row differs from the base.
+  // The result has the stage's ctid, id, whether the target has the row, all columns of that row, and then old_i and
+  // new_i of each written column that is converted.
+  std::string select_diverged() const;
+
+  // For a table without a key: creates a second temporary table that has a row of the target for each row to delete.
+  std::string find_rows_to_delete() const;
+  // Returns one row: the number of rows that the statement above did not find, and the lowest id of those changes.
+  std::string count_missing_rows() const;
+
+  // These return statements without RETURNING. `is_updated` has an entry for each column.
+  std::string delete_rows() const;
+  std::string update_rows(const std::vector<bool>& is_updated) const;
+  std::string insert_rows() const;
+
+ private:
+  std::string keys_match() const;
+
+  const TableLayout& table_;
+  std::string stage_;
+};
+
+// Returns an expression for the text that the type's output function gives, or NULL. A cast to text is not enough: it
+// differs for boolean, inet and char(n), and users can define it for their own types.
+std::string output_text(const std::string& expression);
+
+}  // namespace helium::diff::merge

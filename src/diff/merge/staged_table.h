@@ -1,0 +1,69 @@
+// The changes of one table on their way into the target, in a temporary table (row_sql.h).
+//
+// Most changes find the target's row as it was in the base. They never leave the server again: one join finds the
+// others. Those are read in batches and decided by row_decision.h, and the result replaces them in the stage. Memory
+// therefore does not depend on the number of rows.
+//
+// It belongs to the session's thread and to one transaction. Errors: those of the session and of the files, and
+// kCorrupt for a row of the diff file that has the wrong number of fields.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "common/base/result.h"
+#include "diff/base/session.h"
+#include "diff/file/diff_file.h"
+#include "diff/merge/conflict_log.h"
+#include "diff/merge/outcome.h"
+#include "diff/merge/row_sql.h"
+#include "diff/merge/table_layout.h"
+
+namespace helium::diff::merge {
+
+class StagedTable {
+ public:
+  // The session and the reader must outlive this object. `changes` is a table of the reader's summary.
+  StagedTable(Session& session, const DiffReader& diff, const DiffTable& changes, TableLayout layout);
+  StagedTable(const StagedTable&) = delete;
+
+  // Copies the changes to the server. It does not read the target's rows.
+  Status stage();
+  // Compares the changes with the target's rows, which must be locked. Afterwards the stage has what must be written.
+  // A resolution that is not valid is added to `problems`.
+  Status decide(ConflictLog& log, std::vector<Problem>& problems);
+
+  const TableLayout& layout() const { return layout_; }
+  const RowSql& sql() const { return sql_; }
+  const TableOutcome& outcome() const { return outcome_; }
+  const std::vector<bool>& is_updated() const { return is_updated_; }  // for each column of the layout
+  // The columns of the source that have changed values, but that the target has dropped.
+  const std::set<std::string>& lost_columns() const { return lost_columns_; }
+
+ private:
+  Status stage_change(const RowChange& change, std::string& line);
+  Status convert_column(size_t column);
+  Status decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems);
+  Status decide_rows_without_key(ConflictLog& log);
+  Result<RowVersions> read_change(int64_t id) const;
+  Result<RowVersions> read_diverged(const Row& diverged) const;
+  Result<RowVersion> decide_row(const RowVersions& row, ConflictLog& log, std::vector<Problem>& problems);
+  std::string replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged);
+
+  Session& session_;
+  const DiffReader& diff_;
+  const DiffTable& changes_;
+  const TableLayout layout_;
+  const RowSql sql_;
+  TableOutcome outcome_;
+  std::vector<bool> is_updated_;
+  std::vector<size_t> dropped_positions_;  // in DiffTable::columns
+  std::set<std::string> lost_columns_;
+  size_t longest_line_bytes_ = 1;
+};
+
+}  // namespace helium::diff::merge

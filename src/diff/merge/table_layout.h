@@ -1,0 +1,65 @@
+// Describes how the columns of a table in the diff file correspond to the columns of that table in the target. These
+// are plain values.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "diff/file/copy_text.h"
+
+namespace helium::diff::merge {
+
+enum class ColumnRole {
+  kKey,
+  kValue,       // It is merged three ways.
+  kNew,         // The source added it, and the first script has just added it to the target. The source's value wins.
+  kTargetOnly,  // The source does not have it. The merge shows it in conflicts, and never writes it.
+};
+
+struct Column {
+  std::string name;  // in the target
+  ColumnRole role = ColumnRole::kValue;
+  size_t position = 0;  // in DiffTable::columns, unless the role is kTargetOnly
+  // The target's type with all domains resolved. A staged NULL would violate a domain's constraints.
+  std::string storage_type;
+  bool is_domain = false;
+  // The column's type in the base. It is set only if the target, the base and the source do not all have the same type.
+  // The text of a value in the diff file must then be converted before it is compared.
+  std::string converted_from;
+  bool is_generated = false;  // Only a key column can be generated. The layout leaves out other generated columns.
+  bool is_identity_always = false;
+  // For a key column, the equality operator of the target's unique index in the form OPERATOR(schema.=), if it has one.
+  std::string equality;
+  bool has_exact_equality = false;  // Two values that `equality` finds equal have the same text.
+
+  bool is_written() const { return role == ColumnRole::kValue || role == ColumnRole::kNew; }
+};
+
+struct TableLayout {
+  uint32_t oid = 0;
+  uint32_t root_oid = 0;  // the root of the table's partition tree, or the table itself
+  std::string schema, name;
+  bool is_partitioned = false;
+  std::vector<Column> columns;  // in the target's order
+  bool has_key = false;
+  bool has_unique_index = false;  // The target has a unique index on exactly the key columns.
+  // A sequence generates the key, so two rows that both sides inserted with the same key are unrelated.
+  bool has_serial_key = false;
+
+  std::string display_name() const { return schema + "." + name; }
+};
+
+// A row with one value for each of TableLayout::columns, or nothing if the row does not exist.
+using RowVersion = std::optional<Values>;
+
+struct RowVersions {
+  RowVersion base, source, target;  // The base and the source differ.
+
+  const Values& any() const { return source ? *source : *base; }
+};
+
+}  // namespace helium::diff::merge
