@@ -28,6 +28,7 @@ tags:
   - {name: Logs}
   - {name: Usage}
   - {name: API keys}
+  - {name: Webhooks}
   - name: JWKS
     description: Helium only stores this list for your own gateway. It never fetches the URLs or accepts a JWT.
   - name: Account
@@ -1689,6 +1690,11 @@ paths:
                   default: false
                   description: Whether the key can only read, and cannot see passwords.
                 project_id: {type: string, description: Limits the key to this project.}
+                branches_of:
+                  type: string
+                  description: >-
+                    The id of a branch of `project_id`. The key can then use only the expiring branches that it creates
+                    from this branch.
                 expires_at:
                   type: string
                   format: date-time
@@ -1739,6 +1745,11 @@ paths:
                   default: false
                   description: Whether the key can only read, and cannot see passwords.
                 project_id: {type: string, description: Limits the key to this project.}
+                branches_of:
+                  type: string
+                  description: >-
+                    The id of a branch of `project_id`. The key can then use only the expiring branches that it creates
+                    from this branch.
                 expires_at:
                   type: string
                   format: date-time
@@ -1758,6 +1769,183 @@ paths:
       x-key: owner
       responses:
         '200': {description: Success., content: {application/json: {schema: {$ref: '#/components/schemas/ApiKey'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/webhooks:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Webhooks]
+      summary: List webhooks
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhooks: {type: array, items: {$ref: '#/components/schemas/Webhook'}}
+                  event_types: {type: array, items: {type: string}, description: The types that a webhook can subscribe to.}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Webhooks]
+      summary: Create a webhook
+      description: A project can have 10 of them.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                webhook:
+                  type: object
+                  properties:
+                    url: {type: string, description: An `https` URL with a host name. A new webhook needs it.}
+                    events: {type: array, items: {type: string}, description: 'Event types, or groups such as `branch.*`. An empty list means all events.'}
+                    description: {type: string, description: What the webhook is for.}
+                    enabled: {type: boolean, description: Whether events are sent. A new webhook is enabled.}
+              required: [webhook]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhook: {$ref: '#/components/schemas/Webhook'}
+                  secret: {type: string, description: The signing secret. No other response has it.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/webhooks/{webhook_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/webhook_id'}]
+    get:
+      tags: [Webhooks]
+      summary: Get a webhook
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhook: {$ref: '#/components/schemas/Webhook'}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Webhooks]
+      summary: Change a webhook
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                webhook:
+                  type: object
+                  properties:
+                    url: {type: string, description: An `https` URL with a host name. A new webhook needs it.}
+                    events: {type: array, items: {type: string}, description: 'Event types, or groups such as `branch.*`. An empty list means all events.'}
+                    description: {type: string, description: What the webhook is for.}
+                    enabled: {type: boolean, description: Whether events are sent. A new webhook is enabled.}
+              required: [webhook]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhook: {$ref: '#/components/schemas/Webhook'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      tags: [Webhooks]
+      summary: Delete a webhook
+      description: Its undelivered events are dropped.
+      x-key: owner
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhook: {$ref: '#/components/schemas/Webhook'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/webhooks/{webhook_id}/rotate_secret:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/webhook_id'}]
+    post:
+      tags: [Webhooks]
+      summary: Rotate the signing secret
+      description: The previous secret also signs for 24 hours.
+      x-key: owner
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                revoke_previous: {type: boolean, default: false, description: Stops signing with the previous secret at once.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  webhook: {$ref: '#/components/schemas/Webhook'}
+                  secret: {type: string, description: The signing secret. No other response has it.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/webhooks/{webhook_id}/test:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/webhook_id'}]
+    post:
+      tags: [Webhooks]
+      summary: Send a test event
+      description: The event has the type `webhook.test`, and is queued like any other.
+      x-key: owner
+      responses:
+        '202':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  delivery: {$ref: '#/components/schemas/WebhookDelivery'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/webhooks/{webhook_id}/deliveries:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/webhook_id'}]
+    get:
+      tags: [Webhooks]
+      summary: List recent deliveries
+      description: The list has the pending deliveries and the last 100 finished ones, newest first.
+      x-key: owner
+      parameters:
+        - name: limit
+          in: query
+          description: The number of deliveries.
+          schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  deliveries: {type: array, items: {$ref: '#/components/schemas/WebhookDelivery'}}
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/jwks:
@@ -2534,6 +2722,7 @@ paths:
                 lsn: {type: string, description: The LSN to read at.}
                 timestamp: {type: string, format: date-time, description: The time to read at.}
                 password: {type: string, description: 'The role''s password, if it is not stored.'}
+                read_only: {type: boolean, default: false, description: Asks for a read-only compute.}
               required: [role_name, database_name]
       responses:
         '201':
@@ -2910,6 +3099,7 @@ components:
     project_id: {name: project_id, in: path, required: true, description: The project's id., schema: {type: string}}
     branch_id: {name: branch_id, in: path, required: true, description: The branch's id., schema: {type: string}}
     endpoint_id: {name: endpoint_id, in: path, required: true, description: The endpoint's id., schema: {type: string}}
+    webhook_id: {name: webhook_id, in: path, required: true, description: The webhook's id., schema: {type: string}}
     role_name: {name: role_name, in: path, required: true, description: The role's name., schema: {type: string}}
     database_name:
       name: database_name
@@ -3467,6 +3657,7 @@ components:
         key: {type: string, description: The key itself. Only the response to its creation has it.}
         read_only: {type: boolean, description: Whether the key can only read.}
         project_id: {type: string, description: The project to which the key is limited.}
+        branches_of: {type: string, description: 'For a restricted key, the branch from which it creates its own.'}
         expires_at: {type: string, format: date-time, description: The time at which the key stops working.}
         created_by:
           oneOf: [{type: string}, {type: object}]
@@ -3489,6 +3680,29 @@ components:
         url: {type: string, description: The URL for clients.}
         status: {type: string, description: Always `active`.}
         settings: {$ref: '#/components/schemas/DataApiSettings'}
+    Webhook:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which starts with `wh-`.'}
+        url: {type: string, description: The URL that receives the events.}
+        events: {type: array, items: {type: string}, description: The event types and groups. An empty list means all events.}
+        description: {type: string, description: What the webhook is for.}
+        enabled: {type: boolean, description: Whether events are sent.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    WebhookDelivery:
+      type: object
+      properties:
+        id: {type: string, description: The value of the header `webhook-id`.}
+        event_type: {type: string, description: The type of the event.}
+        status: {type: string, enum: [pending, delivered, failed], description: A failed delivery is not attempted again.}
+        attempts: {type: integer, description: The number of attempts so far.}
+        created_at: {type: string, format: date-time, description: The time of the event.}
+        last_attempt_at: {type: string, format: date-time, description: The time of the last attempt.}
+        next_attempt_at: {type: string, format: date-time, description: The earliest time of the next attempt.}
+        response_status: {type: integer, description: The HTTP status of the last attempt.}
+        error: {type: string, description: Why the last attempt failed.}
+        payload: {type: object, description: The body of the request.}
     JwksEntry:
       type: object
       properties:

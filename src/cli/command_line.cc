@@ -122,6 +122,7 @@ int run(int argc, char** argv) {
   add_role_commands(line);
   add_database_commands(line);
   add_diff_commands(line);
+  add_webhook_commands(line);
   add_context_commands(line);
   add_tenant_commands(line);
   add_timeline_commands(line);

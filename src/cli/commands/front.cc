@@ -14,6 +14,7 @@
 #include "common/base/output.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
+#include "control/core/branch_rules.h"
 #include "control/core/endpoints/routes.h"
 #include "control/people/audit_log.h"
 #include "common/io/durable_file.h"
@@ -58,12 +59,26 @@ Result<state::UnixMillis> parse_key_expiry(const KeyExpiry& expiry) {
   return state::unix_millis() + 1000 * static_cast<state::UnixMillis>(std::min(seconds, kSecondsMax));
 }
 
+// Returns the id of the branch that --branches-of names.
+Result<std::string> find_key_parent(const state::TenantConfig& tenant, const std::string& name) {
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (!each.branch.is_listed() || (each.branch_name != name && each.branch.id != name)) continue;
+    HELIUM_TRY(control::check_may_have_children(each));
+    return each.branch.id;
+  }
+  return fail(ErrorCode::kNotFound, fmt::format("branch '{}' not found", name),
+              "'helium branch list' shows the branches.");
+}
+
 Status create_key_command(control::ApiKey key, const KeyExpiry& expiry) {
   HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  if (!key.project.empty()) {
+  if (!key.project.empty() || key.is_restricted()) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, key.project));
     key.project = to_string(tenant->id);
+    if (key.is_restricted()) {
+      HELIUM_ASSIGN(key.branches_of, find_key_parent(*tenant, key.branches_of));
+    }
   }
   HELIUM_ASSIGN(const std::string text, control::create_api_key(cluster, key));
   log_key_command(cluster, "created", key);
@@ -81,13 +96,17 @@ Status list_keys_command(bool as_json) {
   nlohmann::json list = nlohmann::json::array();
   std::vector<std::vector<std::string>> rows;
   for (const control::ApiKey& key : keys) {
-    rows.push_back({std::to_string(key.id), key.name, key.is_read_only ? "read" : "all",
+    rows.push_back({std::to_string(key.id), key.name,
+                    key.is_restricted() ? "branches of " + key.branches_of
+                    : key.is_read_only  ? "read"
+                                        : "all",
                     key.project.empty() ? "all" : key.project, format_time(key.created_at), format_time(key.used_at),
                     key.has_expired(state::unix_millis()) ? "expired" : format_time(key.expires_at)});
     list.push_back({{"id", key.id},
                     {"name", key.name},
                     {"read_only", key.is_read_only},
                     {"project", key.project},
+                    {"branches_of", key.branches_of},
                     {"created_at", format_time(key.created_at)},
                     {"last_used_at", format_time(key.used_at)},
                     {"expires_at", format_time(key.expires_at)},
@@ -118,10 +137,16 @@ void add_key_commands(CommandLine& line) {
       add_action(line, group, "create", "Create an API key and print it. The key cannot be shown again.",
                  [] { return create_key_command(key, expiry); });
   command->add_option("name", key.name, "Name of the key, for example its owner or purpose.")->required();
-  command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
+  CLI::Option* read_only =
+      command->add_flag("--read-only", key.is_read_only, "Create a key that cannot change anything or read passwords.");
   not_empty(command->add_option("--project,--tenant-id", key.project,
                                 "Restrict the key to this project, given by ID or name. Default: all "
                                 "projects."));
+  not_empty(
+      command->add_option(
+          "--branches-of", key.branches_of,
+          "Create a restricted key, which can use only the expiring branches that it creates from this branch, and cannot merge. The branch is given by name or ID."))
+      ->excludes(read_only);
   CLI::Option* duration = command->add_option("--expires-in", expiry.duration,
                                               "Duration after which the key expires, for example 30d. Default: the "
                                               "key never expires.");

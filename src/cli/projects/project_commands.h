@@ -1,4 +1,4 @@
-// Declares `helium project`, `branch`, `role` and `database`, and the helpers that these commands share.
+// Declares `helium project`, `branch`, `role`, `database` and `webhook`, and the helpers that these commands share.
 #pragma once
 
 #include "cli/projects/lookup.h"
@@ -13,6 +13,7 @@ void add_branch_connect_commands(CommandLine& line, CLI::App& group);
 void add_upgrade_command(CommandLine& line, CLI::App& group);
 void add_role_commands(CommandLine& line);
 void add_database_commands(CommandLine& line);
+void add_webhook_commands(CommandLine& line);
 
 // If `arguments` are those of `helium branch psql`, removes the first option that helium does not know and everything
 // after it, and saves them for psql. Call it before parsing.

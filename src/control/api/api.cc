@@ -14,6 +14,7 @@
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
 #include "common/auth/certificates.h"
+#include "control/api/mcp_backend.h"
 #include "control/api/openapi.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/api/handlers/protection.h"
@@ -69,10 +70,10 @@ http::Response serve_or_report_error(const std::string& peer,
 std::vector<std::pair<std::vector<std::string>, Route>> all_routes() {
   std::vector<std::pair<std::vector<std::string>, Route>> all;
   for (const auto part :
-       {account_routes,    project_routes,     branch_routes,  endpoint_routes, catalog_routes,      snapshot_routes,
-        diff_routes,       row_history_routes, upgrade_routes, schedule_routes, consumption_routes,  jwks_routes,
-        data_api_routes,   log_routes,         sign_in_routes, sso_routes,      organization_routes, sql_access_routes,
-        monitoring_routes, storage_routes,     cluster_routes}) {
+       {account_routes,    project_routes,     branch_routes,  endpoint_routes, catalog_routes,     snapshot_routes,
+        diff_routes,       row_history_routes, upgrade_routes, schedule_routes, consumption_routes, jwks_routes,
+        webhook_routes,    data_api_routes,    log_routes,     sign_in_routes,  sso_routes,         organization_routes,
+        sql_access_routes, monitoring_routes,  storage_routes, cluster_routes}) {
     for (const Route& route : part()) {
       std::string pattern(route.pattern);
       if (pattern[0] == 'B') pattern.replace(0, 1, "P/branches/:branch");
@@ -209,7 +210,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
 }  // namespace
 
 http::Response serve_api(control::Engine& engine, const http::Request& request) {
-  return serve_api_request(engine, request, "");
+  return is_mcp_request(request) ? serve_mcp(engine, request) : serve_api_request(engine, request, "");
 }
 
 http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin) {

@@ -6,7 +6,7 @@
 
 namespace helium::api {
 
-// Serves Neon's API v2 (docs/guides/api.md). Requests need an API key.
+// Serves Neon's API v2 (docs/guides/api.md), and the MCP server at /mcp. Requests need an API key.
 http::Response serve_api(control::Engine& engine, const http::Request& request);
 // Serves the admin socket (docs/protocols/admin.md): the API with the operator's rights and without a key, and the
 // operations of commands.

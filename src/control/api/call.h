@@ -111,6 +111,7 @@ Routes upgrade_routes();
 Routes schedule_routes();
 Routes consumption_routes();
 Routes jwks_routes();
+Routes webhook_routes();
 Routes data_api_routes();
 Routes log_routes();
 Routes sign_in_routes();

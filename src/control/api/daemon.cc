@@ -15,6 +15,7 @@
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
 #include "control/api/admission.h"
 #include "control/core/safekeeper_repair.h"
@@ -162,6 +163,8 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   }));
   tasks.push_back(
       repeat(2s, std::make_shared<control::JwksRefresher>(engine), [](control::JwksRefresher& keys) { keys.tick(); }));
+  tasks.push_back(repeat(1s, std::make_shared<control::WebhookDispatcher>(engine),
+                         [](control::WebhookDispatcher& webhooks) { webhooks.tick(); }));
   return tasks;
 }
 

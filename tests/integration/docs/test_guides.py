@@ -16,6 +16,7 @@ import subprocess
 
 import pytest
 
+from harness.agent_clients import agent_modules
 from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, cache_initdb_images
 from harness.control_plane import node_modules
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
@@ -191,7 +192,8 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     cluster = make_cluster(start=False)
     cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     cluster.dir.chmod(0o777)  # stock servers create their data directories here, as another user than root
-    (cluster.dir / "node_modules").symlink_to(install_clients() if LONG in text else node_modules())
+    modules = agent_modules if "standardwebhooks" in text else install_clients if LONG in text else node_modules
+    (cluster.dir / "node_modules").symlink_to(modules())
     variables = {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id, "TEST_S3_SECRET": s3_server.secret}
     if "TEST_PORT_OFFSET" in text:  # the page runs a second cluster, in the directory "drill"
         variables["TEST_PORT_OFFSET"] = str(make_cluster("cluster/drill", start=False).first_port - cluster.first_port)

@@ -85,6 +85,8 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     api.finish(created)
     ids |= {"project_id": created["project"]["id"], "branch_id": created["branch"]["id"],
             "endpoint_id": created["endpoints"][0]["id"], "operation_id": created["operations"][0]["id"]}
+    webhook = {"webhook": {"url": "https://example.invalid/", "enabled": False}}
+    ids["webhook_id"] = request("POST", "/projects/{project_id}/webhooks", webhook)["webhook"]["id"]
     api.finish(request("POST", "/projects/{project_id}/branches/{branch_id}/snapshot"))
     request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):

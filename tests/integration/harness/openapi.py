@@ -39,7 +39,7 @@ def route_of(method, path):
 def is_for_console(method, path):
     """Returns True for the routes of the console and its users. Neon's description lacks most of them."""
     template = route_of(method, path)
-    return bool(template and {"Console", "People", "Sign-in"} & set(description()["paths"][template][method.lower()]["tags"]))
+    return bool(template and {"Console", "People", "Sign-in", "Webhooks"} & set(description()["paths"][template][method.lower()]["tags"]))
 
 
 @functools.cache

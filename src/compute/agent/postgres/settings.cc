@@ -290,6 +290,9 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     const bool has_others = !trim(effective.preloaded).empty();
     force("shared_preload_libraries", (has_others ? effective.preloaded + "," : "") + "pg_stat_statements");
   }
+  // A read-only endpoint counts only its own statements. The saved ones may be those of the branch's parent, with its
+  // passwords in their text.
+  if (input.preloads_statistics && input.mode != EndpointMode::kPrimary) force("pg_stat_statements.save", "off");
 
   force("port", std::to_string(input.pg_address.port));
   force("listen_addresses", input.pg_address.host);

@@ -134,7 +134,16 @@ class CatalogChange {
     return oid != 0 ? drop_role_in_use(postgres_, oid) : Status();
   }
   Status clear_passwords() {
-    return run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'");
+    HELIUM_TRY(run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'"));
+    // The inherited statistics have the text of the parent's ALTER ROLE ... PASSWORD. The function is declared here,
+    // because the extension need not exist in this database.
+    HELIUM_ASSIGN(const bool has_statements, has_rows("pg_settings WHERE name = 'pg_stat_statements.max'"));
+    if (!has_statements) return {};
+    return run_without_event_triggers(connection_, R"(
+        CREATE FUNCTION pg_temp.reset_statements() RETURNS void LANGUAGE c
+          AS 'pg_stat_statements', 'pg_stat_statements_reset';
+        SELECT pg_temp.reset_statements();
+        DROP FUNCTION pg_temp.reset_statements())");
   }
 
   Status put_database() {

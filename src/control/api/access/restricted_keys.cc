@@ -37,6 +37,8 @@ constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] =
     {"POST", "P/endpoints/:endpoint/start"},
     {"POST", "P/endpoints/:endpoint/suspend"},
     {"POST", "P/endpoints/:endpoint/restart"},
+    {"GET", "P/endpoints/:endpoint/sessions"},
+    {"GET", "P/endpoints/:endpoint/slow_queries"},
     {"GET", "B/roles"},
     {"POST", "B/roles"},
     {"GET", "B/roles/:role"},
@@ -52,6 +54,14 @@ constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] =
     {"GET", "B/schema"},
     {"GET", "B/sql_access"},
     {"POST", "B/sql_tickets"},
+    {"POST", "P/diffs"},
+    {"GET", "P/diffs/:diff"},
+    {"DELETE", "P/diffs/:diff"},
+    {"GET", "P/diffs/:diff/rows"},
+    {"GET", "P/diffs/:diff/sql"},
+    {"POST", "P/row_histories"},
+    {"GET", "P/row_histories/:row_history"},
+    {"DELETE", "P/row_histories/:row_history"},
 };
 
 std::vector<std::string> created_branches(const Call& call) {

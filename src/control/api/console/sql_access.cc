@@ -86,7 +86,7 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
 
   const control::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
   if (requested.branch_id != branch.branch.id) endpoint_id.reject("names an endpoint of another branch");
-  if (!requested.is_primary() || !must_only_read(call)) {
+  if (!requested.is_primary() || !(must_only_read(call) || call.body["read_only"].flag())) {
     login.id = requested.id();
     return !requested.is_primary();
   }

@@ -1,12 +1,8 @@
 #include "control/core/tokens/jwks_fetch.h"
 
-#include <netinet/in.h>
-
-#include <cstring>
-
 #include "common/base/log.h"
-#include "common/object_store/s3/http_connection.h"
 #include "control/core/documents.h"
+#include "control/core/public_request.h"
 #include "control/core/tokens/token_records.h"
 
 namespace helium::control {
@@ -14,21 +10,6 @@ namespace {
 
 constexpr std::chrono::seconds kJwksTimeout{5}, kJwksRefreshInterval{300}, kJwksRetryInterval{15};
 constexpr size_t kJwksBytesMax = 64 << 10, kStoredKeysBytesMax = 16 << 10, kJwksKeysMax = 20, kJwksFetchesMax = 32;
-
-bool is_in_any(const std::vector<std::string>& ranges, const wire::IpAddress& address) {
-  return !ranges.empty() && wire::Route{.allowed_ips = ranges}.allows(address);
-}
-
-wire::IpAddress ip_address_of(const sockaddr& socket_address) {
-  wire::IpAddress address{};
-  if (socket_address.sa_family == AF_INET6) {
-    std::memcpy(address.data(), &reinterpret_cast<const sockaddr_in6&>(socket_address).sin6_addr, 16);
-  } else if (socket_address.sa_family == AF_INET) {
-    address[10] = address[11] = 0xff;
-    std::memcpy(address.data() + 12, &reinterpret_cast<const sockaddr_in&>(socket_address).sin_addr, 4);
-  }
-  return address;
-}
 
 // Returns only the fields of public keys, so that a URL cannot be used to read other content.
 Result<std::string> public_keys_in(std::string_view text) {
@@ -51,42 +32,15 @@ Result<std::string> public_keys_in(std::string_view text) {
 
 // The messages of the errors are for the tenant.
 Result<std::string> fetch_public_keys(const std::string& url, const std::vector<std::string>& allowed_networks) {
-  const size_t path = std::min(url.find('/', url.find("//") + 2), url.size());
-  bool was_refused = false;
-  s3::Request request{.method = "GET", .path = url.substr(path), .response_max_bytes = kJwksBytesMax};
-  request.allows_address = [&](const sockaddr& socket_address) {
-    const wire::IpAddress address = ip_address_of(socket_address);
-    const bool is_allowed =
-        is_in_any(allowed_networks, address) || (url.starts_with("https:") && is_public_address(address));
-    was_refused = !is_allowed;
-    return is_allowed;
-  };
-  HELIUM_ASSIGN(const auto connection, s3::HttpConnection::create(url.substr(0, path), ""));
-  const auto deadline = std::chrono::steady_clock::now() + kJwksTimeout;
-  const Result<s3::Response> response = connection->exchange(request, [&](uint64_t) -> Status {
-    return std::chrono::steady_clock::now() < deadline ? Status() : fail(ErrorCode::kTimeout, "timed out");
-  });
-  if (!response && was_refused)
-    return fail(ErrorCode::kInvalid,
-                "the URL must use https and a public address, unless the operator allows its network");
-  if (!response && response.error().code == ErrorCode::kIo)
-    return fail(ErrorCode::kInvalid, "the server's certificate is not trusted");
-  if (!response) return fail(ErrorCode::kUnavailable, "the server did not respond, or its response is too large");
-  if (response->status != 200)
-    return fail(ErrorCode::kUnavailable, fmt::format("the server responded with status {}", response->status));
-  return public_keys_in(as_text(response->body));
+  HELIUM_ASSIGN(
+      const s3::Response response,
+      send_public_request(url, {.method = "GET", .response_max_bytes = kJwksBytesMax}, allowed_networks, kJwksTimeout));
+  if (response.status != 200)
+    return fail(ErrorCode::kUnavailable, fmt::format("the server responded with status {}", response.status));
+  return public_keys_in(as_text(response.body));
 }
 
 }  // namespace
-
-bool is_public_address(const wire::IpAddress& address) {
-  static const std::vector<std::string> kGlobal{"0.0.0.0/0", "2000::/3"};
-  static const std::vector<std::string> kSpecial{"0.0.0.0/8",      "10.0.0.0/8",    "100.64.0.0/10",   "127.0.0.0/8",
-                                                 "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24",    "192.0.2.0/24",
-                                                 "192.168.0.0/16", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24",
-                                                 "224.0.0.0/3",    "2001::/23",     "2001:db8::/32",   "2002::/16"};
-  return is_in_any(kGlobal, address) && !is_in_any(kSpecial, address);
-}
 
 Status refresh_jwks(state::Cluster& cluster, const std::string& id) {
   HELIUM_ASSIGN(const state::Document document, cluster.state().find(kJwksKind, id));

@@ -1,8 +1,4 @@
-// Fetches the public keys of the JWKS that projects trust.
-//
-// A tenant chooses the URL, so the request goes only to a public address or to a network that the operator has allowed.
-// The address is checked when the socket is opened, so a DNS response that changes cannot evade the check. Redirects
-// are not followed.
+// Fetches the public keys of the JWKS that projects trust. A tenant chooses the URL, so public_request.h applies.
 
 #pragma once
 
@@ -10,13 +6,9 @@
 #include <future>
 #include <map>
 
-#include "common/wire/route.h"
 #include "control/core/operations/engine.h"
 
 namespace helium::control {
-
-// Returns false for loopback, private, link-local, multicast and other special addresses (RFC 6890). Pure.
-bool is_public_address(const wire::IpAddress& address);
 
 // Fetches the JWKS with this id, and stores and publishes its keys. If the fetch fails, the earlier keys stay in use
 // and the error is stored. Blocks for a few seconds at most. The caller must not hold the cluster lock.

@@ -1,6 +1,6 @@
 // Goal: a tenant's URL cannot make the control plane send a request into the operator's networks.
 
-#include "control/core/tokens/jwks_fetch.h"
+#include "control/core/public_request.h"
 
 #include <gtest/gtest.h>
 

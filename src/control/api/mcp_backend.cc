@@ -1,0 +1,160 @@
+#include "control/api/mcp_backend.h"
+
+#include <fcntl.h>
+#include <sys/socket.h>
+
+#include <thread>
+
+#include "common/base/log.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+#include "common/wire/proxy_link.h"
+#include "common/wire/route.h"
+#include "control/api/access/access.h"
+#include "control/api/admission.h"
+#include "control/api/api.h"
+#include "control/api/console/sql_access.h"
+#include "control/core/endpoints/points_in_time.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/log_limiter.h"
+#include "control/mcp/protocol.h"
+
+namespace helium::api {
+namespace {
+
+// Tools can run for long, so they may occupy only a part of the request threads.
+constexpr size_t kMcpThreads = kRequestThreads / 4, kMcpRequestsPerKey = 8;
+constexpr int kMcpLoginAttempts = 3, kMcpLockedAttempts = 50;
+
+constexpr const char* kIsSuperuserQuery =
+    "SELECT FROM pg_catalog.pg_roles WHERE rolsuper AND pg_catalog.pg_has_role(session_user, oid, 'MEMBER')";
+
+// Applies the proxy's rules for a login, because the tools connect to the compute's socket directly.
+void check_route_admits(const state::Cluster& cluster, const json& login, const std::string& peer) {
+  const Result<std::string> text = read_text_file(cluster.dir() / wire::kRoutesDir / (login.value("id", "") + ".json"));
+  if (!text) reject_request(control::kNotAllowed, "the branch has no endpoint", "Create one first.");
+  const wire::Route route = or_throw(wire::parse_route(*text));
+  const Result<wire::IpRange> address = wire::parse_ip_range(peer);
+  if (!route.allowed_ips.empty() && !(address && route.allows(address->first)))
+    reject_request(control::kPermissionDenied, "your address is not in the project's list of allowed addresses");
+  if (route.disabled) reject_request(control::kNotAllowed, "the branch's endpoint is disabled");
+  if (route.tokens.passwords.contains(login.value("role", "")))
+    reject_request(control::kPermissionDenied, "this role accepts only logins with a token", "Choose another role.");
+}
+
+control::Endpoint wake_for_login(state::Cluster& cluster, const json& login) {
+  const std::string id = login.value("id", "");
+  const std::string name = id.starts_with("br-")
+                               ? or_throw(control::wake_point_in_time(cluster, id, {login.value("lsn", ""), ""}))
+                               : or_throw(control::find_endpoint_by_id(cluster, id)).name;
+  or_throw(control::wake_endpoint(cluster, name));
+  return or_throw(control::find_endpoint(cluster, name));
+}
+
+Result<Fd> connect_to_socket(const std::filesystem::path& dir, uint16_t port) {
+  HELIUM_ASSIGN(const Fd socket_dir, open_file(dir, O_PATH | O_DIRECTORY | O_NOFOLLOW));
+  HELIUM_ASSIGN(Fd socket, connect_in(socket_dir, wire::postgres_socket(port)));
+  const timeval send_timeout{.tv_sec = 10, .tv_usec = 0};
+  if (::fcntl(socket.get(), F_SETFL, 0) != 0 ||
+      ::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &send_timeout, sizeof(send_timeout)) != 0)
+    return fail_errno("configure the socket", errno);
+  return socket;
+}
+
+// Returns kInvalid, with a message for the caller, if another attempt would not help.
+Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const json& login) {
+  const control::Endpoint endpoint = wake_for_login(cluster, login);
+  HELIUM_ASSIGN(mcp::SqlSession session,
+                mcp::SqlSession::log_in(
+                    std::bind_front(connect_to_socket, cluster.endpoint_files(endpoint.name).dir / wire::kSocketDir,
+                                    control::socket_port(endpoint)),
+                    {login.value("role", ""), login.value("database", ""), login.value("password", "")}));
+  HELIUM_ASSIGN(const mcp::SqlResults found, session.run(kIsSuperuserQuery, std::nullopt, std::chrono::seconds(10)));
+  if (found.statements.size() != 1 || !found.error.is_null())
+    return fail(ErrorCode::kUnavailable, "could not check the role");
+  if (found.statements[0].value("row_count", 1) != 0)
+    return fail(ErrorCode::kInvalid,
+                "the role is a superuser or a member of one, and tools run only as ordinary roles");
+  return session;
+}
+
+class ApiBackend final : public mcp::Backend {
+ public:
+  ApiBackend(control::Engine& engine, const http::Request& request) : engine_(engine), request_(request) {}
+
+  // Sends a request to the API with the caller's key and address, and none of its other headers.
+  http::Response send(const std::string& method, mcp::Path path, const mcp::Query& query = {},
+                      const json& body = nullptr) {
+    path.insert(path.begin(), {"api", "v2"});
+    return serve_api(engine_, {.method = method,
+                               .path = std::move(path),
+                               .query = query,
+                               .headers = {{"authorization", request_.header("authorization")}},
+                               .body = body.is_null() ? "" : control::json_text(body),
+                               .peer = request_.peer});
+  }
+
+  json request(const std::string& method, const mcp::Path& path, const mcp::Query& query, const json& body) override {
+    http::Response response = send(method, path, query, body);
+    for (int attempt = 1; response.status == 423 && attempt < kMcpLockedAttempts; ++attempt) {
+      std::this_thread::sleep_for(std::chrono::milliseconds(200));
+      response = send(method, path, query, body);
+    }
+    const json content = response.body.empty() ? json() : json::parse(response.body);
+    if (response.status >= 400) throw mcp::ToolError{content.value("message", "")};
+    return content;
+  }
+
+  mcp::SqlSession open_session(const std::string& ticket) override {
+    try {
+      const std::shared_ptr<state::Cluster> cluster = or_throw(engine_.borrow_cluster());
+      const json body{{"ticket", ticket}};
+      Call call{engine_, *cluster, anonymous_key(), {}, {nullptr, ""}, {&body, ""}};
+      const json login = redeem_sql_ticket(call);
+      check_route_admits(*cluster, login, request_.peer);
+      // The endpoint may suspend between its wake and the login.
+      for (int attempt = 1;; ++attempt, std::this_thread::sleep_for(std::chrono::milliseconds(300))) {
+        Result<mcp::SqlSession> session = log_in_as_ordinary_role(*cluster, login);
+        if (session) return std::move(*session);
+        if (session.error().code == ErrorCode::kInvalid) throw mcp::ToolError{session.error().message};
+        if (attempt == kMcpLoginAttempts) throw session.error();
+      }
+    } catch (const Error& error) {
+      static control::LogLimiter failures(60);
+      if (!control::is_public(error) && failures.admit(""))
+        log::info("a tool could not open an SQL session", {{"error", error}});
+      throw mcp::ToolError{control::public_text(error)};
+    }
+  }
+
+ private:
+  control::Engine& engine_;
+  const http::Request& request_;
+};
+
+http::Response mcp_refusal(int status, const std::string& message, const char* header, const char* value) {
+  return {
+      .status = status, .body = control::json_text({{"code", ""}, {"message", message}}), .headers = {{header, value}}};
+}
+
+}  // namespace
+
+http::Response serve_mcp(control::Engine& engine, const http::Request& request) {
+  if (request.method != "POST") return mcp_refusal(405, "this MCP server accepts only POST", "Allow", "POST");
+  // The protocol requires this check, against DNS rebinding.
+  if (!request.header("origin").empty())
+    return {403,
+            control::json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
+  ApiBackend backend(engine, request);
+  if (http::Response refusal = backend.send("GET", {"auth"}); refusal.status != 200) {
+    if (refusal.status == 401) refusal.headers.emplace_back("WWW-Authenticate", "Bearer");
+    return refusal;
+  }
+  static control::RequestShares shares(kMcpThreads, kMcpRequestsPerKey);
+  // The key's secret follows "Bearer ", whose case may vary.
+  const auto slot = shares.acquire(control::uuid_from_seed(request.header("authorization").substr(7)));
+  if (!slot) return mcp_refusal(429, control::public_text(slot.error()), "Retry-After", "1");
+  return mcp::serve_message(request, mcp::all_tools(), backend);
+}
+
+}  // namespace helium::api
