@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "cli/commands/commands.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
 #include "common/base/output.h"
@@ -63,7 +64,7 @@ Status check_still_on(const state::TenantConfig& tenant, const std::string& name
 bool is_backup_in_use(const state::TenantConfig& tenant, const state::TimelineConfig& branch) {
   bool has_descendants = false;
   for (const state::TimelineConfig& each : tenant.timelines) {
-    if (each.ancestor_id != branch.id) continue;
+    if (each.ancestor_id != branch.id || control::is_hidden_snapshot(each.branch)) continue;
     if (control::parent_name_of(tenant, each) == branch.branch_name) return false;
     has_descendants = true;
   }
@@ -75,7 +76,8 @@ Status check_may_delete(const state::TenantConfig& tenant, const state::Timeline
   std::vector<std::string> children;
   const bool is_backup = is_backup_in_use(tenant, branch);
   for (const state::TimelineConfig& each : tenant.timelines) {
-    if (each.ancestor_id == branch.id && !is_backup) children.push_back(each.branch_name);
+    if (each.ancestor_id == branch.id && !is_backup && !control::is_hidden_snapshot(each.branch))
+      children.push_back(each.branch_name);
   }
   if (!children.empty())
     return fail(
@@ -165,6 +167,7 @@ Status promote_timeline(const BranchSelector& selector) {
   std::vector<std::string> moved;
   for (const state::TimelineConfig& each : before.timelines) {
     const state::TimelineConfig* now = after->find_timeline(each.id);
+    if (control::is_hidden_snapshot(each.branch)) continue;
     if (now != nullptr && now->ancestor_id == branch->id && each.ancestor_id != branch->id)
       moved.push_back(now->branch_name);
   }

@@ -9,6 +9,7 @@
 
 #include "cli/commands/commands.h"
 #include "cli/text.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "control/core/branch_rules.h"
@@ -291,6 +292,7 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
   const auto [broken, archived] = clients::find_inactive_timelines(cluster.config, tenant->id);
   json list = json::array();
   for (const state::TimelineConfig& timeline : tenant->timelines) {
+    if (control::is_hidden_snapshot(timeline.branch)) continue;
     entries.push_back({timeline.branch_name, timeline.id, timeline.ancestor_id,
                        timeline.creation ? timeline.creation->ancestor_lsn : timeline.start_lsn,
                        timeline.creation.has_value(), archived.contains(to_string(timeline.id))});

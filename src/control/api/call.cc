@@ -2,6 +2,7 @@
 
 #include "control/api/access/audit.h"
 #include "control/api/access/restricted_keys.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::api {
 
@@ -16,7 +17,7 @@ state::TenantConfig& Call::project(bool include_deleted) {
 state::TimelineConfig& Call::any_branch(const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(project(), id);
   check_may_use_branch(*this, id);
-  if (timeline == nullptr || timeline->branch.is_history())
+  if (timeline == nullptr || timeline->branch.is_history() || control::is_hidden_snapshot(timeline->branch))
     reject_request(control::kObjectNotFound, "branch not found");
   return *timeline;
 }

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "control/core/branch_rules.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::control {
 namespace {
@@ -36,6 +37,13 @@ class BranchParents : public testing::Test {
     Operation operation;
     ASSERT_TRUE(plan_restore(tenant(), operation, named(name).id, {{{++last_id_}}, named(from).id}, backup, {}));
     finish(operation, lsn);
+  }
+  TimelineId hidden_snapshot(const std::string& of, uint64_t lsn) {
+    Operation operation;
+    EXPECT_TRUE(plan_hidden_snapshot(tenant(), operation, {{{++last_id_}}, named(of).id}, kMergeSnapshotPrefix,
+                                     std::string(named(of).branch.id), "mr-1"));
+    finish(operation, lsn);
+    return tenant().timelines.back().id;
   }
   bool remove(const std::string& name) {
     Operation operation;
@@ -98,6 +106,31 @@ TEST_F(BranchParents, ARestoredBranchIsPromotedOnlyIfThatFreesItsDeletedBackup) 
   std::erase_if(tenant().timelines, [](const auto& each) { return each.branch_name == "younger"; });
   EXPECT_TRUE(due_promotions(tenant(), {5, 5}, 10).empty());
   EXPECT_EQ(due_promotions(tenant(), {100, 100}, 10), std::vector<TimelineId>{named("main").id});
+}
+
+TEST_F(BranchParents, AHiddenSnapshotIsPurgedWithItsBranchUnlessARestoredBranchHasItsState) {
+  branch("dev", "main");
+  named("dev").branch.expires_at = 1000;
+  const TimelineId early = hidden_snapshot("dev", 10), late = hidden_snapshot("dev", 20);
+  restore("dev", "dev", "dev_old", 16);
+  ASSERT_TRUE(remove("dev_old"));
+  EXPECT_TRUE(due_expiry_tasks(tenant(), {2, 2}, 100).empty());
+  EXPECT_EQ(due_expiry_tasks(tenant(), {200, 200}, 100), (std::vector<ExpiryTask>{{true, late}}));
+
+  const TimelineId restored = named("dev").id;
+  ASSERT_TRUE(remove("dev"));
+  std::erase_if(tenant().timelines, [&](const auto& each) { return each.id == late || each.id == restored; });
+  EXPECT_EQ(due_expiry_tasks(tenant(), {200, 200}, 100), (std::vector<ExpiryTask>{{true, early}}));
+}
+
+TEST_F(BranchParents, AnImmediateDeletionPurgesHiddenSnapshotsFirst) {
+  branch("dev", "main");
+  hidden_snapshot("dev", 10);
+  Operation operation;
+  ASSERT_TRUE(plan_immediate_deletion(tenant(), operation, named("dev").id));
+  finish(operation, 0);
+  EXPECT_FALSE(operation.has_failed);
+  EXPECT_EQ(tenant().timelines.size(), 1u);
 }
 
 }  // namespace

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <set>
 
+#include "control/core/hidden_snapshots.h"
 #include "control/state/names.h"
 
 namespace helium::control {
@@ -22,6 +23,18 @@ bool has_listed_children(const state::TenantConfig& tenant, const state::Timelin
 bool is_purge_due(const auto& object, state::Instant now, int64_t recovery_ms) {
   return object.is_purging || (object.deleted && std::min(now.at - object.deleted.at,
                                                           now.uptime_ms - object.deleted.uptime_ms) >= recovery_ms);
+}
+
+// Returns true for a hidden snapshot whose state is in the history of no timeline that will stay. It would otherwise
+// prevent the purge of its ancestor.
+bool is_orphaned_hidden_snapshot(const state::TenantConfig& tenant, const state::TimelineConfig& snapshot,
+                                 state::Instant now, int64_t recovery_ms) {
+  if (!is_hidden_snapshot(snapshot.branch) || !snapshot.ancestor_id || snapshot.creation) return false;
+  const state::TimelineConfig* ancestor = tenant.find_timeline(*snapshot.ancestor_id);
+  if (ancestor == nullptr || !is_purge_due(ancestor->branch, now, recovery_ms)) return false;
+  return std::ranges::none_of(tenant.timelines, [&](const state::TimelineConfig& each) {
+    return each.ancestor_id == ancestor->id && !is_hidden_snapshot(each.branch) && each.start_lsn >= snapshot.start_lsn;
+  });
 }
 
 void lock_branch(Operation& operation, const char* action, const state::TimelineConfig& timeline) {
@@ -78,7 +91,7 @@ Status check_may_start(const state::TenantConfig& tenant, const state::TimelineC
     return refuse_branch(timeline, "or its project is deleted", "Recover it first.");
   if (timeline.branch.is_history())
     return refuse_branch(timeline, "only has the history from before a recovery, and cannot run an endpoint");
-  if (timeline.branch.is_snapshot())
+  if (timeline.branch.is_snapshot() && !is_rehearsal_id(timeline.branch.id))
     return refuse_branch(timeline, "is a snapshot and cannot run an endpoint",
                          "Restore the snapshot to a branch first.");
   if (!timeline.branch.is_closed) return {};
@@ -158,6 +171,14 @@ void plan_creation(Operation& operation, state::TimelineConfig& timeline) {
 Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot) {
   HELIUM_TRY(add_timeline(tenant, operation, spec, as_snapshot ? "snap" : "br"));
   return check_may_have_children(*tenant.find_timeline(spec.ancestor));
+}
+
+Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,
+                            std::string_view prefix, const std::string& branch_id, const std::string& request_id) {
+  HELIUM_TRY(add_timeline(tenant, operation, spec, std::string(prefix).c_str()));
+  tenant.timelines.back().branch.source_branch_id = branch_id;
+  tenant.timelines.back().branch.label = request_id;
+  return {};
 }
 
 Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineId target, const BranchSpec& spec,
@@ -244,7 +265,13 @@ Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation
     if (only.is_valid()) lock_branch(operation, "delete_timeline", timeline);
   }
   if (!only.is_valid()) lock_project(operation, "tenant_detach");
-  operation.steps = {{StepKind::kStopEndpoints, only}, {StepKind::kPurge, only}};
+  operation.steps = {{StepKind::kStopEndpoints, only}};
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (each.ancestor_id != only || !is_hidden_snapshot(each.branch)) continue;
+    operation.holds.insert(each.branch.id);
+    operation.steps.insert(operation.steps.end(), {{StepKind::kRemoveEndpoints, each.id}, {StepKind::kPurge, each.id}});
+  }
+  operation.steps.push_back({StepKind::kPurge, only});
   return {};
 }
 
@@ -267,8 +294,9 @@ std::vector<ExpiryTask> due_expiry_tasks(const state::TenantConfig& tenant, stat
   std::vector<ExpiryTask> due;
   for (const state::TimelineConfig& each : tenant.timelines) {
     const state::Branch& branch = each.branch;
-    if ((is_purge_due(branch, now, recovery_ms) || branch.is_history()) && !ancestors.contains(each.id))
-      due.push_back({true, each.id});
+    const bool is_unwanted = is_purge_due(branch, now, recovery_ms) || branch.is_history() ||
+                             is_orphaned_hidden_snapshot(tenant, each, now, recovery_ms);
+    if (is_unwanted && !ancestors.contains(each.id)) due.push_back({true, each.id});
     if (!branch.deleted && branch.expires_at != 0 && branch.expires_at <= now.at) due.push_back({false, each.id});
   }
   return due;

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "control/core/endpoints/points_in_time.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::control {
 namespace {
@@ -25,7 +26,7 @@ std::set<std::string> endpoint_names(const state::Cluster& cluster, const Tenant
                                      const std::vector<Operation>& open) {
   std::set<std::string> names;
   for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
-    if (!endpoint.is_point_in_time) names.insert(endpoint.name);
+    if (!endpoint.is_point_in_time && !is_rehearsal_id(endpoint.branch_id)) names.insert(endpoint.name);
   }
   for (const Operation& other : open) add_planned_endpoints(other, names);
   return names;
@@ -39,7 +40,8 @@ ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& t
   if (found == nullptr) return counts;
   if (!found->project.deleted) counts.projects = 1;
   for (const state::TimelineConfig& timeline : found->timelines) {
-    if (!timeline.branch.deleted && !timeline.branch.is_history()) ++counts.branches;
+    const state::Branch& branch = timeline.branch;
+    if (!branch.deleted && !branch.is_history() && !is_hidden_snapshot(branch)) ++counts.branches;
   }
   return counts;
 }

@@ -120,6 +120,10 @@ PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std:
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.environment.push_back(fmt::format("HELIUM_VFS_EXTENSIONS={}", fmt::join(spec_.extensions, ",")));
   if (spec_.owner_rights.replication) command.environment.push_back("HELIUM_VFS_SUPERUSER_BACKUPS=1");
+  // The rehearsal of a merge has this setting. Unlike a setting, the environment is out of the reach of SQL.
+  if (const auto found = spec_.settings.find("helium.outgoing_connections");
+      found != spec_.settings.end() && found->second == "off")
+    command.environment.push_back("HELIUM_VFS_NO_CONNECTIONS=1");
   command.inherited_fds = cache.inherited_fds();
   command.inherited_fds.push_back(hba_.get());
   command.arguments.insert(command.arguments.end(), {"-c", fmt::format("hba_file=/proc/self/fd/{}", hba_.get())});

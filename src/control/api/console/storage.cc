@@ -1,6 +1,7 @@
 // Handlers for the write history and the size of branches. They send requests only to the pageserver.
 #include "control/api/views.h"
 #include "control/clients/pageserver_call.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/state/history_timelines.h"
 
 namespace helium::api {
@@ -35,7 +36,8 @@ json project_storage(Call& call) {
   const state::TenantConfig& tenant = call.project();
   std::map<std::string, const state::TimelineConfig*> sorted;  // By cursor, which begins with the creation time.
   for (const state::TimelineConfig& each : tenant.timelines) {
-    if (each.creation || &state::current_timeline_of(tenant, each) != &each) continue;
+    if (each.creation || &state::current_timeline_of(tenant, each) != &each || control::is_hidden_snapshot(each.branch))
+      continue;
     sorted[fmt::format("{:015}-{}", each.branch.created_at, each.branch.id)] = &each;
   }
   json response{{"branches", json::array()}, {"pagination", json::object()}};

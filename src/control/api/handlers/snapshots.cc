@@ -3,14 +3,18 @@
 #include "control/state/names.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
+#include "control/core/hidden_snapshots.h"
 
 namespace helium::api {
 namespace {
 
+bool is_listed_snapshot(const state::Branch& branch) {
+  return branch.is_snapshot() && !branch.deleted && !control::is_hidden_snapshot(branch);
+}
+
 state::TimelineConfig& find_snapshot(Call& call, const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id);
-  if (!timeline || !timeline->branch.is_snapshot() || timeline->branch.deleted)
-    reject_request(control::kObjectNotFound, "snapshot not found");
+  if (!timeline || !is_listed_snapshot(timeline->branch)) reject_request(control::kObjectNotFound, "snapshot not found");
   return *timeline;
 }
 
@@ -29,7 +33,7 @@ json snapshot_view(const state::TimelineConfig& timeline) {
 json list_snapshots(Call& call) {
   json views = json::array();
   for (const state::TimelineConfig& each : call.project().timelines) {
-    if (each.branch.is_snapshot() && !each.branch.deleted) views.push_back(snapshot_view(each));
+    if (is_listed_snapshot(each.branch)) views.push_back(snapshot_view(each));
   }
   return {{"snapshots", views}};
 }

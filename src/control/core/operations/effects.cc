@@ -11,6 +11,7 @@
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/endpoints/wake.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/core/storage_errors.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/quotas.h"
@@ -352,7 +353,9 @@ Step put_endpoint_step(const Endpoint& endpoint) {
 
 void save_endpoints_for_recovery(state::Cluster& cluster, const TenantTimelineId& id) {
   std::vector<std::string> registrations;
-  for (const Endpoint& endpoint : endpoints_on(cluster, id)) registrations.push_back(put_endpoint_step(endpoint).input);
+  for (const Endpoint& endpoint : endpoints_on(cluster, id)) {
+    if (!is_rehearsal_id(endpoint.branch_id)) registrations.push_back(put_endpoint_step(endpoint).input);
+  }
   cluster.stage({state::kRemovedEndpointsKind, recovery_id(id), to_string(id.tenant), json_text(registrations)});
 }
 

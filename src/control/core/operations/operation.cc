@@ -139,7 +139,7 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
     ++operation.failures;
     operation.has_failed = is_permanent_failure(operation, step.kind, outcome.error());
     if (operation.has_failed && operation.is_command)
-      undo_rejected_command(config, *tenant, step);
+      undo_rejected_command(config, *tenant, step.kind == StepKind::kPurge ? operation.steps.back() : step);
     else if (operation.has_failed && creates)
       abandon_creation(*tenant, *timeline, now);
     return;

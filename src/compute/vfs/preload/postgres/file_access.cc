@@ -114,13 +114,22 @@ void check_connection_string(const char* text, const void* caller) {
   refuse_option(forbidden);
 }
 
+// This also applies to superusers, because a script can call a function that a superuser owns.
+void check_may_connect() {
+  if (g_process.active() && getenv("HELIUM_VFS_NO_CONNECTIONS") != nullptr)
+    raise_error("42501", "the rehearsal of a merge cannot connect to another server",
+                "Use dblink and foreign tables before or after the merge.");
+}
+
 void* connect_by_string(const char* function, const char* text, const void* caller) {
+  check_may_connect();
   if (restricts_connections()) check_connection_string(text, caller);
   return find_in_libpq<void*(const char*)>(function, caller)(text);
 }
 
 void* connect_by_arrays(const char* function, const char* const* keywords, const char* const* values,
                         int expands_dbname, const void* caller) {
+  check_may_connect();
   const bool is_restricted = restricts_connections();
   for (size_t i = 0; is_restricted && keywords[i] != nullptr; ++i) {
     if (values[i] == nullptr || *values[i] == 0) continue;  // libpq ignores these.

@@ -1,0 +1,29 @@
+// Hidden snapshots are the timelines that merge requests create for their own use. Does no I/O.
+//
+// A *merge snapshot* retains the state of a request's source, which becomes the merge base of the next merge. A
+// *rehearsal branch* is a temporary copy of the target, and is the only kind of snapshot that can run a primary. Both
+// are snapshots for Branch::is_snapshot(), so they have no route and inherit the protection of their branch. Unlike the
+// snapshots of users, they appear in no list, count toward no quota, and prevent no change of their branch.
+// Branch::label holds the id of the merge request.
+#pragma once
+
+#include <string_view>
+
+#include "control/core/branch_rules.h"
+
+namespace helium::control {
+
+// The prefixes of the branch ids, for readable_id(). They are stored in control.db.
+inline constexpr std::string_view kMergeSnapshotPrefix = "snap-merge", kRehearsalPrefix = "snap-rehearsal";
+
+inline bool is_rehearsal_id(std::string_view branch_id) { return branch_id.starts_with(kRehearsalPrefix); }
+inline bool is_hidden_snapshot(const state::Branch& branch) {
+  return branch.id.starts_with(kMergeSnapshotPrefix) || is_rehearsal_id(branch.id);
+}
+
+// Plans the creation of a hidden snapshot of the branch `branch_id`, which may have an expiry time. The new timeline is
+// appended to the tenant. It is defined in branch_rules.cc.
+Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,
+                            std::string_view prefix, const std::string& branch_id, const std::string& request_id);
+
+}  // namespace helium::control
