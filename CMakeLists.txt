@@ -85,7 +85,7 @@ foreach(component
     diff/file diff/merge_report diff/base diff/schema diff/row_read diff/merge
     diff
     control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
-    control/mcp
+    control/merges control/mcp
     control/api
     cli)
   add_subdirectory(src/${component})

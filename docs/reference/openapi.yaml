@@ -23,6 +23,10 @@ tags:
     description: >-
       [Compare branches](../guides/diff.md) explains diffs and row histories. A viewer or a read-only key cannot use these
       routes, because they return data. A result is deleted after a day.
+  - name: Merge requests
+    description: >-
+      [Merge branches](../guides/merge.md) explains merge requests. An undo is a merge request whose source is an earlier
+      state of its target. Only the list is open to viewers and read-only keys.
   - {name: Upgrades}
   - {name: Operations}
   - {name: Logs}
@@ -340,6 +344,11 @@ paths:
                       type: string
                       format: date-time
                       description: The time to start from. You cannot combine it with `parent_lsn`.
+                    reserve_ids:
+                      type: integer
+                      description: >-
+                        Gives the branch this many values of each sequence, which the parent skips. Both branches need a
+                        read-write endpoint. On a protected parent, only an admin may do this.
                 endpoints:
                   type: array
                   items: {$ref: '#/components/schemas/NewEndpoint'}
@@ -361,6 +370,11 @@ paths:
                   roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
                   databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
                   connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  reserved_ids:
+                    type: object
+                    properties:
+                      reserved: {type: array, items: {type: object}}
+                      skipped: {type: array, items: {type: object}}
                   operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
         default: {$ref: '#/components/responses/Error'}
 
@@ -720,6 +734,284 @@ paths:
                   pagination:
                     type: object
                     properties: {next: {type: string, description: 'The cursor of the next page, if there is one.'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Merge requests]
+      summary: List merge requests
+      description: The newest comes first. The list has no `scripts`, `result`, `progress` or `error`.
+      parameters:
+        - {name: state, in: query, description: Whether to leave out merged and closed requests., schema: {type: string, enum: [all, open], default: all}}
+        - {name: branch_id, in: query, description: Lists only requests with this source or target., schema: {type: string}}
+        - {name: limit, in: query, description: The page size., schema: {type: integer, minimum: 1, maximum: 100, default: 50}}
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  merge_requests: {type: array, items: {$ref: '#/components/schemas/MergeRequest'}}
+                  pagination: {type: object, properties: {next: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Merge requests]
+      summary: Open a merge request
+      description: >-
+        Pins the source's current state, compares it with the merge base, and rehearses the merge on a temporary copy of
+        the target. That happens in the background, while the status is `preparing`. The target must have a read-write
+        endpoint. The status is 412 if the role's password is not stored.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                kind:
+                  type: string
+                  enum: [merge, restore_table, revert_transaction, revert_merge]
+                  default: merge
+                  description: A merge of two branches, or one of the three kinds of undo.
+                source_branch_id: {type: string, description: 'For `merge`, the branch whose changes are merged.'}
+                target_branch_id:
+                  type: string
+                  description: The branch to change. For `merge`, the default is the source's parent. `revert_merge` ignores it.
+                tables:
+                  type: array
+                  items: {type: string}
+                  description: The tables to change, named as in SQL. The default is all, but `restore_table` needs at least one.
+                timestamp: {type: string, format: date-time, description: 'For `restore_table`, the time to return to.'}
+                lsn: {type: string, description: 'For `restore_table`, an LSN instead of the time.'}
+                xid: {type: integer, description: 'For `revert_transaction`, the id of the transaction.'}
+                merge_request_id: {type: string, description: 'For `revert_merge`, the request that was merged.'}
+                database_name: {type: string, description: The database. The default is the oldest one.}
+                role_name: {type: string, description: The role that reads and writes. The default is the database's owner.}
+                title: {type: string, description: 'A title, of at most 256 bytes.'}
+                description: {type: string, description: 'A description, of at most 16 kB.'}
+                scripts:
+                  type: object
+                  nullable: true
+                  description: Your own schema scripts. Null means that Helium generates them.
+                  properties:
+                    before: {type: string, description: SQL that runs before the rows are written.}
+                    after: {type: string, description: SQL that runs after the rows are written.}
+                resolve_all:
+                  type: string
+                  nullable: true
+                  enum: [source, target]
+                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted.
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    get:
+      tags: [Merge requests]
+      summary: Get a merge request
+      x-key: writer
+      parameters:
+        - name: wait
+          in: query
+          description: Seconds to wait for a status other than `preparing` and `merging`.
+          schema: {type: number, minimum: 0, maximum: 10, default: 0}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Merge requests]
+      summary: Set resolutions and scripts
+      description: New resolutions or scripts raise the revision, which voids an approval, and start a new rehearsal.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                title: {type: string, description: 'A title, of at most 256 bytes.'}
+                description: {type: string, description: 'A description, of at most 16 kB.'}
+                scripts:
+                  type: object
+                  nullable: true
+                  description: Your own schema scripts. Null means that Helium generates them.
+                  properties:
+                    before: {type: string, description: SQL that runs before the rows are written.}
+                    after: {type: string, description: SQL that runs after the rows are written.}
+                resolve_all:
+                  type: string
+                  nullable: true
+                  enum: [source, target]
+                  description: The side that wins each conflict without a resolution. Collisions of serial keys are excepted.
+                resolutions:
+                  type: array
+                  items: {$ref: '#/components/schemas/MergeResolution'}
+                  description: Up to 10,000 resolutions. They are added to those that are stored.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/conflicts:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    get:
+      tags: [Merge requests]
+      summary: List the conflicts
+      description: These are the conflicts of the latest rehearsal or attempt to merge, including those that are resolved.
+      x-key: writer
+      parameters:
+        - {name: table, in: query, description: 'Lists only this table, named as `schema.name`.', schema: {type: string}}
+        - {name: limit, in: query, description: The page size., schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+        - {name: unresolved, in: query, description: Lists only unresolved conflicts., schema: {type: boolean, default: false}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conflicts: {type: array, items: {$ref: '#/components/schemas/MergeConflict'}}
+                  total: {type: integer}
+                  pagination: {type: object, properties: {next: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/equal_changes:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    get:
+      tags: [Merge requests]
+      summary: List the rows that both sides changed equally
+      description: Such a change counts once. The first 1,000 rows of each table are listed.
+      x-key: writer
+      parameters:
+        - {name: table, in: query, description: 'Lists only this table, named as `schema.name`.', schema: {type: string}}
+        - {name: limit, in: query, description: The page size., schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
+        - {name: cursor, in: query, description: The `pagination.next` of the previous page., schema: {type: string}}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  equal_changes: {type: array, items: {$ref: '#/components/schemas/MergeConflict'}}
+                  total: {type: integer}
+                  pagination: {type: object, properties: {next: {type: string}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/update:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    post:
+      tags: [Merge requests]
+      summary: Update a merge request
+      description: >-
+        Pins the source's newest state, finds the base again, and rehearses on the target's newest state. It also retries
+        a request that has failed.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/approve:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    post:
+      tags: [Merge requests]
+      summary: Approve a merge request
+      description: >-
+        The status must be `ready`. The response has status 409 if the revision is not the current one.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                revision: {type: integer, description: The revision that you have reviewed.}
+              required: [revision]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/merge:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    post:
+      tags: [Merge requests]
+      summary: Apply a merge request
+      description: >-
+        The status must be `ready`, and becomes `merging`. The response has status 409 if the revision is not the current
+        one, and 403 if the target is protected and no admin has approved that revision.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                revision: {type: integer, description: The revision that you have reviewed.}
+              required: [revision]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/cancel:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    post:
+      tags: [Merge requests]
+      summary: Cancel the running work
+      description: >-
+        A preparation becomes `failed` at once. A merge stays `merging` until its outcome is known, and then becomes `ready`,
+        or `merged` if it had committed.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/merge_requests/{merge_request_id}/close:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
+    post:
+      tags: [Merge requests]
+      summary: Close a merge request
+      description: >-
+        A merge that is running is canceled first. If it had committed, the request becomes `merged` instead.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_request: {$ref: '#/components/schemas/MergeRequest'}}}
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/row_histories:
@@ -3109,6 +3401,12 @@ components:
       schema: {type: string}
     snapshot_id: {name: snapshot_id, in: path, required: true, description: The snapshot's id., schema: {type: string}}
     diff_id: {name: diff_id, in: path, required: true, description: The diff's id., schema: {type: string}}
+    merge_request_id:
+      name: merge_request_id
+      in: path
+      required: true
+      description: The merge request's id.
+      schema: {type: string}
     row_history_id:
       name: row_history_id
       in: path
@@ -3533,6 +3831,123 @@ components:
         changed_columns: {type: array, items: {type: string}, description: 'The columns whose values differ.'}
         truncated_columns: {type: array, items: {type: string}, description: 'The columns whose values were cut.'}
         count: {type: integer, description: The number of equal rows. It exceeds 1 only in a table without a key.}
+    MergeRequest:
+      type: object
+      properties:
+        id: {type: string, description: The id.}
+        kind: {type: string, enum: [merge, restore_table, revert_transaction, revert_merge], description: The kind.}
+        title: {type: string, description: The title.}
+        description: {type: string, description: The description.}
+        source_branch_id: {type: string, description: 'The source. For an undo, it is the target.'}
+        source_branch_name: {type: string, description: The source's name.}
+        target_branch_id: {type: string, description: The branch that is changed.}
+        target_branch_name: {type: string, description: The target's name.}
+        database_name: {type: string, description: The database.}
+        role_name: {type: string, description: The role that reads and writes.}
+        tables: {type: array, items: {type: string}, description: The selected tables. It is empty for all tables.}
+        timestamp: {type: string, description: The time of `restore_table`.}
+        lsn: {type: string, description: The LSN of `restore_table`.}
+        xid: {type: integer, description: The transaction of `revert_transaction`.}
+        reverted_merge_request_id: {type: string, description: The request that `revert_merge` reverts.}
+        status:
+          type: string
+          enum: [preparing, conflicts, ready, failed, merging, merged, closed]
+          description: The target was changed only if this is `merged`. While it is `merging`, that is not known yet.
+        revision: {type: integer, description: 'It rises when the source state, the base, the scripts or the resolutions change.'}
+        progress: {$ref: '#/components/schemas/JobProgress'}
+        error:
+          type: object
+          properties:
+            message: {type: string, description: 'Why the request has failed or is blocked, or why the last attempt to merge changed nothing.'}
+        source:
+          type: object
+          properties:
+            branch_id: {type: string, description: The branch of the pinned state.}
+            lsn: {type: string, description: Its LSN.}
+        base:
+          type: object
+          properties:
+            branch_id: {type: string, description: A branch whose history has the base.}
+            lsn: {type: string, description: Its LSN.}
+            kind: {type: string, enum: [fork, merge, undo], description: Why this state is the base.}
+            merge_request_id: {type: string, description: The earlier merge whose source is the base.}
+        diff_id: {type: string, description: The diff from the base to the source.}
+        scripts:
+          type: object
+          properties:
+            before: {type: string, description: SQL that runs before the rows are written.}
+            after: {type: string, description: SQL that runs after the rows are written.}
+            generated: {type: boolean, description: Whether Helium has generated the scripts.}
+        resolve_all: {type: string, enum: [source, target], description: The side that wins each conflict without a resolution.}
+        conflict_count: {type: integer, description: The number of unresolved conflicts.}
+        resolution_count: {type: integer, description: The number of stored resolutions.}
+        result: {$ref: '#/components/schemas/MergeResult'}
+        approval:
+          type: object
+          properties:
+            required: {type: boolean, description: Whether the request is open and its target is protected.}
+            approved: {type: boolean, description: Whether an admin has approved this revision.}
+            approved_by: {type: string, description: The admin's address or the name of the key.}
+            approved_at: {type: string, format: date-time, description: The time of the approval.}
+        created_by: {type: string, description: The user's address or the name of the key.}
+        created_at: {type: string, format: date-time, description: The time of the creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+        merged_by: {type: string, description: Who applied the request.}
+        merged_at: {type: string, format: date-time, description: The time of the merge.}
+    MergeResult:
+      type: object
+      description: The outcome of the latest rehearsal or merge. Each list has at most 1,000 entries.
+      properties:
+        outcome: {type: string, description: '`ready`, `blocked` or `merged`.'}
+        xid: {type: integer, description: The id of the merge's transaction.}
+        enum_values: {type: array, items: {type: string}, description: SQL that adds enum values. It is committed before the merge.}
+        tables: {type: array, items: {$ref: '#/components/schemas/MergeCounts'}, description: The changed tables.}
+        totals: {$ref: '#/components/schemas/MergeCounts'}
+        sequences: {type: array, items: {type: object}, description: 'The sequences that are advanced, with `schema`, `name`, `from` and `to`.'}
+        problems:
+          type: array
+          items: {type: object}
+          description: Why the merge is blocked. Each has `kind` and `message`, and may have `hint`, `object`, `constraint` and `detail`.
+        not_merged: {type: array, items: {type: object}, description: 'What the merge leaves out, with `object` and `reason`.'}
+    MergeCounts:
+      type: object
+      properties:
+        schema: {type: string, description: The table's schema. The totals have none.}
+        name: {type: string, description: The table's name.}
+        inserted: {type: integer, description: The rows that are inserted into the target.}
+        updated: {type: integer, description: The rows that are updated.}
+        deleted: {type: integer, description: The rows that are deleted.}
+        equal: {type: integer, description: The rows that both sides changed equally.}
+        conflicts: {type: integer, description: The conflicts.}
+        unresolved: {type: integer, description: The conflicts without a resolution.}
+    MergeConflict:
+      type: object
+      properties:
+        id: {type: string, description: 'The id, which is the same in every rehearsal. An equal change has none.'}
+        version: {type: string, description: It changes when one of the three rows does.}
+        schema: {type: string, description: The table's schema.}
+        table: {type: string, description: The table's name.}
+        kind: {type: string, description: 'One of [the kinds of conflicts](../guides/merge.md#kinds-of-conflicts).'}
+        key: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The key of the row. It is empty for a conflict of a whole table.'}
+        columns: {type: array, items: {type: string}, description: The columns in their order.}
+        conflicting_columns: {type: array, items: {type: string}, description: The columns that a resolution decides.}
+        equal_columns: {type: array, items: {type: string}, description: The columns of an equal change.}
+        base: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the base, with values as text. It is null if there is no row.'}
+        source: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the source.'}
+        target: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the target.'}
+        truncated: {type: array, items: {type: string}, description: The columns whose values were cut at 16 kB.}
+        count: {type: integer, description: The number of rows in a conflict of a whole table.}
+        choices: {type: array, items: {type: string}, description: 'The valid choices, if they are limited.'}
+        resolution: {type: string, nullable: true, description: The choice that was applied.}
+        resolved_values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The values of the choice `edit`.'}
+        stale: {type: boolean, description: Whether a resolution is void because the rows have changed since.}
+    MergeResolution:
+      type: object
+      properties:
+        conflict_id: {type: string, description: The conflict's id.}
+        version: {type: string, description: 'The version that you have seen. If the conflict has another one, the status is 409.'}
+        choice: {type: string, nullable: true, enum: [source, target, edit], description: The choice. Null removes the resolution.}
+        values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'For `edit`, the new values as text. A conflicting column that you omit keeps the value of the target.'}
     RowHistory:
       type: object
       properties:

@@ -2,6 +2,7 @@
 
 #include "cli/arguments.h"
 #include "cli/changes/diff_command.h"
+#include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
@@ -122,6 +123,7 @@ int run(int argc, char** argv) {
   add_role_commands(line);
   add_database_commands(line);
   add_diff_commands(line);
+  add_merge_commands(line);
   add_webhook_commands(line);
   add_context_commands(line);
   add_tenant_commands(line);

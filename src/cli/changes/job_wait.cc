@@ -80,6 +80,7 @@ Result<nlohmann::json> poll_job(const ApiClient& api, nlohmann::json object, con
     object = response.at(polling.field);
     if (polling.is_running(object)) std::this_thread::sleep_until(start + kPollInterval);
   }
+  if (polling.cancels_after_end && was_interrupted.exchange(false)) HELIUM_TRY(polling.cancel());
   if (was_interrupted.exchange(false)) print_progress("The work ended before it could be canceled.");
   return object;
 }

@@ -12,6 +12,7 @@ struct JobPolling {
   std::string field;  // The field of the response that has the object, such as "diff".
   std::function<bool(const nlohmann::json&)> is_running;
   std::function<Status()> cancel;
+  bool cancels_after_end = false;  // Calls `cancel` even if the work has just ended, because more work would follow.
 };
 
 // Polls until `is_running` is false for the object, and returns it. The first SIGINT or SIGTERM calls `cancel` and goes

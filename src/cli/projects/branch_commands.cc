@@ -1,5 +1,6 @@
 // Implements the subcommands of `helium branch` that manage branches.
 #include "cli/projects/project_commands.h"
+#include "cli/changes/diff_text.h"
 #include "cli/relative_time.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
@@ -10,6 +11,7 @@ namespace {
 struct BranchArguments {
   std::string name, new_name, source, expiry, backup_name;
   clients::PointInTime moment;
+  int64_t reserved_ids = 0;
   bool is_deleted = false, has_no_endpoint = false, is_protected = false, is_permanent = false, is_read_only = false;
 };
 
@@ -68,6 +70,16 @@ Status list_branches(const ProjectClient& project, bool is_deleted) {
   return print_rows(branches, {"NAME", "ID", "PARENT", "STATE", "CREATED", "EXPIRES"}, rows);
 }
 
+void print_reserved_ids(const nlohmann::json& outcome) {
+  const auto name_of = [](const nlohmann::json& each) {
+    return terminal_text(field_text(each, "schema") + "." + field_text(each, "name"));
+  };
+  for (const nlohmann::json& each : outcome.at("reserved"))
+    print_progress("Reserved {} to {} of {}.", field_text(each, "first"), field_text(each, "last"), name_of(each));
+  for (const nlohmann::json& each : outcome.at("skipped"))
+    print_progress("warning: reserved no ids of {}: {}", name_of(each), terminal_text(field_text(each, "reason")));
+}
+
 Status create_branch(const ProjectClient& project, const BranchArguments& arguments) {
   HELIUM_ASSIGN(const nlohmann::json parent, project.find_branch(arguments.source));
   nlohmann::json branch{
@@ -76,9 +88,11 @@ Status create_branch(const ProjectClient& project, const BranchArguments& argume
   if (!arguments.expiry.empty()) {
     HELIUM_ASSIGN(branch["expires_at"], api_time(arguments.expiry));
   }
+  if (arguments.reserved_ids != 0) branch["reserve_ids"] = arguments.reserved_ids;
   nlohmann::json request{{"branch", branch}};
   if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
   HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path + "/branches", request));
+  if (response.contains("reserved_ids")) print_reserved_ids(response["reserved_ids"]);
   return print_creation(response, "branch");
 }
 
@@ -215,6 +229,12 @@ void add_branch_creation(CommandLine& line, CLI::App& group, BranchArguments& ar
                                 "Time at which the branch is deleted, for example 'in 2 days'."));
   command->add_flag("--protected", arguments.is_protected, "Protect the branch from being deleted, reset or restored.");
   command->add_flag("--no-endpoint", arguments.has_no_endpoint, "Do not create an endpoint.");
+  command
+      ->add_option("--reserve-ids", arguments.reserved_ids,
+                   "Give the branch this many values of each sequence, which the parent skips. Serial keys then do not "
+                   "collide in a merge.")
+      ->check(CLI::PositiveNumber)
+      ->excludes("--no-endpoint");
   // Accept the option of `helium branch NAME`. It has no effect, because a new endpoint starts by itself.
   command->add_flag("--start")->group("");
 }

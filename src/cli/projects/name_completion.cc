@@ -21,7 +21,7 @@ std::string expected_name_kind(const CLI::App& command, const std::vector<std::s
   if (command.get_option_no_throw("--context") == nullptr) return "";
   if (const CLI::Option* option = last.starts_with('-') ? command.get_option_no_throw(last) : nullptr;
       option != nullptr && option->get_expected_min() > 0)
-    return last == "--from" ? "branch" : last == "--owner" ? "role" : option->get_lnames().front();
+    return last == "--from" || last == "--into" ? "branch" : last == "--owner" ? "role" : option->get_lnames().front();
   const auto positionals = command.get_options([](const CLI::Option* each) { return each->get_positional(); });
   return positionals.empty() ? "" : positionals.front()->get_name(true);
 }

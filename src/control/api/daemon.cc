@@ -38,6 +38,7 @@
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
 #include "control/jobs/computes.h"
+#include "control/merges/merge_runner.h"
 
 namespace helium::api {
 namespace {
@@ -127,6 +128,8 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       (void)jobs::remove_abandoned_computes(**cluster);
     }
   });
+  tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] { merges::start_waiting_jobs(engine); });
+  tasks.emplace_back(5s, PeriodicTask::FirstRun::kImmediately, [&engine] { merges::clean_up_merge_requests(engine); });
   // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
       repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
@@ -213,6 +216,7 @@ Status serve_cluster() {
   }
   repair_restored_branches(cluster);
   HELIUM_TRY(jobs::open_jobs(cluster));
+  merges::enable_merge_runner();
   HELIUM_TRY(engine.resume(cluster));
 
   std::atomic<int> active_requests = 0;

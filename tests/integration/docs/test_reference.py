@@ -67,6 +67,7 @@ def property_names(node):
 def test_the_server_knows_every_field_of_the_openapi_file():
     # The agent builds the fields of sessions and slow queries in SQL, and the API passes them on.
     source = source_text("src/control/api") + source_text("src/control/jobs")
+    source += source_text("src/control/merges") + source_text("src/diff/merge")
     source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
 
@@ -91,6 +92,8 @@ def test_responses_have_the_types_of_the_openapi_file(api):
     request("POST", "/projects/{project_id}/branches/{branch_id}/data-api/{database_name}", {})
     for method, template, operation in API_REFERENCE["operations"](description):
         if "Diffs" in operation["tags"]:  # changes/test_diff_api.py covers these
+            continue
+        if "{merge_request_id}" in template:  # changes/test_merge_requests.py covers these
             continue
         needs_console = operation.get("x-key") in ("none", "session")  # control/test_people.py covers these
         if method == "GET" and not needs_console and not any(each.get("required") for each in operation.get("parameters", ())):

@@ -1,5 +1,6 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
+#include "control/api/merges/id_reservation.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
@@ -85,6 +86,7 @@ void submit_branch_creation(Call& call) {
   const state::TimelineConfig& parent = call.key.is_restricted() ? branch_or_key_parent(call, call.key.branches_of)
                                         : input["parent_id"]     ? call.branch(input["parent_id"].text())
                                                                  : control::default_branch(call.project());
+  const std::string parent_id = parent.branch.id;
   const BranchSource source = choose_source(call, parent, input["parent_lsn"], input["parent_timestamp"]);
   call.submit([&](control::Operation& operation, state::Instant now) {
     or_throw(control::plan_branch(call.project(), operation, source.spec));
@@ -94,6 +96,7 @@ void submit_branch_creation(Call& call) {
     check_restricted_lifetime(call, timeline.branch, now.at);
     if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
     for (const Input& endpoint : call.body["endpoints"].items(10)) plan_endpoint(call, operation, timeline, endpoint);
+    plan_id_reservation(call, operation, parent_id);
   });
 }
 
@@ -240,7 +243,7 @@ Routes branch_routes() {
   return {
       {"GET", "P/branches", list_branches},
       {"GET", "P/branches/count", [](Call& call) { return json{{"count", matching_branches(call).size()}}; }},
-      {"POST", "P/branches", new_branch_response, submit_branch_creation, 201},
+      {"POST", "P/branches", created_branch_response, submit_branch_creation, 201},
       {"GET", "B", get_branch},
       {"PATCH", "B", changed_branch_response, update_branch},
       {"DELETE", "B", changed_branch_response, delete_branch},

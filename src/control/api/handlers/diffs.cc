@@ -8,6 +8,8 @@
 #include "control/api/handlers/diff_views.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/core/operations/named_lock.h"
+#include "control/merges/base_lookup.h"
+#include "control/merges/merge_store.h"
 #include "control/state/history_timelines.h"
 
 namespace helium::api {
@@ -46,6 +48,21 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
       state::current_timeline_of(call.project(), *call.project().find_timeline(fork.timeline));
   request.from = {or_throw(jobs::lease_state(call.cluster, fork)), owner.branch.id};
   request.is_from_merge_base = true;
+  if (or_throw(merges::load_merge_records(call.cluster, fork.tenant)).empty()) return;
+
+  // After a merge, only the databases know the base. find_diff() checks that the caller may read it.
+  const control::Catalog catalog = or_throw(control::last_known_catalog(call.cluster, {fork.tenant, branch.id}));
+  const jobs::Login login{jobs::choose_login(catalog, request.login).value_or(request.login).database,
+                          request.login.role};
+  request.find_from = [at_fork = request.from, to = request.to, other_id = other->branch.id,
+                       login](jobs::Job& job) -> Result<jobs::NamedState> {
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+    HELIUM_ASSIGN(const jobs::State other_now, jobs::resolve_state(*cluster, job.tenant(), other_id));
+    HELIUM_ASSIGN(const merges::MergeBase base, merges::find_merge_base(job, to.state, other_now, login));
+    if (base.request_id.empty()) return at_fork;
+    HELIUM_ASSIGN(const jobs::State leased, jobs::lease_state(*cluster, base.state));
+    return jobs::NamedState{leased, base.is_from_target ? other_id : to.branch_id};
+  };
 }
 
 json state_of_diff(const jobs::JobRecord& record, const char* side) {

@@ -14,7 +14,8 @@ bool is_listed_snapshot(const state::Branch& branch) {
 
 state::TimelineConfig& find_snapshot(Call& call, const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), id);
-  if (!timeline || !is_listed_snapshot(timeline->branch)) reject_request(control::kObjectNotFound, "snapshot not found");
+  if (!timeline || !is_listed_snapshot(timeline->branch))
+    reject_request(control::kObjectNotFound, "snapshot not found");
   return *timeline;
 }
 

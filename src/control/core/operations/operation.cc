@@ -83,10 +83,22 @@ void undo_rejected_command(state::ClusterConfig& config, state::TenantConfig& te
 }  // namespace
 
 std::string_view step_name(StepKind kind) {
-  constexpr std::string_view kNames[] = {"create_timeline",  "close",           "stop_endpoints", "swap",
-                                         "remove_endpoints", "purge",           "configure",      "attach",
-                                         "detach",           "promote",         "put_endpoint",   "start",
-                                         "suspend",          "remove_endpoint", "change_catalog", "upgrade",
+  constexpr std::string_view kNames[] = {"create_timeline",
+                                         "close",
+                                         "stop_endpoints",
+                                         "swap",
+                                         "remove_endpoints",
+                                         "purge",
+                                         "configure",
+                                         "attach",
+                                         "detach",
+                                         "promote",
+                                         "put_endpoint",
+                                         "start",
+                                         "suspend",
+                                         "remove_endpoint",
+                                         "change_catalog",
+                                         "upgrade",
                                          "copy"};
   return kNames[static_cast<size_t>(kind)];
 }

@@ -1,0 +1,232 @@
+#include "cli/changes/merge_client.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <iostream>
+#include <map>
+#include <optional>
+
+#include "cli/changes/diff_command.h"
+#include "cli/changes/diff_text.h"
+#include "cli/changes/job_wait.h"
+#include "cli/changes/merge_text.h"
+#include "common/base/output.h"
+#include "common/base/text/percent_encoding.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr uint64_t kReviewedRowsPerTable = 10;
+constexpr int64_t kReviewedConflictsMax = 20;
+
+// Returns nullopt at the end of the input.
+std::optional<std::string> read_answer(const std::string& prompt) {
+  fmt::print(stderr, "{} ", prompt);
+  std::string line;
+  return std::getline(std::cin, line) ? std::optional(line) : std::nullopt;
+}
+
+Error merge_canceled() {
+  return {.code = ErrorCode::kCanceled, .message = "the command was canceled, and nothing was changed"};
+}
+
+// Converts what follows the equal sign of a --resolve option.
+Result<nlohmann::json> parse_resolution(const std::string& text) {
+  if (text == "source" || text == "target") return nlohmann::json{{"choice", text}};
+  nlohmann::json values = nlohmann::json::parse(text, nullptr, false);
+  if (!values.is_object()) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a resolution", text),
+                R"(Use ID=source, ID=target, or new values such as ID='{"price": "9.99"}'.)");
+  }
+  for (nlohmann::json& value : values) {
+    if (!value.is_string() && !value.is_null()) value = value.dump();
+  }
+  return nlohmann::json{{"choice", "edit"}, {"values", values}};
+}
+
+Result<nlohmann::json> ask_for_values(const nlohmann::json& conflict) {
+  nlohmann::json values = nlohmann::json::object();
+  for (const nlohmann::json& column : conflict.at("conflicting_columns")) {
+    const std::string name = column.get<std::string>();
+    const std::optional<std::string> answer = read_answer(fmt::format("  {} (\\N for NULL) =", terminal_text(name)));
+    if (!answer) return fail(merge_canceled());
+    values[name] = *answer == "\\N" ? nlohmann::json() : nlohmann::json(*answer);
+  }
+  return nlohmann::json{{"choice", "edit"}, {"values", values}};
+}
+
+// Sets `for_all` if the user chooses one side for all remaining conflicts.
+Result<nlohmann::json> ask_for_resolution(const nlohmann::json& conflict, std::string& for_all) {
+  const auto choices = conflict.value("choices", std::vector<std::string>{"source", "target", "edit"});
+  const auto allows = [&](const char* choice) { return std::ranges::count(choices, choice) > 0; };
+  const bool can_edit = allows("edit") && !conflict.at("conflicting_columns").empty();
+  const bool has_both = allows("source") && allows("target");
+  const std::string prompt = fmt::format("Choose {}{}{}{}or [q]uit:", allows("source") ? "[s]ource, " : "",
+                                         allows("target") ? "[t]arget, " : "", can_edit ? "[e]dit, " : "",
+                                         has_both ? "[S] or [T] for all remaining, " : "");
+  while (true) {
+    const std::string answer = read_answer(prompt).value_or("q");
+    if (answer == "q") return fail(merge_canceled());
+    if (answer == "e" && can_edit) return ask_for_values(conflict);
+    if (has_both && (answer == "S" || answer == "T")) for_all = answer == "S" ? "source" : "target";
+    if (!for_all.empty()) return nlohmann::json{{"choice", for_all}};
+    if (answer == "s" && allows("source")) return nlohmann::json{{"choice", "source"}};
+    if (answer == "t" && allows("target")) return nlohmann::json{{"choice", "target"}};
+  }
+}
+
+nlohmann::json resolution_of(const nlohmann::json& conflict, nlohmann::json choice) {
+  choice.update({{"conflict_id", conflict.at("id")}, {"version", conflict.at("version")}});
+  return choice;
+}
+
+}  // namespace
+
+bool is_interactive() { return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0; }
+
+bool confirm(const std::string& question) {
+  const std::string answer = read_answer(question + " [y/N]").value_or("");
+  return answer == "y" || answer == "Y" || answer == "yes";
+}
+
+Result<MergeClient> MergeClient::create(const ProjectClient& project, const nlohmann::json& body) {
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.request("POST", project.path + "/merge_requests", body));
+  return MergeClient(project, response.at("merge_request"));
+}
+
+Result<MergeClient> MergeClient::open(const ProjectClient& project, const std::string& id) {
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path + "/merge_requests/" + percent_encode(id)));
+  return MergeClient(project, response.at("merge_request"));
+}
+
+bool MergeClient::needs_approval() const {
+  return request_.at("approval").at("required") == true && request_.at("approval").at("approved") == false;
+}
+
+Status MergeClient::wait() {
+  bool was_canceled = false;
+  const auto is_running = [](const nlohmann::json& request) {
+    return request.at("status") == "preparing" || request.at("status") == "merging";
+  };
+  const auto cancel = [&]() -> Status {
+    was_canceled = true;
+    HELIUM_TRY(project_.api.request("POST", path() + "/cancel", nlohmann::json::object()));
+    return {};
+  };
+  Result<nlohmann::json> ended = wait_for_job(project_.api, request_,
+                                              {.path = path(),
+                                               .field = "merge_request",
+                                               .is_running = is_running,
+                                               .cancel = cancel,
+                                               .cancels_after_end = true});
+  if (!ended) {
+    ended.error().hint = fmt::format("Run 'helium merge-request show {}' to see what has happened.", id());
+    return fail(ended.error());
+  }
+  request_ = std::move(*ended);
+  return was_canceled && status() != "merged" ? fail(merge_canceled()) : Status();
+}
+
+Status MergeClient::patch(const nlohmann::json& body) {
+  HELIUM_ASSIGN(const nlohmann::json response, project_.api.request("PATCH", path(), body));
+  request_ = response.at("merge_request");
+  return wait();
+}
+
+Status MergeClient::send(const std::string& action) {
+  Result<nlohmann::json> response =
+      project_.api.request("POST", path() + "/" + action, {{"revision", request_.at("revision")}});
+  // Only kInvalid and kNotFound are responses of the server. After another error, it may have accepted the order.
+  if (!response && action == "merge" && response.error().code != ErrorCode::kInvalid)
+    response.error().hint = fmt::format("Run 'helium merge-request show {}' to see what has happened.", id());
+  HELIUM_TRY(response);
+  request_ = response->at("merge_request");
+  return wait();
+}
+
+Status MergeClient::for_each_conflict(bool only_unresolved,
+                                      const std::function<Result<bool>(const nlohmann::json&)>& visit) const {
+  std::string cursor;
+  do {
+    HELIUM_ASSIGN(const nlohmann::json page, project_.api.get(fmt::format("{}/conflicts?unresolved={}&cursor={}",
+                                                                          path(), only_unresolved, cursor)));
+    for (const nlohmann::json& conflict : page.at("conflicts")) {
+      HELIUM_ASSIGN(const bool goes_on, visit(conflict));
+      if (!goes_on) return {};
+    }
+    cursor = field_text(page.at("pagination"), "next");
+  } while (!cursor.empty());
+  return {};
+}
+
+Status MergeClient::resolve(const std::vector<std::string>& arguments) {
+  std::map<std::string, nlohmann::json> choices;  // By the start of the id.
+  for (const std::string& argument : arguments) {
+    const size_t equals = argument.find('=');
+    const bool has_id = equals != 0 && equals != argument.npos;
+    HELIUM_ASSIGN(choices[argument.substr(0, equals)],
+                  parse_resolution(has_id ? argument.substr(equals + 1) : "=" + argument));
+  }
+  std::map<std::string, int> matches;
+  nlohmann::json resolutions = nlohmann::json::array();
+  HELIUM_TRY(for_each_conflict(false, [&](const nlohmann::json& conflict) {
+    for (const auto& [start, choice] : choices) {
+      if (field_text(conflict, "id").starts_with(start) && ++matches[start] == 1)
+        resolutions.push_back(resolution_of(conflict, choice));
+    }
+    return true;
+  }));
+  for (const auto& [start, choice] : choices) {
+    if (matches[start] == 1) continue;
+    return fail(ErrorCode::kInvalid, fmt::format("{} conflict has an id that starts with '{}'",
+                                                 matches[start] == 0 ? "no" : "more than one", start));
+  }
+  return patch({{"resolutions", resolutions}});
+}
+
+Status MergeClient::resolve_interactively() {
+  nlohmann::json body{{"resolutions", nlohmann::json::array()}};
+  std::string for_all;
+  HELIUM_TRY(for_each_conflict(true, [&](const nlohmann::json& conflict) -> Result<bool> {
+    print_progress("\n{}", format_conflict(request_, conflict));
+    HELIUM_ASSIGN(const nlohmann::json choice, ask_for_resolution(conflict, for_all));
+    body["resolutions"].push_back(resolution_of(conflict, choice));
+    return for_all.empty();
+  }));
+  if (!for_all.empty()) body["resolve_all"] = for_all;
+  return patch(body);
+}
+
+Status MergeClient::print_changes() const {
+  if (api_options().as_json || !request_.contains("diff_id")) return {};
+  const Result<nlohmann::json> response = project_.api.get(project_.path + "/diffs/" + field_text(request_, "diff_id"));
+  if (response || response.error().code != ErrorCode::kNotFound) {
+    HELIUM_TRY(response);
+    return print_diff(project_, response->at("diff"), kReviewedRowsPerTable);
+  }
+  print_line("The diff of this merge request is no longer stored.");
+  return {};
+}
+
+Status MergeClient::print_review() const {
+  if (api_options().as_json) return {};
+  if (const std::string text = format_rehearsal(request_); !text.empty()) print_line("\n{}", text);
+  if (status() != "conflicts" && status() != "ready") return {};
+  int64_t count = 0;
+  return for_each_conflict(request_.at("conflict_count") != 0, [&](const nlohmann::json& conflict) {
+    if (++count <= kReviewedConflictsMax)
+      print_line("\n{}", format_conflict(request_, conflict));
+    else
+      print_line("\nThere are more conflicts. The console and the API list all of them.");
+    return count <= kReviewedConflictsMax;
+  });
+}
+
+Error MergeClient::explain_status() const {
+  const std::string reason = request_.contains("error") ? terminal_text(field_text(request_["error"], "message"))
+                                                        : fmt::format("the merge request is {}", status());
+  return {.code = ErrorCode::kInvalid, .message = status() == "conflicts" ? "nothing was changed: " + reason : reason};
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,57 @@
+// MergeClient follows one merge request through the API. It has the steps that `helium merge`, `helium undo` and
+// `helium merge-request` share. The functions block. Not thread safe.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "cli/projects/lookup.h"
+
+namespace helium::cli {
+
+class MergeClient {
+ public:
+  // `project` must outlive the client.
+  static Result<MergeClient> create(const ProjectClient& project, const nlohmann::json& body);
+  static Result<MergeClient> open(const ProjectClient& project, const std::string& id);
+
+  const nlohmann::json& request() const { return request_; }
+  std::string id() const { return field_text(request_, "id"); }
+  std::string status() const { return field_text(request_, "status"); }
+  bool needs_approval() const;
+
+  // These functions send one request, and then wait while the status is preparing or merging. Ctrl-C cancels that
+  // work, and makes them fail with kCanceled unless the merge has committed.
+  Status wait();
+  Status patch(const nlohmann::json& body);
+  // `action` is "update", "approve", "merge", "cancel" or "close". It is sent with the revision that the client has.
+  Status send(const std::string& action);
+
+  // Stores resolutions of the form ID=source, ID=target or ID={"column": "value"}. ID may be the start of an id.
+  Status resolve(const std::vector<std::string>& arguments);
+  // Asks on the terminal how to resolve each unresolved conflict. Returns kCanceled if the user gives up.
+  Status resolve_interactively();
+
+  // These functions print nothing with --json.
+  Status print_changes() const;  // The diff from the base to the source.
+  Status print_review() const;   // The outcome of the rehearsal, and the first conflicts.
+
+  // Returns the error that explains why the request is not ready or was not merged.
+  Error explain_status() const;
+
+ private:
+  MergeClient(const ProjectClient& project, nlohmann::json request) : project_(project), request_(std::move(request)) {}
+  std::string path() const { return project_.path + "/merge_requests/" + id(); }
+  // Calls `visit` for each conflict until it returns false.
+  Status for_each_conflict(bool only_unresolved, const std::function<Result<bool>(const nlohmann::json&)>& visit) const;
+
+  const ProjectClient& project_;
+  nlohmann::json request_;
+};
+
+// Returns true if the command can ask questions.
+bool is_interactive();
+// Asks a question on the terminal, and returns true if the answer is yes.
+bool confirm(const std::string& question);
+
+}  // namespace helium::cli

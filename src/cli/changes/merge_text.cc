@@ -1,0 +1,139 @@
+#include "cli/changes/merge_text.h"
+
+#include <fmt/format.h>
+
+#include <vector>
+
+#include "cli/changes/diff_text.h"
+#include "cli/colour.h"
+#include "cli/remote/api_client.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr size_t kShortConflictIdLength = 8;
+
+std::string escaped_field(const nlohmann::json& object, const char* field) {
+  return terminal_text(field_text(object, field));
+}
+
+// A reviewer must see the whole script, so it is never cut.
+void add_script_lines(const char* heading, const std::string& script, std::vector<std::string>& lines) {
+  if (script.find_first_not_of(" \n") == script.npos) return;
+  lines.emplace_back(heading);
+  for (size_t start = 0, end = 0; start < script.size(); start = end + 1) {
+    end = std::min(script.find('\n', start), script.size());
+    lines.push_back("  " + terminal_text(std::string_view(script).substr(start, end - start)));
+  }
+}
+
+void add_problem_lines(const nlohmann::json& problem, std::vector<std::string>& lines) {
+  lines.push_back(paint(Colour::kRed, "Blocked: ") + escaped_field(problem, "message"));
+  for (const char* field : {"detail", "hint"}) {
+    if (const std::string text = escaped_field(problem, field); !text.empty()) lines.push_back("  " + text);
+  }
+}
+
+std::string format_named_values(const nlohmann::json& row, const nlohmann::json& columns) {
+  if (row.is_null()) return "no row";
+  std::vector<std::string> parts;
+  for (const nlohmann::json& column : columns) {
+    const std::string name = column.get<std::string>();
+    if (row.contains(name)) parts.push_back(fmt::format("{}={}", terminal_text(name), format_value(row[name])));
+  }
+  return fmt::format("{}", fmt::join(parts, ", "));
+}
+
+std::string explain_conflict_kind(const std::string& kind) {
+  if (kind == "both_updated") return "both sides changed the row";
+  if (kind == "both_inserted") return "both sides inserted a row with this key";
+  if (kind == "serial_key") return "both sides took this key from a sequence";
+  if (kind == "deleted_in_target") return "the source changed the row, and the target deleted it";
+  if (kind == "deleted_in_source") return "the source deleted the row, and the target changed it";
+  if (kind == "missing_rows") return "the source deleted rows that the target does not have";
+  if (kind == "table_dropped_in_source") return "the source dropped the table, and the target changed its rows";
+  if (kind == "table_dropped_in_target") return "the source changed rows of a table that the target dropped";
+  return terminal_text(kind);
+}
+
+}  // namespace
+
+std::string describe_merge_request(const nlohmann::json& request) {
+  const std::string kind = field_text(request, "kind"), target = escaped_field(request, "target_branch_name");
+  const std::string tables =
+      terminal_text(fmt::format("{}", fmt::join(request.at("tables").get<std::vector<std::string>>(), ", ")));
+  const std::string of_tables = tables.empty() ? "" : tables + " of ";
+  if (kind == "merge")
+    return fmt::format("merge {}'{}' into '{}'", of_tables, escaped_field(request, "source_branch_name"), target);
+  if (kind == "restore_table")
+    return fmt::format("return {}'{}' to {}{}", of_tables, target, escaped_field(request, "timestamp"),
+                       escaped_field(request, "lsn"));
+  if (kind == "revert_transaction")
+    return fmt::format("revert transaction {} in {}'{}'", escaped_field(request, "xid"), of_tables, target);
+  return fmt::format("revert {} in {}'{}'", escaped_field(request, "reverted_merge_request_id"), of_tables, target);
+}
+
+std::string format_written_rows(const nlohmann::json& counts) {
+  return fmt::format("{} inserted, {} updated, {} deleted", escaped_field(counts, "inserted"),
+                     escaped_field(counts, "updated"), escaped_field(counts, "deleted"));
+}
+
+std::string format_rehearsal(const nlohmann::json& request) {
+  std::vector<std::string> lines;
+  const nlohmann::json result = request.value("result", nlohmann::json::object());
+  const auto list = [&](const char* field) { return result.value(field, nlohmann::json::array()); };
+  for (const nlohmann::json& each : list("enum_values"))
+    add_script_lines("Committed before the merge:", each.get<std::string>(), lines);
+  add_script_lines("Script before the rows:", field_text(request.at("scripts"), "before"), lines);
+  add_script_lines("Script after the rows:", field_text(request.at("scripts"), "after"), lines);
+  if (!list("tables").empty())
+    lines.push_back(fmt::format("Rows in '{}':", escaped_field(request, "target_branch_name")));
+  for (const nlohmann::json& table : list("tables")) {
+    std::string line = fmt::format("  {}.{}: {}", escaped_field(table, "schema"), escaped_field(table, "name"),
+                                   format_written_rows(table));
+    if (table.at("equal") != 0) line += fmt::format(", {} already equal", escaped_field(table, "equal"));
+    if (table.at("conflicts") != 0)
+      line += fmt::format(", {} in conflict ({} unresolved)", escaped_field(table, "conflicts"),
+                          escaped_field(table, "unresolved"));
+    lines.push_back(std::move(line));
+  }
+  if (request.contains("resolve_all"))
+    lines.push_back(
+        fmt::format("The {} wins each conflict that has no resolution.", escaped_field(request, "resolve_all")));
+  for (const nlohmann::json& each : list("not_merged")) {
+    lines.push_back(paint(Colour::kYellow, "Not merged: ") + escaped_field(each, "object") + ": " +
+                    escaped_field(each, "reason"));
+  }
+  for (const nlohmann::json& each : list("problems")) add_problem_lines(each, lines);
+  return fmt::format("{}", fmt::join(lines, "\n"));
+}
+
+std::string format_conflict(const nlohmann::json& request, const nlohmann::json& conflict) {
+  const nlohmann::json& all_columns = conflict.at("columns");
+  const nlohmann::json& conflicting = conflict.at("conflicting_columns");
+  const bool is_of_row = !conflict.at("key").empty();
+  std::string text =
+      fmt::format("{} {}.{}{}: {}",
+                  paint(Colour::kYellow, "Conflict " + escaped_field(conflict, "id").substr(0, kShortConflictIdLength)),
+                  escaped_field(conflict, "schema"), escaped_field(conflict, "table"),
+                  is_of_row ? " (" + format_named_values(conflict.at("key"), all_columns) + ")" : "",
+                  explain_conflict_kind(field_text(conflict, "kind")));
+  const bool is_merge = request.at("kind") == "merge";
+  const std::pair<const char*, std::string> sides[] = {
+      {"base", ""},
+      {"source", is_merge ? escaped_field(request, "source_branch_name") : "earlier"},
+      {"target", is_merge ? escaped_field(request, "target_branch_name") : "now"}};
+  for (const auto& [side, name] : sides) {
+    if (!is_of_row) break;
+    text += fmt::format("\n  {}{}: {}", side, name.empty() ? "" : " (" + name + ")",
+                        format_named_values(conflict.at(side), conflicting.empty() ? all_columns : conflicting));
+  }
+  if (const std::string choice = escaped_field(conflict, "resolution"); !choice.empty())
+    text += "\n  resolved: " + choice;
+  if (conflict.contains("resolved_values"))
+    text += " (" + format_named_values(conflict["resolved_values"], all_columns) + ")";
+  if (conflict.value("stale", false)) text += "\n  The row has changed since this conflict was resolved.";
+  return text;
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,14 @@
+// Converts merge requests into the API's JSON.
+#pragma once
+
+#include "control/api/call.h"
+#include "control/merges/merge_request.h"
+
+namespace helium::api {
+
+// Returns the fields that a viewer may read. They contain no data of the database.
+json merge_request_summary(Call& call, const merges::MergeRequest& request);
+// Returns {"merge_request": …} with all fields.
+json merge_request_response(Call& call, const merges::MergeRequest& request);
+
+}  // namespace helium::api

@@ -1,0 +1,139 @@
+#include "control/merges/hidden_timelines.h"
+
+#include <thread>
+
+#include "control/core/hidden_snapshots.h"
+#include "control/core/storage_errors.h"
+#include "control/merges/merge_program.h"
+#include "control/merges/merge_store.h"
+
+namespace helium::merges {
+namespace {
+
+constexpr Timeout kBranchBusyTimeout = std::chrono::seconds(60), kBranchPollInterval{100};
+// Stops the compute of a rehearsal if helium_control has died and does not come back.
+constexpr int64_t kRehearsalIdleSeconds = 60;
+
+// Submits the operation that creates a timeline, and waits for it. It retries while other operations lock the ancestor.
+Status create_hidden_timeline(jobs::Job& job, state::Cluster& cluster,
+                              const std::function<Status(state::TenantConfig&, control::Operation&)>& plan) {
+  const auto checked_plan = [&](control::Operation& operation, state::Instant) -> Status {
+    HELIUM_ASSIGN(state::TenantConfig * tenant, find_project(cluster, job.tenant()));
+    return plan(*tenant, operation);
+  };
+  const auto deadline = std::chrono::steady_clock::now() + kBranchBusyTimeout;
+  Result<control::Operation> operation;
+  while (true) {
+    HELIUM_TRY(job.check_not_canceled());
+    operation = job.engine().submit(cluster, {.tenant = job.tenant()}, checked_plan);
+    if (operation || !control::is_retryable(operation.error()) || std::chrono::steady_clock::now() > deadline) break;
+    std::this_thread::sleep_for(kBranchPollInterval);
+  }
+  while (operation && operation->is_open()) {
+    HELIUM_TRY(job.check_not_canceled());
+    operation = job.engine().await(cluster, *operation, kBranchPollInterval);
+  }
+  HELIUM_TRY(operation);
+  if (operation->has_failed) return fail(operation->error);
+  return cluster.refresh();
+}
+
+control::Endpoint rehearsal_endpoint(const control::Endpoint& primary, const state::TimelineConfig& branch) {
+  control::Endpoint endpoint{.name = "rehearsal-" + to_string(branch.id).substr(0, 20), .tenant = primary.tenant};
+  endpoint.set_branch(branch);
+  endpoint.has_fixed_ports = false;
+  endpoint.api_settings.suspend_timeout_seconds = kRehearsalIdleSeconds;
+  endpoint.temp_limit_bytes = primary.temp_limit_bytes;
+  endpoint.settings = {{"helium.outgoing_connections", "off"},
+                       {"max_logical_replication_workers", "0"},
+                       {"cron.max_running_jobs", "0"},
+                       {"cron.launch_active_jobs", "off"},
+                       {"archive_mode", "off"},
+                       {"autovacuum", "off"}};
+  // The scripts may need the target's libraries and limits. A setting that is listed above stays as it is.
+  endpoint.settings.insert(primary.settings.begin(), primary.settings.end());
+  return endpoint;
+}
+
+Result<std::set<TimelineId>> needed_snapshots(const state::Cluster& cluster, const state::TenantConfig& tenant) {
+  HELIUM_ASSIGN(std::vector<MergeRecord> records, load_merge_records(cluster, tenant.id));
+  std::set<TimelineId> needed = plan_retention(tenant, std::move(records)).snapshots;
+  HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, tenant.id, /*only_open=*/true));
+  for (const ListedRequest& each : open) {
+    if (each.request.plan) needed.insert(each.request.plan->snapshot);
+  }
+  return needed;
+}
+
+}  // namespace
+
+Result<TimelineId> create_merge_snapshot(jobs::Job& job, const MergeRequest& request, const jobs::State& source) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  const control::BranchSpec spec{random_id<TimelineId>(), source.timeline, {std::nullopt, source.lsn, false}};
+  HELIUM_TRY(create_hidden_timeline(job, *cluster, [&](state::TenantConfig& tenant, control::Operation& operation) {
+    return control::plan_hidden_snapshot(tenant, operation, spec, control::kMergeSnapshotPrefix,
+                                         request.source_branch_id, request.id);
+  }));
+  return spec.id;
+}
+
+Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeRequest& request,
+                                                  const control::Endpoint& primary) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  const TenantTimelineId target_id{primary.tenant, primary.timeline};
+  HELIUM_ASSIGN(const control::Catalog catalog, control::observe_catalog(*cluster, target_id));
+  const state::TimelineConfig* target = cluster->config.find_timeline(target_id);
+  if (target == nullptr) return fail(control::kObjectNotFound, "branch not found");
+  const Result<clients::BranchPoint> now = clients::choose_branch_point(cluster->config, job.tenant(), *target, {});
+  if (!now) return fail(control::branch_point_error(cluster->config, job.tenant(), now.error()));
+
+  const control::BranchSpec spec{random_id<TimelineId>(), now->ancestor_id, {std::nullopt, now->lsn, now->exact}};
+  HELIUM_TRY(
+      create_hidden_timeline(job, *cluster, [&](state::TenantConfig& tenant, control::Operation& operation) -> Status {
+        HELIUM_TRY(control::plan_hidden_snapshot(tenant, operation, spec, control::kRehearsalPrefix,
+                                                 request.target_branch_id, request.id));
+        // Even the copy of a protected branch keeps its passwords, because no client can reach it.
+        control::stage_catalog(*cluster, tenant.id, tenant.timelines.back(), catalog);
+        return {};
+      }));
+
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster->take_lock());
+  HELIUM_TRY(cluster->load(job.tenant()));
+  const state::TimelineConfig* branch = cluster->config.find_timeline({job.tenant(), spec.id});
+  if (branch == nullptr || branch->branch.is_purging) return fail(control::kObjectNotFound, "branch not found");
+  const control::Endpoint endpoint = rehearsal_endpoint(primary, *branch);
+  HELIUM_TRY(control::store_endpoint(*cluster, endpoint, cluster->identity()));
+  return endpoint;
+}
+
+Status remove_unneeded_timelines(control::Engine& engine, state::Cluster& cluster, TenantId id,
+                                 const std::function<bool(const std::string&)>& has_job) {
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, id));
+  HELIUM_ASSIGN(std::vector<MergeRecord> records, load_merge_records(cluster, id));
+  HELIUM_TRY(remove_merge_records(cluster, plan_retention(*tenant, std::move(records)).obsolete_records));
+
+  const auto is_candidate = [&](const state::TimelineConfig& each) {
+    return control::is_hidden_snapshot(each.branch) && !each.branch.is_purging && !has_job(each.branch.label);
+  };
+  HELIUM_ASSIGN(const std::set<TimelineId> needed, needed_snapshots(cluster, *tenant));
+  std::vector<TimelineId> unneeded;
+  for (const state::TimelineConfig& each : tenant->timelines) {
+    if (is_candidate(each) && !needed.contains(each.id)) unneeded.push_back(each.id);
+  }
+  for (const TimelineId& timeline_id : unneeded) {
+    // The plan decides again under the cluster lock. After a refusal, the next call tries again.
+    (void)engine.submit(cluster, {.tenant = id}, [&](control::Operation& operation, state::Instant now) -> Status {
+      HELIUM_ASSIGN(state::TenantConfig * current, find_project(cluster, id));
+      state::TimelineConfig* timeline = current->find_timeline(timeline_id);
+      HELIUM_ASSIGN(const std::set<TimelineId> still_needed, needed_snapshots(cluster, *current));
+      if (timeline == nullptr || !is_candidate(*timeline) || still_needed.contains(timeline_id))
+        return fail(control::kObjectLocked, "the hidden snapshot is in use or was deleted");
+      timeline->branch.is_purging = true;
+      return control::plan_deletion(*current, operation, *timeline, now);
+    });
+  }
+  return {};
+}
+
+}  // namespace helium::merges

@@ -1,0 +1,244 @@
+#include "control/merges/merge_request.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "control/core/error_codes.h"
+
+namespace helium::merges {
+namespace {
+
+using enum RequestStatus;
+
+Status refuse_in_status(const MergeRequest& request, std::string_view action) {
+  const char* hint = request.needs_job()         ? "Wait until its status changes, or cancel it."
+                     : request.status == kFailed ? "Update it to try again."
+                     : request.is_open()         ? "Resolve its conflicts first."
+                                                 : "Open a new merge request.";
+  return fail(
+      control::kObjectConflict,
+      fmt::format("cannot {} the merge request, because its status is '{}'", action, status_name(request.status)),
+      hint);
+}
+
+Status check_ready(const MergeRequest& request, int64_t revision, std::string_view action) {
+  if (request.is_open() && revision != request.revision) {
+    return fail(control::kObjectConflict,
+                fmt::format("the merge request is at revision {}, not {}", request.revision, revision),
+                "Its source, scripts or resolutions have changed. Review it again.");
+  }
+  return request.status == kReady ? Status() : refuse_in_status(request, action);
+}
+
+Status check_approval(const MergeRequest& request, bool is_target_protected) {
+  if (!is_target_protected || request.is_approved()) return {};
+  return fail(control::kPermissionDenied,
+              fmt::format("branch '{}' is protected, and no admin has approved this revision of the merge request",
+                          request.target_name),
+              "Ask an admin to approve it.");
+}
+
+Status check_run(const MergeRequest& request, int64_t run) {
+  if (request.needs_job() && request.run == run) return {};
+  return fail(ErrorCode::kCanceled, "the merge request has changed since this job started");
+}
+
+void begin_run(MergeRequest& request, RequestStatus status) {
+  request.status = status;
+  request.error.clear();
+  ++request.run;
+}
+
+void end_run(MergeRequest& request, RequestStatus status) {
+  request.status = request.wants_close && status != kMerged ? kClosed : status;
+  request.may_have_committed = request.wants_cancel = request.wants_close = false;
+  if (status != kMerged) request.merged = {};
+  ++request.run;
+}
+
+void end_as_merged(MergeRequest& request, state::UnixMillis now) {
+  request.merged.at = now;
+  request.error.clear();
+  end_run(request, kMerged);
+}
+
+void keep_result(MergeRequest& request, json result, const std::string& job_id) {
+  result.erase("scripts");
+  request.result = std::move(result);
+  request.report_job_id = job_id;
+}
+
+// Ends a run in which helium_diff has changed nothing, and has said why.
+void end_as_blocked(MergeRequest& request) {
+  const json problems = request.result.value("problems", json::array());
+  const json first = problems.empty() ? json::object() : problems[0];
+  request.error = first.value("message", "the merge is blocked");
+  end_run(request, first.value("kind", "") == "base_changed" ? kFailed : kConflicts);
+}
+
+}  // namespace
+
+std::string_view kind_name(RequestKind kind) {
+  constexpr std::string_view kNames[] = {"merge", "restore_table", "revert_transaction", "revert_merge"};
+  return kNames[static_cast<size_t>(kind)];
+}
+
+std::string_view status_name(RequestStatus status) {
+  constexpr std::string_view kNames[] = {"preparing", "conflicts", "ready", "failed", "merging", "merged", "closed"};
+  return kNames[static_cast<size_t>(status)];
+}
+
+int64_t MergeRequest::conflict_count() const {
+  return result.contains("totals") ? result["totals"].value("unresolved", int64_t{0}) : 0;
+}
+
+Error target_was_replaced(const MergeRequest& request) {
+  return {.code = control::kObjectConflict,
+          .message = fmt::format("branch '{}' was reset, restored or upgraded after the merge request was prepared",
+                                 request.target_name),
+          .hint = "Update the merge request."};
+}
+
+Status request_update(MergeRequest& request) {
+  if (!request.is_open() || request.status == kMerging) return refuse_in_status(request, "update");
+  request.needs_new_plan = true;
+  begin_run(request, kPreparing);
+  return {};
+}
+
+Status change_choices(MergeRequest& request, Choices choices) {
+  if (!request.is_open() || request.status == kMerging) return refuse_in_status(request, "change");
+  if (choices.scripts.are_generated && request.choices.scripts.are_generated) choices.scripts = request.choices.scripts;
+  if (choices == request.choices) return {};
+  request.choices = std::move(choices);
+  ++request.revision;
+  begin_run(request, kPreparing);
+  return {};
+}
+
+Status approve(MergeRequest& request, int64_t revision, Signature approver) {
+  HELIUM_TRY(check_ready(request, revision, "approve"));
+  request.approved_revision = revision;
+  request.approved = std::move(approver);
+  return {};
+}
+
+Status request_merge(MergeRequest& request, int64_t revision, bool is_target_protected, const std::string& user) {
+  HELIUM_TRY(check_ready(request, revision, "apply"));
+  HELIUM_TRY(check_approval(request, is_target_protected));
+  request.merged.by = user;
+  begin_run(request, kMerging);
+  return {};
+}
+
+Status request_cancel(MergeRequest& request) {
+  if (!request.needs_job()) return {};
+  if (request.may_have_committed) {
+    request.wants_cancel = true;
+    return {};
+  }
+  request.error =
+      request.status == kMerging ? "the merge was canceled, and nothing was changed" : "the preparation was canceled";
+  end_run(request, request.status == kMerging ? kReady : kFailed);
+  return {};
+}
+
+Status request_close(MergeRequest& request) {
+  if (request.status == kMerged) return refuse_in_status(request, "close");
+  if (request.may_have_committed)
+    request.wants_cancel = request.wants_close = true;
+  else if (request.is_open())
+    end_run(request, kClosed);
+  return {};
+}
+
+Status record_plan(MergeRequest& request, int64_t run, Plan plan) {
+  HELIUM_TRY(check_run(request, run));
+  if (const std::optional<Plan>& old = request.plan;
+      old && (old->source != plan.source || old->base != plan.base || old->target_timeline != plan.target_timeline)) {
+    ++request.revision;
+    request.result = nullptr;
+    request.report_job_id.clear();
+  }
+  request.plan = std::move(plan);
+  request.needs_new_plan = false;
+  return {};
+}
+
+Status record_rehearsal(MergeRequest& request, int64_t run, json result, const std::string& job_id) {
+  HELIUM_TRY(check_run(request, run));
+  // If the revision was rehearsed before, a user may have reviewed other scripts, or other conflicts than those that
+  // the default choice decides now.
+  bool has_changed =
+      !request.choices.default_choice.empty() && result.value("totals", json::object()).value("conflicts", 0) > 0;
+  if (Scripts& scripts = request.choices.scripts; scripts.are_generated) {
+    const json reported = result.value("scripts", json::object());
+    const Scripts proposed{reported.value("before", ""), reported.value("after", ""), true};
+    has_changed |= std::exchange(scripts, proposed) != proposed;
+  }
+  if (has_changed && request.rehearsed_revision == request.revision) ++request.revision;
+  request.rehearsed_revision = request.revision;
+  const std::string outcome = result.value("outcome", "");
+  keep_result(request, std::move(result), job_id);
+  if (outcome == "already_merged")
+    return record_failure(request, run, "the target's table helium.merges already has a row for this merge request");
+  if (outcome == "ready")
+    end_run(request, kReady);
+  else
+    end_as_blocked(request);
+  return {};
+}
+
+Status record_failure(MergeRequest& request, int64_t run, std::string error) {
+  HELIUM_TRY(check_run(request, run));
+  if (request.may_have_committed) return record_interruption(request, run, std::move(error));
+  request.error = std::move(error);
+  end_run(request, kFailed);
+  return {};
+}
+
+Status record_merge_start(MergeRequest& request, int64_t run, const state::TimelineConfig& target) {
+  HELIUM_TRY(check_run(request, run));
+  HELIUM_TRY(check_approval(request, target.branch.is_protected));
+  if (target.id != request.plan->target_timeline || target.branch.is_closed) return fail(target_was_replaced(request));
+  request.may_have_committed = true;
+  return {};
+}
+
+Status record_merge_result(MergeRequest& request, int64_t run, json result, const std::string& job_id,
+                           state::UnixMillis now) {
+  HELIUM_TRY(check_run(request, run));
+  const std::string outcome = result.value("outcome", "");
+  if (outcome == "merged" || outcome == "blocked") keep_result(request, std::move(result), job_id);
+  if (outcome == "merged" || outcome == "already_merged")
+    end_as_merged(request, now);
+  else if (outcome == "blocked")
+    end_as_blocked(request);
+  return {};
+}
+
+Status record_interruption(MergeRequest& request, int64_t run, std::string error) {
+  HELIUM_TRY(check_run(request, run));
+  request.error = std::move(error);
+  return {};
+}
+
+Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed,
+                           state::UnixMillis now) {
+  HELIUM_TRY(check_run(request, run));
+  if (!has_committed) {
+    request.error = "the merge was interrupted, and the target can no longer tell whether it has committed";
+    end_run(request, kClosed);
+  } else if (*has_committed) {
+    end_as_merged(request, now);
+  } else {
+    request.error = request.wants_cancel    ? "the merge was canceled, and nothing was changed"
+                    : request.error.empty() ? "the merge was interrupted, and nothing was changed"
+                                            : "the merge has failed, and nothing was changed: " + request.error;
+    end_run(request, kReady);
+  }
+  return {};
+}
+
+}  // namespace helium::merges

@@ -1,0 +1,151 @@
+// A merge request, and the rules by which it changes. Does no I/O.
+//
+//   preparing --> ready ---> merging --> merged
+//      |  ^--------+-- conflicts <--+
+//      +---------> +-- failed <-----+          Every status except merged can end as closed.
+//
+// The *revision* names what a merge would do: the source state, the base, the target's timeline, the scripts and the
+// resolutions. An approval and the order to merge are valid for one revision.
+//
+// The *run* names one period of work in the status preparing or merging. A job reports its outcome with the run that it
+// started in, so the outcome of a job that was canceled or overtaken is ignored.
+//
+// Each function either changes the request, or returns an error with a public code and changes nothing.
+#pragma once
+
+#include <map>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "control/jobs/states.h"
+
+namespace helium::merges {
+
+using nlohmann::json;
+
+// The names of these values are stored in control.db and used by the API.
+enum class RequestKind { kMerge, kRestoreTable, kRevertTransaction, kRevertMerge };
+enum class RequestStatus { kPreparing, kConflicts, kReady, kFailed, kMerging, kMerged, kClosed };
+std::string_view kind_name(RequestKind kind);
+std::string_view status_name(RequestStatus status);
+
+// The states that a request merges.
+struct Plan {
+  jobs::State source{}, base{};
+  TimelineId target_timeline{};  // A reset or restore moves the target to another timeline.
+  TimelineId snapshot{};         // The hidden snapshot that retains `source`. Unset for an undo.
+  std::string base_branch_id{};
+  std::string base_request_id{};  // The merge whose source is the base. Empty for the fork and for an undo.
+  // The newest complete merge from the same source that the target had when the base was chosen, or an empty string.
+  std::string previous_request_id{};
+  int64_t generation = 0;  // Higher than that of every merge that was complete when the base was chosen.
+  // What helium_diff needs to recognize the objects that the target has renamed: whether `base` is in the target's own
+  // history, and otherwise {"next_oid", "next_xid"} at their fork, or null if that state is no longer retained.
+  bool is_base_in_target = true;
+  json fork{};
+  std::string diff_id{};
+};
+
+struct Scripts {
+  std::string before{}, after{};  // SQL that runs before and after the rows are written.
+  bool are_generated = true;      // If true, each rehearsal replaces them with those that helium_diff proposes.
+  friend bool operator==(const Scripts&, const Scripts&) = default;
+};
+
+struct Resolution {
+  std::string version;  // Identifies the rows that the user saw. The resolution is void for other rows.
+  std::string choice;   // "source", "target" or "edit"
+  json values{};        // For "edit", an object with a string or null for each column.
+  friend bool operator==(const Resolution&, const Resolution&) = default;
+};
+
+// The part of a request that its users edit, and that an approval covers.
+struct Choices {
+  Scripts scripts{};
+  std::map<std::string, Resolution> resolutions{};  // By the id of the conflict.
+  std::string default_choice{};                     // "source" or "target" for all other conflicts, or an empty string.
+  friend bool operator==(const Choices&, const Choices&) = default;
+};
+
+struct Signature {
+  std::string by{};
+  state::UnixMillis at = 0;
+};
+
+struct MergeRequest {
+  TenantId tenant{};
+  std::string id{};
+  RequestKind kind = RequestKind::kMerge;
+  std::string title{}, description{};
+  std::string source_branch_id{}, target_branch_id{};  // They are equal for an undo.
+  std::string source_name{}, target_name{};            // The names at the time of the last change.
+  std::string database{}, role{};
+  std::vector<std::string> tables{};  // Empty for all tables.
+  std::string timestamp{}, lsn{};     // For kRestoreTable, one of them is set.
+  uint64_t xid = 0;                   // For kRevertTransaction.
+  std::string reverted_request_id{};  // For kRevertMerge.
+  Signature created{};
+  int64_t creator_key_id = 0;
+
+  RequestStatus status = RequestStatus::kPreparing;
+  int64_t revision = 1, run = 1;
+  int64_t rehearsed_revision = 0;
+  state::UnixMillis updated_at = 0;
+  std::optional<Plan> plan{};
+  bool needs_new_plan = true;
+  Choices choices{};
+  json result{};                // The result of helium_diff's latest rehearsal or merge, without the scripts.
+  std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
+  std::string error{};
+
+  int64_t approved_revision = 0;
+  Signature approved{}, merged{};  // merged.by is set when the merge is ordered, and merged.at when it is done.
+  // True from just before helium_diff connects to the target until the outcome is known. If no job is running then,
+  // only the target can tell whether the merge has committed.
+  bool may_have_committed = false;
+  bool wants_cancel = false, wants_close = false;  // What the user asked for during the merge.
+
+  bool is_open() const { return status != RequestStatus::kMerged && status != RequestStatus::kClosed; }
+  bool needs_job() const { return status == RequestStatus::kPreparing || status == RequestStatus::kMerging; }
+  bool is_approved() const { return approved_revision == revision; }
+  // Returns true if the request moves the merge base of its two branches.
+  bool is_complete_merge() const { return kind == RequestKind::kMerge && tables.empty(); }
+  int64_t conflict_count() const;  // The unresolved conflicts of rows.
+};
+
+// Returns the error for a request whose target is no longer on Plan::target_timeline.
+Error target_was_replaced(const MergeRequest& request);
+
+// The requests of users.
+
+// Starts a preparation with the source's newest state.
+Status request_update(MergeRequest& request);
+// Replaces the choices and starts a rehearsal. Does nothing if they are the same.
+Status change_choices(MergeRequest& request, Choices choices);
+// The caller must have checked that the user is an admin.
+Status approve(MergeRequest& request, int64_t revision, Signature approver);
+Status request_merge(MergeRequest& request, int64_t revision, bool is_target_protected, const std::string& user);
+// These take effect at once, except during a merge, whose outcome must be known first.
+Status request_cancel(MergeRequest& request);
+Status request_close(MergeRequest& request);
+
+// The reports of jobs. They fail with kCanceled unless `run` is the current one.
+
+Status record_plan(MergeRequest& request, int64_t run, Plan plan);
+// `result` is that of helium_diff, in the job `job_id`.
+Status record_rehearsal(MergeRequest& request, int64_t run, json result, const std::string& job_id);
+// Records that the preparation has failed, or that the merge has failed before record_merge_start().
+Status record_failure(MergeRequest& request, int64_t run, std::string error);
+// Checks the approval and the target again. It must be stored before helium_diff starts.
+Status record_merge_start(MergeRequest& request, int64_t run, const state::TimelineConfig& target);
+Status record_merge_result(MergeRequest& request, int64_t run, json result, const std::string& job_id,
+                           state::UnixMillis now);
+// Records why helium_diff gave no result. The request stays in the status merging.
+Status record_interruption(MergeRequest& request, int64_t run, std::string error);
+// Records what the target says about an interrupted merge. `has_committed` is nullopt if the target will never answer.
+Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed,
+                           state::UnixMillis now);
+
+}  // namespace helium::merges

@@ -1,0 +1,107 @@
+"""Goal: whatever is killed, a merge happens exactly once or not at all, its request says which, and nothing leaks.
+Method: kill helium_control, helium_diff or PostgreSQL at each step, while pgbench writes to the target. The merged table
+has no key, so a second merge would double its rows.
+"""
+
+import contextlib
+import os
+import pathlib
+import signal
+
+import pytest
+
+from harness.cluster import pid_alive, wait_until
+from request_support import Pgbench, open_merge, wait_for_clean_up
+
+ROWS = 100
+LONG = pytest.mark.long
+
+
+@pytest.fixture(scope="module")
+def load(api):
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    return Pgbench(target).initialize()
+
+
+@pytest.fixture
+def source(load):
+    load.branch.sql("DELETE FROM event")
+    branch = load.branch.child()
+    branch.sql(f"INSERT INTO event SELECT generate_series(1, {ROWS})")
+    with load:
+        yield branch
+    branch.api("DELETE", branch.path + "?hard_delete=true")
+    wait_for_clean_up(load.branch, snapshots=0)
+
+
+@contextlib.contextmanager
+def control_dies(cluster, variable, step):
+    cluster.kill("control")
+    cluster.helium("control", "start", env={variable: step})
+    pid = cluster.pid("control")
+    try:
+        with contextlib.suppress(OSError):
+            yield
+        wait_until(lambda: not pid_alive(pid), 180, f"helium_control to exit {step}")
+    finally:
+        cluster.start()
+
+
+def check_outcome(request, target, status):
+    """Checks that the request tells the truth, and that it can be merged exactly once."""
+    request.wait().expect(status)
+    if status == "ready":
+        assert target.sql("SELECT count(*) FROM event") == 0
+        request.post("merge").expect("merged")
+    assert target.sql("SELECT count(*) FROM event") == ROWS
+    assert target.sql(f"SELECT count(*) FROM helium.merges WHERE request_id = '{request['id']}'") == 1
+    wait_for_clean_up(target, snapshots=1)
+
+
+@LONG
+@pytest.mark.parametrize("step", ["before create_timeline", "after create_timeline", "after snapshot", "after diff",
+                                  "after rehearsal branch", "after rehearsal", "before remove_endpoints", "after purge"])
+def test_control_dies_during_the_preparation(api, load, source, step):
+    is_step_of_operation = step.endswith(("create_timeline", "remove_endpoints", "purge"))
+    with control_dies(api.cluster, "HELIUM_CONTROL_DIES_AT" if is_step_of_operation else "HELIUM_MERGE_DIES_AT", step):
+        request = open_merge(source, load.branch, wait=False)
+    check_outcome(request, load.branch, "ready")
+
+
+@pytest.mark.parametrize("step, status", [pytest.param("before merge", "merged", marks=LONG), pytest.param("before program", "ready", marks=LONG),
+                                          ("after commit", "merged"), pytest.param("after merge", "merged", marks=LONG)])
+def test_control_dies_during_the_merge(api, load, source, step, status):
+    request = open_merge(source, load.branch).expect("ready")
+    with control_dies(api.cluster, "HELIUM_MERGE_DIES_AT", step):
+        request.post("merge", wait=False)
+    check_outcome(request, load.branch, status)
+
+
+def children_of(pid):
+    return [int(each) for task in pathlib.Path(f"/proc/{pid}/task").iterdir() for each in (task / "children").read_text().split()]
+
+
+@LONG
+@pytest.mark.parametrize("victim", ["control", "control twice", "helium_diff", "backend"])
+def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
+    target, cluster = load.branch, api.cluster
+    request = open_merge(source, target, scripts={"after": "SELECT pg_advisory_xact_lock(7)"}).expect("ready")
+    waiting = "SELECT max(pid) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+    with target.connect() as holder:
+        holder.execute("SELECT pg_advisory_lock(7)")
+        request.post("merge", wait=False)
+        wait_until(lambda: target.sql(waiting), 120, "the second script to wait")
+        if victim == "backend":
+            target.sql(f"SELECT pg_terminate_backend(({waiting}))")
+        elif victim == "helium_diff":
+            (program,) = [pid for pid in children_of(cluster.pid("control")) if os.readlink(f"/proc/{pid}/exe").endswith("helium_diff")]
+            os.kill(program, signal.SIGKILL)
+        elif victim == "control":
+            cluster.kill("control")
+            cluster.start()
+        else:
+            with control_dies(cluster, "HELIUM_MERGE_DIES_AT", "after verification"):
+                pass
+        request.wait().expect("ready", "nothing was changed")
+    check_outcome(request, target, "ready")

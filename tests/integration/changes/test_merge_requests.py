@@ -1,0 +1,311 @@
+"""Goal: merges and undos work for an ordinary owner, and nothing changes a protected branch without an approval.
+Method: the `helium` command and the API, against one cluster.
+"""
+
+import json
+import os
+import pty
+import signal
+import subprocess
+
+import pytest
+
+from harness.cluster import wait_until
+from harness.console import operator_console
+from harness.control_plane import Api, Branch
+from request_support import Pgbench, Request, hidden_timelines, merge, open_merge, rows, run, wait_for_clean_up
+
+PRICES = "SELECT id, price FROM product ORDER BY id"
+
+
+@pytest.fixture
+def shop(api):
+    """The first branch of a new project."""
+    branch = api.project()
+    branch.sql("""CREATE TABLE product (id int PRIMARY KEY, name text, price int);
+                  INSERT INTO product VALUES (1, 'a', 10), (2, 'b', 20), (3, 'c', 30)""")
+    yield branch
+    api("PATCH", branch.path, {"branch": {"protected": False}})
+    api("DELETE", branch.project)
+
+
+def set_price(branch, product, price):
+    branch.sql(f"UPDATE product SET price = {price} WHERE id = {product}")
+
+
+def protect(branch):
+    branch.api("PATCH", branch.path, {"branch": {"protected": True}})
+
+
+def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
+    dev = shop.child(name="dev", expires_at="2100-01-01T00:00:00Z")
+    dev.sql("ALTER TABLE product ADD COLUMN color text; UPDATE product SET price = 11, color = 'red' WHERE id = 1")
+    shop.sql("UPDATE product SET name = 'A' WHERE id = 1")
+    first = merge(dev, shop)
+    assert first["base"]["kind"] == "fork" and "color" in first["scripts"]["before"]
+    assert rows(shop, "SELECT * FROM product WHERE id = 1") == [(1, "A", 11, "red")]
+
+    # With the fork as the base, the price of product 1 would be a conflict.
+    set_price(shop, 1, 12)
+    set_price(dev, 2, 21)
+    diff = json.loads(run(dev, "diff", "dev", "--json").stdout)
+    assert (diff["summary"]["rows_changed"], diff["schema_changes"]) == (1, [])
+    back = merge(shop, dev)
+    assert back["base"]["merge_request_id"] == first["id"]
+    assert rows(dev, PRICES) == [(1, 12), (2, 21), (3, 30)]
+    set_price(shop, 1, 13)
+    assert merge(dev, shop)["base"]["merge_request_id"] == back["id"]
+    assert rows(shop, PRICES) == [(1, 13), (2, 21), (3, 30)]
+
+    # The snapshots of the three merges are invisible, and are deleted with the branch.
+    wait_for_clean_up(shop, snapshots=3)
+    assert api("GET", f"{shop.project}/snapshots")["snapshots"] == []
+    assert len(api("GET", f"{shop.project}/branches?include_deleted=true")["branches"]) == 2
+    assert len(api("GET", f"{shop.project}/storage")["branches"]) == 2
+    api.cluster.configure(branches_max=3)
+    try:
+        shop.child(endpoint=False)
+    finally:
+        api.cluster.configure(branches_max=1000)
+    api("DELETE", dev.path + "?hard_delete=true")
+    wait_for_clean_up(shop, snapshots=0)
+    wait_until(lambda: len(api.cluster.pageserver("GET", f"/v1/tenant/{shop.project_id}/timeline")) == 2, 60, "the purge of dev")
+
+
+def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
+    dev = shop.child()
+    protect(shop)
+    member = operator_console(api.cluster).invite("member@example.com", "member")
+    project_key = api.cluster.key("ci", "--project", shop.project_id)
+    dev.sql("UPDATE product SET price = price + 1")
+    shop.sql("UPDATE product SET price = 0 WHERE id < 3")
+
+    request = open_merge(dev, shop, member).expect("conflicts")
+    assert request["conflict_count"] == 2 and request["approval"] == {"required": True, "approved": False}
+    assert member("GET", f"{shop.project}/diffs/{request['diff_id']}")["diff"]["summary"]["rows_changed"] == 3
+    page = request.conflicts("?limit=1")
+    (one,), (two,) = page["conflicts"], request.conflicts("?cursor=" + page["pagination"]["next"])["conflicts"]
+    assert [one[side]["price"] for side in ("base", "source", "target")] == ["10", "11", "0"]
+    api.expect_error(409, "POST", request.path + "/approve", {"revision": 1})
+    for status, fields in ((400, {"conflict_id": "x"}), (409, {"version": "x"}), (400, {"choice": "edit", "values": {"x": "1"}})):
+        member.expect_error(status, "PATCH", request.path, {"resolutions": [{"conflict_id": one["id"], "choice": "source"} | fields]})
+    request.patch(resolutions=[{"conflict_id": one["id"], "version": one["version"], "choice": "target"},
+                               {"conflict_id": two["id"], "choice": "edit", "values": {"price": "25"}}]).expect("ready")
+    assert request.conflicts()["conflicts"][1]["resolved_values"] == {"price": "25"}
+
+    for caller in (member, project_key):
+        caller.expect_error(403, "POST", request.path + "/approve", {"revision": request["revision"]})
+        caller.expect_error(403, "POST", f"{shop.project}/branches", shop.branch_request(reserve_ids=10))
+    for caller in (member, project_key, api):
+        assert "no admin has approved" in caller.expect_error(403, "POST", request.path + "/merge", {"revision": request["revision"]})
+    viewer = api.cluster.key("viewer", "--read-only")
+    viewer.expect_error(403, "GET", request.path)
+    assert not {"scripts", "result", "error"} & set(viewer("GET", f"{shop.project}/merge_requests")["merge_requests"][0])
+
+    reviewed = request.post("approve", api)["revision"]
+    request.patch(scripts={"after": "UPDATE product SET name = 'scripted' WHERE id = 3"}).expect("ready")
+    member.expect_error(409, "POST", request.path + "/merge", {"revision": reviewed})
+    member.expect_error(403, "POST", request.path + "/merge", {"revision": request["revision"]})
+    api.expect_error(409, "POST", request.path + "/approve", {"revision": reviewed})
+    assert rows(shop, "SELECT name, price FROM product WHERE id = 3") == [("c", 30)]
+
+    set_price(dev, 3, 666)  # The request has pinned an earlier state.
+    run(shop, "merge-request", "approve", request["id"], "--revision", str(request["revision"]))
+    request.post("merge").expect("merged")
+    assert request["merged_by"] == "member@example.com"
+    assert rows(shop, "SELECT name, price FROM product ORDER BY id") == [("a", 0), ("b", 25), ("scripted", 31)]
+    member.expect_error(409, "POST", request.path + "/merge", {"revision": request["revision"]})
+
+    undo = Request(project_key, shop.project, kind="revert_merge", merge_request_id=request["id"]).expect("ready")
+    project_key.expect_error(403, "POST", undo.path + "/merge", {"revision": 1})
+    api("PATCH", shop.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    member.expect_error(403, "GET", undo.path + "/conflicts")
+    member.expect_error(403, "POST", f"{shop.project}/merge_requests", {"source_branch_id": dev.id})
+    run(shop, "merge-request", "approve", undo["id"], "--yes")
+    assert "Undid the changes" in run(shop, "merge-request", "apply", undo["id"], "--yes").stdout
+    assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30)]
+
+
+def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
+    shop.sql("CREATE EXTENSION dblink")
+    dev = shop.child()
+    target = f"host=127.0.0.1 port={shop.open_port()} dbname=neondb user=neondb_owner password={shop.password}"
+    attack = f"SELECT public.dblink_exec('{target}', 'UPDATE product SET price = price + 1')"
+    dev.sql(attack)  # An ordinary branch can do this.
+    open_merge(dev, shop, scripts={"before": attack}).expect("conflicts", "cannot connect to another server").post("close")
+    assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
+    wait_for_clean_up(shop, snapshots=0)
+
+
+def test_undo_while_pgbench_writes(shop):
+    with Pgbench(shop).initialize():
+        before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")
+        xid = shop.sql("WITH changed AS (UPDATE product SET price = 0 WHERE id < 3) SELECT pg_current_xact_id()::text")
+        shop.sql("UPDATE product SET name = 'later' WHERE id = 2; DELETE FROM product WHERE id = 3")
+        output = run(shop, "undo", "transaction", xid, "--yes").stdout
+        assert "Undid the changes in 'main': 0 inserted, 2 updated, 0 deleted." in output
+        assert rows(shop, "SELECT * FROM product ORDER BY id") == [(1, "a", 10), (2, "later", 20)]
+        run(shop, "undo", "table", "product", "--to", before, "--yes")
+        assert rows(shop, "SELECT * FROM product ORDER BY id") == [(1, "a", 10), (2, "b", 20), (3, "c", 30)]
+    assert "does not exist" in run(shop, "undo", "transaction", str(int(xid) + 10**6), "--yes", check=False).stderr
+    assert json.loads(run(shop, "merge-request", "list", "--json").stdout) == []
+
+
+def test_bad_requests_are_refused(api, shop):
+    path, dev = f"{shop.project}/merge_requests", shop.child(endpoint=False)
+    undo = {"kind": "restore_table", "target_branch_id": shop.id, "tables": ["product"]}
+    for status, text, body in (
+            (400, "has no parent", {"source_branch_id": shop.id}),
+            (400, "different branches", {"source_branch_id": shop.id, "target_branch_id": shop.id}),
+            (400, "only for the kind", {"source_branch_id": dev.id, "lsn": "0/1"}),
+            (400, "only these fields", {"source_branch_id": dev.id, "table": "product"}),
+            (400, "superuser", {"source_branch_id": dev.id, "role_name": "cloud_admin"}),
+            (404, "database", {"source_branch_id": dev.id, "database_name": "other"}),
+            (422, "no read_write endpoint", {"source_branch_id": shop.id, "target_branch_id": dev.id}),
+            (400, "or lsn is required", undo),
+            (400, "in the future", undo | {"timestamp": "2100-01-01T00:00:00Z"}),
+            (400, "at least one table", undo | {"tables": [], "lsn": "0/1"}),
+            (404, "not found", {"kind": "revert_merge", "merge_request_id": "mr-none"})):
+        assert text in api.expect_error(status, "POST", path, body), body
+    assert "--yes" in run(shop, "merge", dev.id, check=False).stderr
+    assert "needs a read_write" in api.expect_error(400, "POST", f"{shop.project}/branches", shop.branch_request(False, reserve_ids=5))
+    assert api("GET", path)["merge_requests"] == []
+
+
+@pytest.mark.long
+def test_conflicts_on_the_command_line(api, shop, tmp_path):
+    dev = shop.child(name="dev")
+    dev.sql("UPDATE product SET price = price + 1; CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
+    shop.sql("UPDATE product SET price = 0")
+    blocked = run(shop, "merge", "dev", "--yes", check=False)
+    assert blocked.returncode == 1 and "nothing was changed" in blocked.stderr and "source (dev): price=21" in blocked.stdout
+    ids = [line.split()[1] for line in blocked.stdout.splitlines() if line.startswith("Conflict ")]
+    options = ["--resolve", f"{ids[0]}=target", "--resolve", ids[1] + '={"price": 7}', "--on-conflict", "source"]
+    assert "The rehearsal passed" in run(shop, "merge", "dev", "--dry-run", *options).stdout
+    assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 0)]
+    (tmp_path / "after.sql").write_text("COMMENT ON TABLE product IS 'merged'")
+    merge(dev, shop, "--table", "product", "--after", str(tmp_path / "after.sql"), *options)
+    assert rows(shop, PRICES) == [(1, 0), (2, 7), (3, 31)]
+    assert rows(shop, "SELECT obj_description('product'::regclass), to_regclass('other')") == [("merged", None)]
+
+    # A merge of selected tables has not moved the base, so two conflicts are back. A terminal asks about them.
+    terminal, device = pty.openpty()
+    os.write(terminal, b"what\ns\ne\n8\ny\n")
+    result = subprocess.run([api.cluster.bin / "helium", "merge", "dev", "--project", shop.project_id], cwd=api.cluster.dir,
+                            stdin=device, stderr=device, stdout=subprocess.PIPE, text=True, timeout=180)
+    assert result.returncode == 0, os.read(terminal, 65536)
+    os.close(terminal)
+    os.close(device)
+    assert rows(shop, PRICES) == [(1, 11), (2, 8), (3, 31)] and shop.sql("SELECT count(*) FROM other") == 1
+
+    listed = api("GET", f"{shop.project}/merge_requests?limit=3")
+    listed["merge_requests"] += api("GET", f"{shop.project}/merge_requests?cursor={listed['pagination']['next']}")["merge_requests"]
+    assert [each["status"] for each in listed["merge_requests"]] == ["merged", "merged", "closed", "closed"]
+    assert "merge 'dev' into 'main'" in run(shop, "merge-request", "show", listed["merge_requests"][0]["id"]).stdout
+
+
+@pytest.mark.long
+def test_ctrl_c_cancels_a_merge_that_waits_for_a_lock(api, shop):
+    dev = shop.child()
+    set_price(dev, 1, 11)
+    with shop.connect() as holder, holder.transaction():
+        holder.execute("UPDATE product SET name = name WHERE id = 3")
+        command = subprocess.Popen([api.cluster.bin / "helium", "merge", dev.id, "--yes", "--project", shop.project_id],
+                                   cwd=api.cluster.dir, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        wait_until(lambda: shop.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the merge to wait")
+        command.send_signal(signal.SIGINT)
+        assert "canceled, and nothing was changed" in command.communicate(timeout=120)[1] and command.returncode == 1
+    assert [each["status"] for each in api("GET", f"{shop.project}/merge_requests")["merge_requests"]] == ["closed"]
+    assert rows(shop, PRICES)[0] == (1, 10)
+    wait_for_clean_up(shop, snapshots=0)
+
+
+@pytest.mark.long
+def test_an_approval_does_not_cover_conflicts_that_arise_later(api, shop):
+    dev = shop.child()
+    protect(shop)
+    dev.sql("UPDATE product SET price = price + 1")
+    set_price(shop, 1, 0)
+    request = open_merge(dev, shop, resolve_all="source").expect("ready").post("approve")
+    set_price(shop, 2, 0)
+    assert request.post("merge").expect("conflicts")["conflict_count"] == 1
+    assert not request.post("update").expect("ready")["approval"]["approved"]
+    assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30)]
+
+    # A diff that was deleted is made again from the pinned state.
+    api.send("DELETE", f"{shop.project}/diffs/{request['diff_id']}")
+    set_price(dev, 3, 666)
+    request.post("approve").post("merge").expect("merged")
+    assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
+
+
+@pytest.mark.long
+def test_resets_and_restores_move_the_base(api, shop):
+    dev = shop.child(name="dev")
+    set_price(dev, 1, 11)
+    first = merge(dev, shop)
+    between = shop.sql("SELECT pg_current_wal_lsn()::text")
+    set_price(dev, 2, 21)
+    merge(dev, shop)
+    set_price(dev, 3, 31)
+    request = open_merge(dev, shop).expect("ready")
+
+    api("POST", shop.path + "/restore", {"source_branch_id": shop.id, "source_lsn": between, "preserve_under_name": "old"})
+    request.post("merge").expect("failed", "was reset, restored")
+    assert request.post("update").expect("ready")["base"]["merge_request_id"] == first["id"]
+    request.post("merge").expect("merged")
+    assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
+
+    # Hidden snapshots are not children, so the reset needs no backup.
+    set_price(shop, 1, 12)
+    run(dev, "branch", "reset", "dev")
+    set_price(dev, 1, 13)
+    assert merge(dev, shop)["base"]["kind"] == "fork" and rows(shop, PRICES)[0] == (1, 13)
+
+    request = open_merge(dev, shop)
+    api("POST", dev.endpoint + "/suspend")
+    assert hidden_timelines(shop)
+    api.cluster.helium("timeline", "delete", "dev", "--tenant-id", shop.project_id)
+    wait_until(lambda: request.wait()["status"] == "closed", 60, "the request to be closed")
+    wait_for_clean_up(shop, snapshots=0)
+
+
+@pytest.mark.long
+def test_reserved_ids_prevent_collisions(api, shop):
+    shop.sql("CREATE TABLE sale (id serial PRIMARY KEY, side text); INSERT INTO sale (side) VALUES ('base')")
+    plain, dev = shop.child(), shop.child(reserve_ids=100)
+    assert [(each["name"], each["first"], each["last"]) for each in dev.response["reserved_ids"]["reserved"]] == [("sale_id_seq", "2", "101")]
+    for _ in range(2):
+        for branch, side in ((shop, "main"), (dev, "dev")):
+            branch.sql(f"INSERT INTO sale (side) VALUES ('{side}')")
+        merge(dev, shop)
+        merge(shop, dev)
+    assert rows(dev, "SELECT * FROM sale ORDER BY id") == rows(shop, "SELECT * FROM sale ORDER BY id")
+    assert rows(shop, "SELECT side, count(*), max(id) <= 101 FROM sale GROUP BY 1 ORDER BY 1") == [("base", 1, True), ("dev", 2, True), ("main", 2, False)]
+    assert shop.sql("SELECT max_value FROM pg_sequences WHERE sequencename = 'sale_id_seq'") == 2**31 - 1
+
+    plain.sql("INSERT INTO sale (side) VALUES ('plain')")
+    assert [each["kind"] for each in open_merge(plain, shop, resolve_all="source").expect("conflicts").conflicts()["conflicts"]] == ["serial_key"]
+
+    api("PATCH", shop.endpoint, {"endpoint": {"disabled": True}})
+    assert "The branch was not created" in run(shop, "branch", "create", "third", "--reserve-ids", "5", check=False).stderr
+    assert "third" not in run(shop, "branch", "list").stdout
+
+
+@pytest.mark.long
+def test_a_restricted_key_only_proposes_its_own_branches(api, shop):
+    others = open_merge(shop.child(), shop, wait=False)
+    key = Api(api.cluster, api("POST", "/api_keys", {"key_name": "agent", "project_id": shop.project_id, "branches_of": shop.id})["key"])
+    own = Branch(key, key("POST", f"{shop.project}/branches", shop.branch_request()))
+    set_price(own, 1, 11)
+    request = open_merge(own, shop).expect("ready")
+    path = f"{shop.project}/merge_requests"
+    assert [each["id"] for each in key("GET", path)["merge_requests"]] == [request["id"]]
+    assert key("GET", f"{shop.project}/diffs/{request['diff_id']}")["diff"]["summary"]["rows_changed"] == 1
+    key.expect_error(404, "PATCH", others.path, {"scripts": {"before": "DROP TABLE product"}})
+    for action in ("approve", "merge"):
+        key.expect_error(403, "POST", f"{request.path}/{action}", {"revision": 1})
+    for body in ({"source_branch_id": others["source_branch_id"]}, {"source_branch_id": shop.id, "target_branch_id": own.id},
+                 {"kind": "revert_transaction", "target_branch_id": shop.id, "xid": 1000}):
+        key.expect_error(403, "POST", path, body)
+    request.post("merge", api).expect("merged")
