@@ -10,6 +10,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <functional>
 #include <optional>
 #include <span>
@@ -50,6 +51,14 @@ struct BlockHistory {
 // images, so nothing else limits the number of their records.
 inline constexpr size_t kBatchedVersionsMax = 512;
 
+// Selects the keys that have a version with after < lsn <= at.
+struct ChangeQuery {
+  KeyRange keys;
+  Lsn after;  // need not be retained
+  Lsn at;
+  std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::time_point::max();
+};
+
 class StoreReader {
  public:
   // `ancestor` is null for a root timeline, and otherwise must outlive this reader. `on_deep_reads` is called each time
@@ -83,6 +92,13 @@ class StoreReader {
   // version may be a record. Keys whose newest version is a tombstone are skipped, so a tombstone of a branch hides the
   // ancestor's value. `visit` returns false to stop early, and may call the store.
   Status scan_latest(const KeyRange& range, Lsn at, const std::function<bool(const Key&, const Version&)>& visit) const;
+
+  // Calls `visit` for each key that the query selects, including those of the ancestors and those whose version is a
+  // tombstone. The order is unspecified, and a key may come several times. A key that no longer exists at `at` may be
+  // missing, because image layers leave it out. `visit` may call the store, and its error ends the scan.
+  // Only layers that end after ChangeQuery::after are read, but each of those is read in full.
+  // Errors: kTimeout after the deadline.
+  Status scan_changed(const ChangeQuery& query, const std::function<Status(const Key&)>& visit) const;
 
   // Counts reads that had to search many ancestor timelines. Each key adds one for every
   // CompactionLimits::deep_ancestors ancestors that were searched.

@@ -38,5 +38,6 @@ inline Result<TenantTimelineId> parse_path_ids(const http::Request& request) {
 }
 
 void add_engine_routes(http::Server& server, Tenants& tenants);  // Defined in api_engine.cc.
+void add_change_routes(http::Server& server, Tenants& tenants);  // Defined in api_changes.cc.
 
 }  // namespace helium::pageserver

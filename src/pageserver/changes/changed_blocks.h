@@ -1,0 +1,65 @@
+// Finds the blocks in which two states of a tenant may show different rows (docs/internals/diff.md).
+//
+// The result may name too many blocks, but never too few. Its cost depends on how much both states wrote after their
+// fork. Thread safe.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "common/pg/rel.h"
+#include "pageserver/changes/block_set.h"
+#include "pageserver/changes/history_search.h"
+
+namespace helium::pageserver {
+
+// Deliberate bugs, each of which omits one rule. Tests use them to show that they would notice the omission.
+enum class ChangedBlocksBug {
+  kNone,
+  kIgnoresLateTransactions,
+  kIgnoresExpiredFloor,
+  kScansOnlyB,
+  kIgnoresSizes,
+  kIgnoresZeroRanges,
+  kTrustsFileNumbers,
+};
+
+struct ChangedBlocksOptions {
+  Clock::time_point deadline = Clock::time_point::max();  // After it, all blocks count.
+  size_t max_ranges = 500'000;                            // Above this, nearby ranges are joined.
+  size_t max_files = 50'000;                              // Above this, all blocks count. At most max_ranges / 2.
+  ChangedBlocksBug planted_bug = ChangedBlocksBug::kNone;
+};
+
+struct ChangedFile {
+  // True unless the fork and both states have this same file. Two branches hand out the same file numbers, so equal
+  // numbers do not show that. `blocks` is empty if this is true.
+  bool is_whole = false;
+  BlockSet blocks;  // normalized
+};
+
+struct ChangedBlocks {
+  struct Fork {
+    TimelineState state;
+    uint64_t next_full_xid = 0;
+    uint32_t next_oid = 0;
+    bool is_linear = false;  // One of the two states is the fork itself.
+  };
+  std::optional<Fork> fork;  // absent if no common ancestor is known
+  // If this is not empty, every block may differ for this reason, and the fields below mean nothing.
+  std::string all_blocks_reason;
+  uint64_t late_transactions = 0;
+  Lsn floor_lsn;  // The versions after this LSN count.
+  // The main forks that may differ. Any other file that both states have is unchanged since their fork.
+  std::map<pg::RelTag, ChangedFile> files;
+};
+
+// Errors: kLsnTooOld, kLsnInFuture or kUnavailable if a state cannot be read, and those of the layer store.
+Result<ChangedBlocks> find_changed_blocks(const TimelineState& a, const TimelineState& b,
+                                          const ChangedBlocksOptions& options = {});
+
+}  // namespace helium::pageserver

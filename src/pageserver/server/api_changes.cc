@@ -1,0 +1,146 @@
+// The management API routes that diffs, merges and undo use (docs/reference/pageserver-api.md).
+
+#include <atomic>
+#include <charconv>
+#include <cstdlib>
+
+#include "pageserver/changes/changed_blocks.h"
+#include "pageserver/changes/transactions.h"
+#include "pageserver/server/api_support.h"
+
+namespace helium::pageserver {
+namespace {
+
+// A search occupies one of the API's few threads. One that takes longer than this reports that all blocks count.
+constexpr auto kChangedBlocksTimeout = std::chrono::seconds(20);
+// While this many searches run, another one gets the shorter time, so that other requests still find a thread.
+constexpr int kLongSearchesMax = 2;
+constexpr auto kBusyChangedBlocksTimeout = std::chrono::seconds(1);
+
+// A request can plant a bug only in a pageserver that a test has started with HELIUM_PLANTED_BUGS.
+Result<ChangedBlocksBug> parse_planted_bug(const json& body) {
+  if (!body.contains("planted_bug")) return ChangedBlocksBug::kNone;
+  const std::map<std::string, ChangedBlocksBug> bugs = {
+      {"ignores_late_transactions", ChangedBlocksBug::kIgnoresLateTransactions},
+      {"ignores_expired_floor", ChangedBlocksBug::kIgnoresExpiredFloor},
+      {"scans_only_b", ChangedBlocksBug::kScansOnlyB},
+      {"ignores_sizes", ChangedBlocksBug::kIgnoresSizes},
+      {"trusts_file_numbers", ChangedBlocksBug::kTrustsFileNumbers}};
+  HELIUM_ASSIGN(const std::string name, string_field(body, "planted_bug"));
+  if (std::getenv("HELIUM_PLANTED_BUGS") == nullptr || !bugs.contains(name)) {
+    return fail(ErrorCode::kInvalid, "the field 'planted_bug' is only for tests");
+  }
+  return bugs.at(name);
+}
+
+struct RequestedState {
+  std::shared_ptr<Timeline> timeline;
+  Lsn lsn;
+};
+
+Result<RequestedState> parse_requested_state(Tenants& tenants, const TenantId& tenant, const json& body,
+                                             const char* name) {
+  if (!body.contains(name) || !body.at(name).is_object()) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the field '{}' must be an object with a timeline_id and an lsn", name));
+  }
+  HELIUM_ASSIGN(const std::string id_text, string_field(body.at(name), "timeline_id"));
+  HELIUM_ASSIGN(const std::string lsn_text, string_field(body.at(name), "lsn"));
+  HELIUM_ASSIGN(const TimelineId id, parse_timeline_id(id_text));
+  RequestedState state;
+  HELIUM_ASSIGN(state.lsn, parse_lsn(lsn_text));
+  HELIUM_ASSIGN(state.timeline, tenants.find({tenant, id}));
+  return state;
+}
+
+json changed_blocks_json(const ChangedBlocks& changes) {
+  json response{{"fork", nullptr}, {"all_blocks", !changes.all_blocks_reason.empty()}, {"files", json::array()}};
+  if (const auto& fork = changes.fork) {
+    response["fork"] = {{"timeline_id", to_string(fork->state.timeline->id().timeline)},
+                        {"lsn", to_string(fork->state.lsn)},
+                        {"next_xid", fork->next_full_xid},
+                        {"next_oid", fork->next_oid},
+                        {"is_linear", fork->is_linear}};
+  }
+  if (!changes.all_blocks_reason.empty()) {
+    response["reason"] = changes.all_blocks_reason;
+    return response;
+  }
+  response["late_transactions"] = changes.late_transactions;
+  response["floor_lsn"] = to_string(changes.floor_lsn);
+  for (const auto& [rel, file] : changes.files) {
+    json blocks = json::array();
+    for (const auto& [first, end] : file.blocks.ranges()) {
+      blocks.push_back(first);
+      blocks.push_back(end);
+    }
+    response["files"].push_back({{"tablespace", rel.spcnode},
+                                 {"database", rel.dbnode},
+                                 {"file", rel.relnode},
+                                 {"whole", file.is_whole},
+                                 {"blocks", std::move(blocks)}});
+  }
+  return response;
+}
+
+Result<json> show_changed_blocks(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const RequestedState a, parse_requested_state(tenants, tenant, body, "a"));
+  HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, tenant, body, "b"));
+  ChangedBlocksOptions options;
+  HELIUM_ASSIGN(options.planted_bug, parse_planted_bug(body));
+  static std::atomic<int> searches = 0;
+  options.deadline =
+      Clock::now() + (++searches <= kLongSearchesMax ? kChangedBlocksTimeout : kBusyChangedBlocksTimeout);
+  const Result<ChangedBlocks> changes =
+      find_changed_blocks({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, options);
+  --searches;
+  if (!changes) return fail(changes.error());
+  return changed_blocks_json(*changes);
+}
+
+const char* outcome_name(TransactionOutcome::Kind kind) {
+  switch (kind) {
+    case TransactionOutcome::Kind::kCommitted: return "committed";
+    case TransactionOutcome::Kind::kAborted: return "aborted";
+    case TransactionOutcome::Kind::kInProgress: return "in_progress";
+    case TransactionOutcome::Kind::kTooOld: return "too_old";
+    case TransactionOutcome::Kind::kUnknown: break;
+  }
+  return "unknown";
+}
+
+Result<json> show_transaction(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+  HELIUM_ASSIGN(const auto timeline, tenants.find(id));
+  const std::string& text = request.params.at("xid");
+  uint64_t xid = 0;
+  if (const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), xid);
+      error != std::errc() || end != text.data() + text.size()) {
+    return fail(ErrorCode::kInvalid, "the transaction id must be a number");
+  }
+  HELIUM_ASSIGN(const Lsn lsn, request.query.contains("lsn") ? parse_lsn(request.query.at("lsn"))
+                                                             : Result<Lsn>(timeline->readable_lsn()));
+  HELIUM_ASSIGN(const TransactionOutcome outcome, find_transaction({timeline.get(), lsn}, xid));
+  json response{{"xid", outcome.full_xid}, {"status", outcome_name(outcome.kind)}};
+  if (outcome.kind != TransactionOutcome::Kind::kCommitted) return response;
+  response["timeline_id"] = to_string(outcome.commit.timeline->id().timeline);
+  response["commit_lsn"] = to_string(outcome.commit.lsn);
+  response["before_timeline_id"] = response["timeline_id"];
+  response["before_lsn"] = to_string(outcome.before_lsn);
+  response["commit_time"] = format_timestamp(outcome.commit_time);
+  return response;
+}
+
+}  // namespace
+
+void add_change_routes(http::Server& server, Tenants& tenants) {
+  server.route("POST", "/v1/tenant/:tenant_id/changed_blocks", [&tenants](const http::Request& request) {
+    return json_response(show_changed_blocks(tenants, request));
+  });
+  server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/transaction/:xid",
+               [&tenants](const http::Request& request) { return json_response(show_transaction(tenants, request)); });
+}
+
+}  // namespace helium::pageserver
