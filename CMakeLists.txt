@@ -82,7 +82,7 @@ foreach(component
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
     proxy
-    diff/file diff/merge_report diff/base diff/schema diff/row_read diff/merge
+    diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
     control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp

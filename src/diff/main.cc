@@ -18,13 +18,14 @@
 #include "diff/merge/merge_log.h"
 #include "diff/merge/sequences.h"
 #include "diff/row_read/row_job.h"
+#include "diff/rows/diff_job.h"
 #include "diff/schema/sql_script.h"
 
 namespace helium::diff {
 namespace {
 
 constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
-    {"diff", [](const nlohmann::json&) -> Result<nlohmann::json> { return fail(ErrorCode::kInternal, "not built"); }},
+    {"diff", rows::run_diff_job},
     {"row", run_row_job},
     {"sql", schema::run_sql_job},
     {"merge", merge::run_merge_job},

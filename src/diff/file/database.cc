@@ -15,6 +15,7 @@ constexpr uint64_t kDatabasePageBytes = 16384;
 std::unexpected<Error> sqlite_error(sqlite3* db) {
   ErrorCode code = ErrorCode::kIo;
   switch (sqlite3_errcode(db)) {
+    case SQLITE_INTERRUPT: return fail(ErrorCode::kCanceled, "the job was canceled");
     case SQLITE_FULL: code = ErrorCode::kNoSpace; break;
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB: code = ErrorCode::kCorrupt; break;
@@ -93,6 +94,11 @@ Result<std::unique_ptr<Database>> Database::create(const std::filesystem::path& 
 }
 
 Database::~Database() { sqlite3_close_v2(db_); }
+
+void Database::cancel_when(bool (*is_canceled)()) {
+  const auto check = [](void* function) -> int { return reinterpret_cast<bool (*)()>(function)(); };
+  sqlite3_progress_handler(db_, 10000, check, reinterpret_cast<void*>(is_canceled));
+}
 
 Status Database::execute(const std::string& sql) {
   if (sqlite3_exec(db_, sql.c_str(), nullptr, nullptr, nullptr) != SQLITE_OK) return sqlite_error(db_);

@@ -54,6 +54,9 @@ class Database {
   Database(const Database&) = delete;
   ~Database();
 
+  // Makes a long statement fail with kCanceled once `is_canceled` returns true.
+  void cancel_when(bool (*is_canceled)());
+
   Status execute(const std::string& sql);  // Runs any number of statements.
   Result<Statement> prepare(const std::string& sql);
   Result<int64_t> query_number(const std::string& sql);  // Returns the first column of the first row.

@@ -101,12 +101,12 @@ struct NotCompared {
   bool operator==(const NotCompared&) const = default;
 };
 
-// The work that the diff did. Blocks are summed over both states.
+// The work that the diff did.
 struct DiffStatistics {
   uint64_t tables = 0;        // tables that were compared, with or without a difference
   uint64_t whole_tables = 0;  // those of them that were read completely, or of which a partition was
-  uint64_t blocks_read = 0;
-  uint64_t rows_read = 0;
+  uint64_t blocks_read = 0;   // changed blocks that were compared, not counting the whole tables
+  uint64_t rows_read = 0;     // in both states together
 
   bool operator==(const DiffStatistics&) const = default;
 };

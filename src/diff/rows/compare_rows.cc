@@ -1,0 +1,162 @@
+#include "diff/rows/compare_rows.h"
+
+#include <fmt/format.h>
+
+#include <optional>
+#include <string>
+
+#include "diff/base/job.h"
+#include "diff/base/quote.h"
+#include "diff/rows/table_reader.h"
+
+namespace helium::diff::rows {
+namespace {
+
+// With the other plans disabled, a condition on ctid gives a TID scan, whatever the statistics and the role's settings
+// are. Without such a condition, the planner has no choice but the sequential scan. The savepoint comes last, so that a
+// rollback to it keeps the settings.
+constexpr const char* kScanSettings = R"(
+  SET LOCAL enable_tidscan = on; SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = off;
+  SET LOCAL enable_indexonlyscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_nestloop = on;
+  SET LOCAL enable_memoize = off; SET LOCAL max_parallel_workers_per_gather = 0; SAVEPOINT next_relation)";
+
+// The number of relations after which their locks are released, so that they do not fill the server's lock table.
+constexpr size_t kRelationsPerRollback = 16;
+
+class RowComparison {
+ public:
+  RowComparison(Session& a, Session& b, const ChangedFiles& changes, RowsBug planted_bug, DiffWriter& writer)
+      : a_(a), b_(b), changes_(changes), bug_(planted_bug), writer_(writer), summary_(writer.summary()) {}
+
+  Status run(const Plan& plan) {
+    for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute(kScanSettings));
+    table_count_ = plan.tables.size();
+    for (const TablePlan& table : plan.tables) {
+      if (Status compared = compare_table(table); !compared) {
+        return fail(std::move(compared).error().context("compare " + table.table.relation().display_name()));
+      }
+      ++tables_done_;
+    }
+    for (const SequencePlan& sequence : plan.sequences) HELIUM_TRY(compare_sequence(sequence));
+    summary_.not_compared.insert(summary_.not_compared.end(), plan.not_compared.begin(), plan.not_compared.end());
+    return {};
+  }
+
+ private:
+  Status compare_table(const TablePlan& plan) {
+    const bool has_whole_leaves = !plan.a.whole_leaves.empty() || !plan.b.whole_leaves.empty();
+    bool reads_all = changes_.all_blocks;
+    if (reads_all || has_whole_leaves || !plan.leaves.empty()) {
+      HELIUM_ASSIGN(std::optional<std::string> reason, write_table(plan, reads_all));
+      // A role may be allowed to read a partitioned table but not its partitions.
+      if (reason && !reads_all && plan.table.is_partitioned) {
+        reads_all = true;
+        HELIUM_ASSIGN(reason, write_table(plan, reads_all));
+      }
+      if (reason) {
+        summary_.not_compared.push_back({"table", plan.table.relation().display_name(), *reason});
+        return {};
+      }
+    }
+    ++summary_.statistics.tables;
+    if (reads_all || has_whole_leaves) ++summary_.statistics.whole_tables;
+    return {};
+  }
+
+  // Writes the table's changed rows, or returns the reason why it cannot be compared.
+  Result<std::optional<std::string>> write_table(const TablePlan& plan, bool reads_all) {
+    const std::string name = plan.table.relation().display_name();
+    const auto show_progress = [&](const char* activity, uint64_t rows) {
+      report_progress("rows",
+                      fmt::format("comparing {}{}", name, rows == 0 ? "" : fmt::format(": {} {}", rows, activity)),
+                      tables_done_, table_count_);
+    };
+    const TableReader::Context context{
+        .a = a_,
+        .b = b_,
+        .statistics = summary_.statistics,
+        .fork_next_xid = changes_.fork ? static_cast<uint32_t>(changes_.fork->next_xid) : 0,
+        .planted_bug = bug_,
+        .on_progress = [&](uint64_t rows) { show_progress("rows read", rows); }};
+    show_progress("", 0);
+    RowPairing pairing(plan.table.columns.size(), plan.table.key, bug_);
+    TableReader reader(context, plan, pairing);
+    if (Status read = reads_all ? reader.read_all_rows() : reader.read_changed_blocks(); !read) {
+      return recover(std::move(read).error());
+    }
+    HELIUM_TRY(release_locks());
+    if (reader.has_skipped_row()) return fmt::format("The text of a row is longer than {} MiB.", kMaxRowBytes >> 20);
+
+    uint64_t written = 0;
+    HELIUM_TRY(pairing.finish([&](const RowChange& row) {
+      if (++written % 4096 == 0) show_progress("changed rows written", written);
+      return writer_.add_row(row);
+    }));
+    HELIUM_TRY(writer_.end_table(plan.table));
+    return std::nullopt;
+  }
+
+  Status compare_sequence(const SequencePlan& plan) {
+    report_progress("sequences", "comparing " + plan.b.display_name());
+    DiffSequence sequence{.b = {.relation = plan.b}};
+    Status read = read_sequence(b_, sequence.b);
+    if (read && plan.a) read = read_sequence(a_, sequence.a.emplace(SequenceValue{.relation = *plan.a}));
+    if (!read) {
+      HELIUM_ASSIGN(const std::optional<std::string> reason, recover(std::move(read).error()));
+      summary_.not_compared.push_back({"sequence", plan.b.display_name(), *reason});
+      return {};
+    }
+    if (!sequence.a || sequence.a->last_value != sequence.b.last_value ||
+        sequence.a->is_called != sequence.b.is_called) {
+      summary_.sequences.push_back(std::move(sequence));
+    }
+    return release_locks();
+  }
+
+  static Status read_sequence(Session& session, SequenceValue& value) {
+    HELIUM_ASSIGN(const Row row, session.query_one("SELECT last_value, is_called FROM " +
+                                                   quote_qualified(value.relation.schema, value.relation.name)));
+    value.last_value = row.number(0);
+    value.is_called = row.boolean(1);
+    return {};
+  }
+
+  // Returns the reason for not comparing a relation, if the error concerns only that relation. Otherwise returns the
+  // error.
+  Result<std::optional<std::string>> recover(Error error) {
+    for (const Session* session : {&a_, &b_}) {
+      // These are insufficient_privilege, which includes row-level security, the two errors of invalid encodings,
+      // program_limit_exceeded and lock_not_available.
+      const std::string& state = session->last_error().sqlstate;
+      if (state != "42501" && state != "22021" && state != "22P05" && state != "54000" && state != "55P03") continue;
+      HELIUM_TRY(roll_back());
+      return fmt::format("It cannot be read: {}.", error.message);
+    }
+    return fail(std::move(error));
+  }
+
+  Status release_locks() { return ++locked_relations_ < kRelationsPerRollback ? Status() : roll_back(); }
+
+  Status roll_back() {
+    locked_relations_ = 0;
+    for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute("ROLLBACK TO next_relation"));
+    return {};
+  }
+
+  Session& a_;
+  Session& b_;
+  const ChangedFiles& changes_;
+  const RowsBug bug_;
+  DiffWriter& writer_;
+  Summary& summary_;
+  size_t table_count_ = 0, tables_done_ = 0, locked_relations_ = 0;
+};
+
+}  // namespace
+
+Status compare_rows(Session& a, Session& b, const Plan& plan, const ChangedFiles& changes, RowsBug planted_bug,
+                    DiffWriter& writer) {
+  return RowComparison(a, b, changes, planted_bug, writer).run(plan);
+}
+
+}  // namespace helium::diff::rows

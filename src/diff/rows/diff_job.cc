@@ -1,0 +1,96 @@
+#include "diff/rows/diff_job.h"
+
+#include <cstdlib>
+#include <filesystem>
+#include <map>
+#include <nlohmann/json.hpp>
+
+#include "common/io/durable_file.h"
+#include "diff/base/job.h"
+#include "diff/rows/compare_rows.h"
+#include "diff/schema/schema_diff.h"
+
+namespace helium::diff::rows {
+namespace {
+
+Result<RowsBug> parse_planted_bug(const nlohmann::json& job) {
+  if (!job.contains("planted_bug")) return RowsBug::kNone;
+  const std::map<std::string, RowsBug> bugs = {{"ignores_xmin", RowsBug::kIgnoresXmin},
+                                               {"trusts_new_xids", RowsBug::kTrustsNewXids},
+                                               {"ignores_rewrites", RowsBug::kIgnoresRewrites},
+                                               {"ignores_column_types", RowsBug::kIgnoresColumnTypes},
+                                               {"ignores_enum_labels", RowsBug::kIgnoresEnumLabels},
+                                               {"ignores_missing_values", RowsBug::kIgnoresMissingValues},
+                                               {"ignores_dropped_columns", RowsBug::kIgnoresDroppedColumns},
+                                               {"fills_with_null", RowsBug::kFillsWithNull},
+                                               {"ignores_moved_partitions", RowsBug::kIgnoresMovedPartitions},
+                                               {"reports_equal_rows", RowsBug::kReportsEqualRows},
+                                               {"hides_unlogged_tables", RowsBug::kHidesUnloggedTables}};
+  const auto found = bugs.find(job.at("planted_bug").get<std::string>());
+  if (std::getenv("HELIUM_PLANTED_BUGS") == nullptr || found == bugs.end()) {
+    return fail(ErrorCode::kInvalid, "read the job: the field 'planted_bug' is only for tests");
+  }
+  return found->second;
+}
+
+Result<ChangedFiles> read_changed_files(const nlohmann::json& job) {
+  if (job.value("changed_blocks", nlohmann::json()).is_null()) return ChangedFiles();
+  HELIUM_ASSIGN(const std::string text, read_text_file(job.at("changed_blocks").get<std::string>()));
+  return parse_changed_files(nlohmann::json::parse(text));
+}
+
+Result<std::unique_ptr<Session>> open_state(const nlohmann::json& connection) {
+  HELIUM_ASSIGN(auto session, Session::connect(connection));
+  // A prepared transaction can hold a lock, and in a state that never changes, it holds it forever.
+  HELIUM_TRY(session->execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '10s'"));
+  return session;
+}
+
+}  // namespace
+
+Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
+  const std::filesystem::path output = job.at("output").get<std::string>();
+  ::setenv("SQLITE_TMPDIR", output.has_parent_path() ? output.parent_path().c_str() : ".", 0);
+  HELIUM_ASSIGN(const RowsBug planted_bug, parse_planted_bug(job));
+  HELIUM_ASSIGN(ChangedFiles changes, read_changed_files(job));
+
+  report_progress("connect", "connecting to both states");
+  HELIUM_ASSIGN(const auto a, open_state(job.at("a")));
+  HELIUM_ASSIGN(const auto b, open_state(job.at("b")));
+
+  report_progress("schema", "comparing the schemas");
+  HELIUM_ASSIGN(const StateFacts facts_a, read_state_facts(*a));
+  HELIUM_ASSIGN(const StateFacts facts_b, read_state_facts(*b));
+  // The two databases may only share their name, for example if one state has dropped it and created it again.
+  if (facts_a.database != facts_b.database) changes = {};
+  if (job.value("full", false)) changes.all_blocks = true;
+  std::optional<schema::Fork> fork;
+  if (changes.fork) {
+    fork = {
+        .next_oid = changes.fork->next_oid, .next_xid = changes.fork->next_xid, .is_linear = changes.fork->is_linear};
+  }
+  HELIUM_ASSIGN(const schema::Comparison schemas, schema::compare_schemas(*a, *b, fork));
+
+  PlanInput input{.a = facts_a,
+                  .b = facts_b,
+                  .changes = changes,
+                  .table_filters = job.value("tables", std::vector<std::string>()),
+                  .planted_bug = planted_bug};
+  for (schema::RelationPair& pair : schema::relation_pairs(schemas)) {
+    input.matches.push_back({.a = pair.a_oid, .b = pair.b_oid, .columns = std::move(pair.columns)});
+  }
+  HELIUM_ASSIGN(const Plan plan, make_plan(input));
+
+  HELIUM_ASSIGN(const auto writer, DiffWriter::create(output, job.value("max_file_bytes", uint64_t{0})));
+  writer->summary().is_full = changes.all_blocks;
+  writer->summary().table_filters = input.table_filters;
+  HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, *writer));
+  if (!job.value("schema_only", false)) HELIUM_TRY(compare_rows(*a, *b, plan, changes, planted_bug, *writer));
+  HELIUM_TRY(writer->finish());
+
+  nlohmann::json result = to_json(writer->summary());
+  result["schema_change_count"] = schema_change_count;
+  return Result<nlohmann::json>(std::in_place, std::move(result));
+}
+
+}  // namespace helium::diff::rows
