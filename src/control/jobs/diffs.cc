@@ -76,7 +76,7 @@ Result<json> compare_states(Job& job, DiffRequest request) {
                           {"changed_blocks", kChangedBlocksFileName},
                           {"full", request.is_full},
                           {"tables", request.tables},
-                          {"rows", !request.is_schema_only},
+                          {"schema_only", request.is_schema_only},
                           {"max_file_bytes", kJobFileBytesMax}},
                          {&from, &to}));
   ::unlink((job.dir() / kChangedBlocksFileName).c_str());
