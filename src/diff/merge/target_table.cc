@@ -20,7 +20,7 @@ constexpr const char* kReadColumns = R"(
     SELECT number, typbasetype, typtypmod FROM types JOIN pg_type y ON y.oid = type AND typtype = 'd')
   SELECT attnum, attname, format_type(atttypid, atttypmod), format_type(type, modifier), type <> atttypid,
          attgenerated <> '', attidentity = 'a',
-         type::regtype = ANY ('{int2, int4, int8, uuid, date, timestamp, timestamptz, bool, bytea, text, varchar}')
+         type = ANY ('{int2, int4, int8, uuid, date, timestamp, timestamptz, bool, bytea, text, varchar}'::regtype[])
            AND NOT EXISTS (SELECT FROM pg_collation c WHERE c.oid = attcollation AND NOT collisdeterministic)
   FROM types JOIN pg_type y ON y.oid = type AND typtype <> 'd'
   JOIN pg_attribute ON attrelid = $1::oid AND attnum = number ORDER BY attnum)";
