@@ -1,5 +1,5 @@
-// helium_transfer does the work of 'helium timeline import', 'helium timeline export' and major version upgrades, which
-// run it with these arguments:
+// helium_transfer does the work of 'helium timeline import', 'helium timeline export', major version upgrades, and
+// schema-only and anonymized branches. They run it with these arguments:
 //
 //   stage path|server SOURCE PGDATA PG_DISTRIB_DIR PG_RECORDS_DIR
 //       Turns the empty directory PGDATA into a cluster that the pageserver can import. Prints to stdout one line of
@@ -9,12 +9,16 @@
 //   upgrade DIR PAGE_SERVICE ... CREDENTIALS OLD_BIN_DIR NEW_BIN_DIR NEW_PG_VERSION strict|forced|dry-run
 //       Exports a timeline as above, and leaves its upgraded form in DIR/new. Prints progress to stderr. Prints to
 //       stdout a JSON object with the warnings, or with the error if it exits with 1.
+//   copy
+//       Runs the job on stdin (copy/copy_job.h). Prints progress to stderr, as lines of JSON. Prints to stdout a JSON
+//       object with the field "result", or with the error if it exits with 1.
 
 #include <fmt/format.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 
 #include <csignal>
+#include <iostream>
 #include <nlohmann/json.hpp>
 
 #include "common/auth/identity.h"
@@ -23,6 +27,7 @@
 #include "common/io/pg_distribution.h"
 #include "common/io/privileges.h"
 #include "common/pg/files/data_dir.h"
+#include "compute/transfer/copy/copy_job.h"
 #include "compute/transfer/export.h"
 #include "compute/transfer/import_report.h"
 #include "compute/transfer/prepare_cluster.h"
@@ -103,19 +108,35 @@ Result<std::vector<std::string>> upgrade(const std::vector<std::string>& args) {
                            .accepts_losses = args[13] != "strict"});
 }
 
-std::string upgrade_report(const Result<std::vector<std::string>>& warnings) {
+std::string json_line(const nlohmann::json& value) {
+  return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+}
+
+// Prints the result as the field `name` of a JSON object, or else the error. Returns the exit status.
+template <typename T>
+int print_report(const char* name, const Result<T>& result) {
   nlohmann::json report;
-  if (warnings) {
-    report["warnings"] = *warnings;
+  if (result) {
+    report[name] = *result;
   } else {
-    const Error& error = warnings.error();
+    const Error& error = result.error();
     report = {{"code", static_cast<int>(error.code)},
-              {"is_public", error.code == kUpgradeRefused},
+              {"is_public", error.code == kUpgradeRefused || error.code == kCopyRefused},
               {"message", error.message},
               {"detail", error.detail},
               {"hint", error.hint}};
   }
-  return report.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  fmt::print("{}\n", json_line(report));
+  return result ? 0 : 1;
+}
+
+Result<nlohmann::json> copy_branch() {
+  const nlohmann::json job = nlohmann::json::parse(std::cin, nullptr, false);
+  CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
+    if (job.at("action") == "columns") return;
+    fmt::print(stderr, "{}\n", json_line({{"message", message}, {"done", done}, {"total", total}}));
+  }};
+  return run_copy_job(job, progress);
 }
 
 Status export_to(const std::vector<std::string>& args) {
@@ -140,11 +161,8 @@ int run(const std::vector<std::string>& args) {
     if (!done) fmt::print(stderr, "error: {}\n", done.error().full_text());
     return done ? 0 : 1;
   }
-  if (args.size() == 14 && args[0] == "upgrade") {
-    const Result<std::vector<std::string>> warnings = upgrade(args);
-    fmt::print("{}\n", upgrade_report(warnings));
-    return warnings ? 0 : 1;
-  }
+  if (args.size() == 14 && args[0] == "upgrade") return print_report("warnings", upgrade(args));
+  if (args.size() == 1 && args[0] == "copy") return print_report("result", copy_branch());
   fmt::print(stderr, "error: this program is run by 'helium timeline import' and 'helium timeline export'\n");
   return 2;
 }

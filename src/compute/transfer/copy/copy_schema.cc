@@ -1,0 +1,156 @@
+#include "compute/transfer/copy/copy_schema.h"
+
+#include <fmt/format.h>
+
+#include <fstream>
+
+#include "compute/agent/postgres/log_tail.h"
+#include "compute/agent/server/token_functions.h"
+#include "compute/transfer/copy/copy_roles.h"
+#include "compute/transfer/copy/masking_plan.h"
+#include "compute/transfer/copy/restore_log.h"
+#include "compute/transfer/copy/source_tables.h"
+#include "compute/transfer/source_config.h"
+
+namespace helium::transfer {
+namespace {
+
+// Finds the schema `auth` that the agent has created. Its function needs a superuser as its owner.
+constexpr const char* kFindTokenSchema = R"(
+  SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
+  WHERE nspname = 'auth' AND nspowner = 'cloud_admin'::regrole AND proname = 'session' AND proowner = nspowner
+    AND prosrc LIKE '%request.jwt.signature%')";
+
+// Returns statements for the target. {0} is kIsCopiedSchema, {1} is kCreatorsRole, and {2} is the name of a schema that
+// already exists.
+constexpr const char* kCreateSchemas = R"(
+  SELECT statement FROM (
+    SELECT number, format(statement, nspname, pg_get_userbyid(nspowner))
+    FROM pg_namespace n, unnest(ARRAY['CREATE SCHEMA IF NOT EXISTS %I', 'ALTER SCHEMA %I OWNER TO %I',
+                                      'GRANT ALL ON SCHEMA %I TO {1}']) WITH ORDINALITY s (statement, number)
+    WHERE {0} AND nspname <> '{2}'
+      AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = n.tableoid AND deptype = 'e')
+    UNION ALL SELECT 0, 'DROP SCHEMA public' WHERE to_regnamespace('public') IS NULL
+    UNION ALL SELECT 0, format('GRANT ALL ON DATABASE %I TO {1}', current_database())) s (number, statement)
+  ORDER BY number)";
+
+// An extension comes after those that it requires, and so has more of them, counting the indirect ones.
+constexpr const char* kListExtensions = R"(
+  WITH RECURSIVE required (extension, other) AS (
+    SELECT oid, oid FROM pg_extension
+    UNION SELECT extension, refobjid FROM required JOIN pg_depend ON objid = other
+    WHERE classid = 'pg_extension'::regclass AND refclassid = classid)
+  SELECT extname, pg_get_userbyid(extowner),
+         format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %s', extname, extnamespace::regnamespace),
+         ' VERSION ' || quote_literal(extversion)
+  FROM pg_extension e ORDER BY (SELECT count(*) FROM required WHERE extension = e.oid), oid)";
+
+constexpr const char* kListSchemasOfExtension = R"(
+  SELECT nspname FROM pg_namespace n JOIN pg_depend ON classid = n.tableoid AND objid = n.oid AND deptype = 'e'
+  JOIN pg_extension e ON e.oid = refobjid WHERE extname = $1)";
+
+// PostgreSQL has no ALTER EXTENSION ... OWNER TO. See extension_owners.cc.
+constexpr const char* kSetExtensionOwner = R"(
+  WITH changed AS (
+    UPDATE pg_extension e SET extowner = r.oid FROM pg_authid r
+    WHERE extname = $1 AND e.oid >= 16384 AND rolname = $2 AND rolname !~ '^(pg_|cloud_admin$)' RETURNING e.oid, extowner)
+  INSERT INTO pg_shdepend (dbid, classid, objid, objsubid, refclassid, refobjid, deptype)
+  SELECT d.oid, 'pg_extension'::regclass, changed.oid, 0, 'pg_authid'::regclass, extowner, 'o'
+  FROM changed, pg_database d WHERE datname = current_database())";
+
+// Repeats the grants that a compute adds to the scripts of extensions (compute/vfs/preload/postgres/
+// trusted_extensions.cc). A role also needs the wrapper's USAGE to become the owner of a foreign server.
+constexpr const char* kGrantExtensionObjects = R"(
+  SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO pg_database_owner, {0} WITH GRANT OPTION', fdwname)
+  FROM pg_foreign_data_wrapper WHERE fdwname IN ('postgres_fdw', 'dblink_fdw')
+  UNION ALL
+  SELECT format('GRANT EXECUTE ON FUNCTION %s TO pg_database_owner', oid::regprocedure)
+  FROM pg_proc WHERE proname = 'pg_stat_statements_reset')";
+
+}  // namespace
+
+Status SchemaCopy::create_extensions(CopySession& source, CopySession& target) {
+  HELIUM_ASSIGN(const std::vector<CopySession::Row> extensions, source.query(kListExtensions));
+  for (const CopySession::Row& row : extensions) {
+    const std::string &name = row[0], &owner = row[1], &create = row[2], &version = row[3];
+    if (target.query(create + version) || target.query(create)) {
+      HELIUM_TRY(target.query(kSetExtensionOwner, {name, owner}));
+      continue;
+    }
+    warnings_.push_back(fmt::format("Extension {} is missing in database {}, because it must be preloaded or is no "
+                                    "longer installed.",
+                                    name, database_));
+    HELIUM_ASSIGN(const std::vector<CopySession::Row> schemas, source.query(kListSchemasOfExtension, {name}));
+    for (const CopySession::Row& schema : schemas) excluded_schemas_.push_back(quote_identifier(schema[0]));
+  }
+  return target.run_all_from(target, fmt::format(fmt::runtime(kGrantExtensionObjects), kCreatorsRole));
+}
+
+Status SchemaCopy::create_tables(CopySession& source, CopySession& target) {
+  HELIUM_ASSIGN(const std::vector<std::string> token_schema, source.list(kFindTokenSchema));
+  if (!token_schema.empty()) {
+    HELIUM_TRY(target.run(agent::token_functions_sql()));
+    excluded_schemas_.push_back("auth");
+  }
+  HELIUM_TRY(target.run_all_from(source, fmt::format(fmt::runtime(kCreateSchemas), kIsCopiedSchema, kCreatorsRole,
+                                                     token_schema.empty() ? "" : "auth")));
+  HELIUM_TRY(create_extensions(source, target));
+  HELIUM_TRY(dump());
+  return restore("pre-data");
+}
+
+Status SchemaCopy::dump() {
+  std::vector<std::string> arguments{"--format=custom",
+                                     "--schema-only",
+                                     "--no-subscriptions",
+                                     "--no-security-labels",
+                                     "-B",  // No large objects. The long option differs between versions.
+                                     "--no-sync",
+                                     "--role=pg_read_all_data",
+                                     "--file=" + target_.path_of("dump"),
+                                     "--dbname=" + source_.connection_string(database_)};
+  for (const std::string& schema : excluded_schemas_) arguments.push_back("--exclude-schema=" + schema);
+  HELIUM_ASSIGN(const bool is_dumped, target_.run_tool("pg_dump", std::move(arguments), source_dir_.get()));
+  if (!is_dumped) {
+    return fail(Error{.code = kCopyRefused,
+                      .message = fmt::format("pg_dump could not read the schema of database '{}'", database_),
+                      .detail = agent::last_lines(target_.path_of("pg_dump.log"), 5),
+                      .hint = "Check that pg_dump --schema-only works on the source branch."});
+  }
+  HELIUM_ASSIGN(const bool is_listed, target_.run_tool("pg_restore", {"--list", "--file=" + target_.path_of("all"),
+                                                                      target_.path_of("dump")}));
+  std::ifstream all(target_.path_of("all"));
+  std::ofstream selected(target_.path_of("selected"));
+  for (std::string line; std::getline(all, line);) {
+    if (is_restored_entry(line)) selected << line << '\n';
+  }
+  return is_listed && all.eof() && selected.flush() ? Status() : fail(ErrorCode::kIo, "could not list the dump");
+}
+
+Status SchemaCopy::restore(const std::string& section) {
+  HELIUM_ASSIGN(
+      const bool is_restored,
+      target_.run_tool(
+          "pg_restore",
+          {"--verbose", "--no-tablespaces", "--section=" + section, "--use-list=" + target_.path_of("selected"),
+           "--dbname=" + target_.address().connection_string(database_, kLoaderRole), target_.path_of("dump")}));
+  if (is_restored) return {};
+  const bool has_rows = section == "post-data";
+  std::ifstream log(target_.path_of("pg_restore.log"));
+  const RestoreErrors errors = read_restore_errors(log, has_rows);
+  const std::string omitted = list_for_note(errors.omitted, 20);
+  if (errors.failure.empty() && !errors.omitted.empty()) {
+    warnings_.push_back(
+        fmt::format("These objects of database {} need a superuser, and were not copied: {}.", database_, omitted));
+    return {};
+  }
+  std::string hint = has_rows ? "If a masked column is involved, give it a rule whose values the object accepts."
+                              : "Check that the schema can be dumped and restored by an ordinary role.";
+  if (!omitted.empty()) hint += fmt::format(" These objects need a superuser, and were left out: {}.", omitted);
+  return fail(
+      kCopyRefused,
+      fmt::format("{} in database '{}'", errors.failure.empty() ? "pg_restore failed" : errors.failure, database_),
+      hint);
+}
+
+}  // namespace helium::transfer

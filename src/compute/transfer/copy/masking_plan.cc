@@ -1,0 +1,273 @@
+#include "compute/transfer/copy/masking_plan.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <utility>
+
+namespace helium::transfer {
+namespace {
+
+template <typename Table>
+auto* column_named(Table& table, const std::string& name) {
+  const auto found = std::ranges::find(table.columns, name, &SourceColumn::name);
+  return found == table.columns.end() ? nullptr : &*found;
+}
+
+// Says that the column `to` can inherit the mask of the column `from`, through a foreign key or from a parent table.
+struct Inheritance {
+  const SourceTable *from_table, *to_table;
+  SourceColumn *from, *to;
+  std::optional<size_t> key;
+};
+
+class MaskingPlanner {
+ public:
+  explicit MaskingPlanner(SourceDatabase& database) : database_(database) {}
+
+  std::vector<std::string> run(const std::vector<MaskingRule>& rules, bool keeps_unlisted) {
+    apply_rules(rules);
+    find_inheritances();
+    inherit_masks();
+    // A column that can inherit waits for its source. Only a cycle of foreign keys leaves such a column without a mask.
+    for (const bool includes_heirs : {false, true}) {
+      for_each_column([&](const SourceTable&, SourceColumn& column) {
+        if (column.mask || (!includes_heirs && heirs_.contains(&column))) return;
+        column.mask = Mask();
+        column.origin = keeps_unlisted ? MaskOrigin::kDefault : MaskOrigin::kNone;
+        column.needs_rule = !keeps_unlisted;
+        if (includes_heirs) inherit_masks();
+      });
+      inherit_masks();
+    }
+    for_each_column([&](const SourceTable&, SourceColumn& column) {
+      if (column.origin == MaskOrigin::kNone) column.mask.reset();
+    });
+    share_formats();
+    check_foreign_keys();
+    for_each_column([&](const SourceTable& table, SourceColumn& column) { check_fit(table, column); });
+    return problems_;
+  }
+
+ private:
+  // Visits the columns that need a mask.
+  template <typename Visit>
+  void for_each_column(Visit visit) {
+    for (SourceTable& table : database_.tables) {
+      for (SourceColumn& column : table.columns) {
+        if (table.is_copied && !column.is_generated) visit(table, column);
+      }
+    }
+  }
+
+  void apply_rules(const std::vector<MaskingRule>& rules) {
+    std::map<std::pair<std::string, std::string>, SourceTable*> tables;
+    for (SourceTable& table : database_.tables) {
+      tables[{table.schema, table.name}] = &table;
+      table.is_copied = !table.is_unlogged && !table.extension_filter;
+    }
+    for (const MaskingRule& rule : rules) {
+      if (rule.database != database_.name) continue;
+      const std::string label = fmt::format("{}.{}.{}.{}", rule.database, rule.schema, rule.table, rule.column);
+      const auto table = tables.find({rule.schema, rule.table});
+      SourceColumn* column = table == tables.end() ? nullptr : column_named(*table->second, rule.column);
+      if (column == nullptr) {
+        problems_.push_back(
+            fmt::format("the rule for {} names no column of a table{}", label,
+                        table == tables.end() ? " (a partition uses the rules of its root table)" : ""));
+      } else if (column->is_generated) {
+        if (rule.mask.kind != MaskKind::kKeep)
+          problems_.push_back(label + " is generated, so mask the columns from which it is computed instead");
+      } else {
+        column->mask = rule.mask;
+        column->origin = MaskOrigin::kRule;
+        table->second->is_copied = !table->second->is_unlogged;
+      }
+    }
+  }
+
+  void find_inheritances() {
+    const auto add = [&](SourceTable& from_table, const std::string& from_name, SourceTable& to_table,
+                         const std::string& to_name, std::optional<size_t> key) {
+      SourceColumn *from = column_named(from_table, from_name), *to = column_named(to_table, to_name);
+      if (!from_table.is_copied || !to_table.is_copied || !from || !to || from == to) return;
+      if (from->is_generated || to->is_generated) return;
+      inheritances_.push_back({&from_table, &to_table, from, to, key});
+      heirs_.insert(to);
+      if (key) to->references = fmt::format("{}.{}.{}", from_table.schema, from_table.name, from_name);
+    };
+    for (size_t index = 0; index < database_.foreign_keys.size(); ++index) {
+      const SourceForeignKey& key = database_.foreign_keys[index];
+      for (const SourceForeignKey::Pair& pair : key.pairs) {
+        add(database_.tables[key.referenced_table], pair.referenced_column, database_.tables[key.table], pair.column,
+            index);
+      }
+    }
+    for (SourceTable& table : database_.tables) {
+      for (const size_t parent : table.parents) {
+        for (const SourceColumn& column : table.columns)
+          add(database_.tables[parent], column.name, table, column.name, std::nullopt);
+      }
+    }
+  }
+
+  // A column that still needs a rule passes on its placeholder mask with the origin kNone.
+  void inherit_masks() {
+    for (bool has_changed = true; std::exchange(has_changed, false);) {
+      for (const Inheritance& each : inheritances_) {
+        if (each.to->mask || !each.from->mask) continue;
+        each.to->mask = each.from->mask;
+        each.to->via_key = each.key ? each.key : each.from->via_key;
+        if (each.from->origin != MaskOrigin::kNone)
+          each.to->origin = each.key ? MaskOrigin::kForeignKey : MaskOrigin::kParentTable;
+        has_changed = true;
+      }
+    }
+  }
+
+  // Gives the columns that foreign keys connect one format, so that equal values get equal pseudonyms.
+  void share_formats() {
+    for (bool has_changed = true; std::exchange(has_changed, false);) {
+      for (const Inheritance& each : inheritances_) {
+        HashFormat &a = each.from->format, &b = each.to->format;
+        if (!each.key || a == b) continue;
+        const size_t shorter = std::min(a.max_length, b.max_length);
+        a = b = {.max_length = shorter != 0 ? shorter : std::max(a.max_length, b.max_length),
+                 .is_unique = a.is_unique || b.is_unique,
+                 .ignores_case = a.ignores_case || b.ignores_case,
+                 .ignores_padding = a.ignores_padding || b.ignores_padding};
+        has_changed = true;
+      }
+    }
+  }
+
+  void check_foreign_keys() {
+    for (const Inheritance& each : inheritances_) {
+      if (!each.key || !each.from->mask || !each.to->mask) continue;
+      const MaskKind own = each.to->mask->kind, referenced = each.from->mask->kind;
+      const bool is_chosen_value =
+          each.to->origin == MaskOrigin::kRule && (own == MaskKind::kConstant || own == MaskKind::kExpression);
+      if (own == referenced || own == MaskKind::kNull || is_chosen_value) continue;
+      problems_.push_back(fmt::format("{} has the rule '{}', but it refers to {}, which has the rule '{}'",
+                                      database_.label(*each.to_table, *each.to), name_of(own),
+                                      database_.label(*each.from_table, *each.from), name_of(referenced)));
+    }
+  }
+
+  void check_fit(const SourceTable& table, const SourceColumn& column) {
+    const std::string reason = column.mask ? why_unfit(column.mask->kind, column) : "";
+    if (reason.empty()) return;
+    problems_.push_back(fmt::format("{} cannot have the rule '{}', because {}", database_.label(table, column),
+                                    name_of(column.mask->kind), reason));
+  }
+
+  SourceDatabase& database_;
+  std::vector<Inheritance> inheritances_;
+  std::set<const SourceColumn*> heirs_;
+  std::vector<std::string> problems_;
+};
+
+bool is_read(const SourceColumn& column) {
+  return column.mask->kind != MaskKind::kNull && column.mask->kind != MaskKind::kConstant;
+}
+
+void append_escaped(std::string_view text, std::string& out) {
+  for (const char c : text) {
+    const size_t special = std::string_view("\\\t\n\r").find(c);
+    if (special != text.npos) out += '\\';
+    out += special != text.npos ? "\\tnr"[special] : c;
+  }
+}
+
+}  // namespace
+
+std::vector<std::string> plan_masking(SourceDatabase& database, const std::vector<MaskingRule>& rules,
+                                      bool keeps_unlisted) {
+  return MaskingPlanner(database).run(rules, keeps_unlisted);
+}
+
+std::string why_unfit(MaskKind kind, const SourceColumn& column) {
+  using enum MaskKind;
+  if (kind == kKeep) return "";
+  if (column.is_generated) return "it is generated";
+  if (kind == kNull) return column.is_nullable ? "" : "it is NOT NULL";
+  if (kind == kConstant) return column.is_unique_alone ? "it is unique" : "";
+  if (kind == kExpression) return "";
+  if ((kind == kNumber && column.type == ValueType::kNumber) || (kind == kUuid && column.type == ValueType::kUuid))
+    return "";
+  if (column.type != ValueType::kText) return "it has the type " + column.type_name;
+  const size_t hash_length = column.format.is_unique ? kUniqueHashLength : 1;
+  const size_t needed = kind == kEmail  ? kEmailSuffixLength + hash_length
+                        : kind == kUuid ? kUuidLength
+                        : kind == kName ? hash_length
+                                        : 1;
+  if (column.format.max_length == 0 || column.format.max_length >= needed) return "";
+  return fmt::format("the rule needs {} characters and only {} fit", needed, column.format.max_length);
+}
+
+std::string quote_identifier(std::string_view name) {
+  std::string quoted = "\"";
+  for (const char c : name) quoted.append(c == '"' ? 2 : 1, c);
+  return quoted + '"';
+}
+
+std::string value_sql(const SourceDatabase& database, const SourceTable& table, const SourceColumn& column) {
+  if (column.mask->kind != MaskKind::kExpression) return quote_identifier(column.name);
+  if (!column.via_key) return "(" + column.mask->argument + "\n)";  // The line break ends a comment.
+  // The expression uses the columns of the referenced table, so it is evaluated on the referenced row.
+  const SourceForeignKey& key = database.foreign_keys[*column.via_key];
+  const SourceTable& referenced = database.tables[key.referenced_table];
+  std::string condition, value;
+  for (const SourceForeignKey::Pair& pair : key.pairs) {
+    condition += fmt::format("{}helium_row.{} {} {}.{}", condition.empty() ? "" : " AND ",
+                             quote_identifier(pair.referenced_column), pair.equality, quote_identifier(table.name),
+                             quote_identifier(pair.column));
+    const SourceColumn* source = column_named(referenced, pair.referenced_column);
+    if (pair.column == column.name && value.empty()) value = value_sql(database, referenced, *source);
+  }
+  return fmt::format("(SELECT {} FROM (SELECT * FROM {} helium_row WHERE {}) {})", value, key.referenced_sql, condition,
+                     quote_identifier(referenced.name));
+}
+
+RowMasker::RowMasker(const SourceTable& table, const KeyedHash& hash) : hash_(hash) {
+  for (const SourceColumn& column : table.columns) {
+    if (column.is_generated) continue;
+    loaded_.push_back(&column);
+    if (is_read(column)) read_.push_back(&column);
+  }
+  if (read_.empty() && !loaded_.empty()) read_.push_back(loaded_.front());  // COPY needs a column to list the rows.
+}
+
+bool RowMasker::append(std::string_view line, std::string& out) const {
+  if (!line.ends_with('\n')) return false;
+  if (read_.empty() ? line.size() != 1 : static_cast<size_t>(std::ranges::count(line, '\t')) + 1 != read_.size())
+    return false;
+  for (const SourceColumn* column : loaded_) {
+    if (column != loaded_.front()) out += '\t';
+    std::string_view field = "\\N";
+    if (is_read(*column)) {
+      field = line.substr(0, std::min(line.find('\t'), line.size() - 1));
+      line.remove_prefix(field.size() + 1);
+    }
+    using enum MaskKind;
+    const MaskKind kind = column->mask->kind;
+    if (kind == kConstant)
+      append_escaped(column->mask->argument, out);
+    else if (field == "\\N" || kind == kKeep || kind == kExpression)
+      out += field;
+    else if (kind == kEmail)
+      out += hash_.email(field, column->format);
+    else if (kind == kName)
+      out += hash_.name(field, column->format);
+    else if (kind == kUuid)
+      out += hash_.uuid(field, column->format);
+    else
+      out += column->type == ValueType::kNumber ? hash_.number(field) : hash_.digits_of_text(field, column->format);
+  }
+  out += '\n';
+  return true;
+}
+
+}  // namespace helium::transfer

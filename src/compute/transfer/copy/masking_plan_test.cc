@@ -1,0 +1,119 @@
+#include "compute/transfer/copy/masking_plan.h"
+
+#include <gtest/gtest.h>
+
+#include <sstream>
+
+#include "compute/transfer/copy/restore_log.h"
+
+namespace helium::transfer {
+namespace {
+
+// The column `key` of table c refers to that of b, which refers to that of a.
+SourceDatabase chain_of_tables() {
+  SourceDatabase database{"db"};
+  for (const char* name : {"a", "b", "c"})
+    database.tables.push_back({"s", name, {{.name = "key", .type = ValueType::kText}}});
+  database.foreign_keys = {{2, 1, "ONLY s.b", {{"key", "key", "="}}}, {1, 0, "ONLY s.a", {{"key", "key", "="}}}};
+  return database;
+}
+
+MaskingRule key_rule(const char* table, MaskKind kind, const char* argument = "") {
+  return {"db", "s", table, "key", {kind, argument}};
+}
+
+TEST(MaskingPlan, ForeignKeysInheritTheRuleAndShareTheFormat) {
+  SourceDatabase database = chain_of_tables();
+  database.tables[0].columns[0].format.is_unique = true;
+  database.tables[2].columns[0].format.max_length = 25;
+  EXPECT_TRUE(plan_masking(database, {key_rule("a", MaskKind::kEmail)}, false).empty());
+  for (const SourceTable& table : database.tables) {
+    EXPECT_EQ(table.columns[0].mask->kind, MaskKind::kEmail);
+    EXPECT_EQ(table.columns[0].format, (HashFormat{25, true}));
+  }
+}
+
+TEST(MaskingPlan, OnlyTheReferencedColumnNeedsARuleEvenInACycle) {
+  for (const bool has_cycle : {false, true}) {
+    SourceDatabase database = chain_of_tables();
+    if (has_cycle) database.foreign_keys.push_back({0, 2, "ONLY s.c", {{"key", "key", "="}}});
+    EXPECT_TRUE(plan_masking(database, {}, false).empty());
+    for (const SourceTable& table : database.tables) {
+      EXPECT_EQ(table.columns[0].needs_rule, table.name == "a");
+      EXPECT_FALSE(table.columns[0].mask);
+    }
+  }
+}
+
+TEST(MaskingPlan, AForeignKeyCannotKeepAMaskedValue) {
+  SourceDatabase database = chain_of_tables();
+  EXPECT_EQ(plan_masking(database, {key_rule("a", MaskKind::kName), key_rule("c", MaskKind::kKeep)}, false).size(), 1u);
+  // The column also refers to a column that is kept because it has no rule.
+  database = chain_of_tables();
+  database.foreign_keys = {{2, 1, "ONLY s.b", {{"key", "key", "="}}}, {2, 0, "ONLY s.a", {{"key", "key", "="}}}};
+  EXPECT_EQ(plan_masking(database, {key_rule("a", MaskKind::kName)}, true).size(), 1u);
+}
+
+TEST(MaskingPlan, AnExpressionIsEvaluatedOnTheReferencedRow) {
+  SourceDatabase database = chain_of_tables();
+  EXPECT_TRUE(plan_masking(database, {key_rule("a", MaskKind::kExpression, "f(key)")}, false).empty());
+  EXPECT_EQ(
+      value_sql(database, database.tables[1], database.tables[1].columns[0]),
+      "(SELECT (f(key)\n) FROM (SELECT * FROM ONLY s.a helium_row WHERE helium_row.\"key\" = \"b\".\"key\") \"a\")");
+}
+
+TEST(MaskingPlan, GeneratedColumnsAndTablesOfExtensionsNeedNoRule) {
+  SourceDatabase database = chain_of_tables();
+  database.foreign_keys.clear();
+  database.tables[0].columns[0].is_generated = true;
+  database.tables[1].extension_filter = database.tables[2].extension_filter = "";
+  SourceDatabase with_rule = database;
+  EXPECT_TRUE(plan_masking(database, {key_rule("c", MaskKind::kNull)}, false).empty());
+  for (const SourceTable& table : database.tables) {
+    EXPECT_FALSE(table.columns[0].needs_rule);
+    EXPECT_EQ(table.is_copied, table.name != "b");
+  }
+  EXPECT_EQ(plan_masking(with_rule, {key_rule("a", MaskKind::kNull)}, false).size(), 1u);
+}
+
+TEST(RowMasker, ReadsOnlyWhatItNeedsAndEscapesConstants) {
+  const KeyedHash hash(Bytes(32));
+  SourceTable table{"s", "t"};
+  for (const Mask& mask : {Mask{MaskKind::kNull}, Mask{MaskKind::kConstant, "a\t\\N"}, Mask(), Mask{MaskKind::kEmail}})
+    table.columns.push_back({.name = "x", .type = ValueType::kText, .mask = mask});
+  std::string out;
+  const RowMasker masker(table, hash);
+  EXPECT_TRUE(masker.append("k\\t\t\\N\n", out));
+  EXPECT_TRUE(masker.append("\t\n", out));
+  EXPECT_EQ(out, "\\N\ta\\t\\\\N\tk\\t\t\\N\n\\N\ta\\t\\\\N\t\t" + hash.email("", {}) + "\n");
+  EXPECT_FALSE(masker.append("a\tb\tc\n", out));
+
+  table.columns.resize(1);
+  out.clear();
+  EXPECT_TRUE(RowMasker(table, hash).append("secret\n", out));
+  EXPECT_EQ(out, "\\N\n");
+}
+
+RestoreErrors errors_of(const std::string& entry, const std::string& message) {
+  std::istringstream log("pg_restore: from TOC entry 12; 2606 16390 " + entry +
+                         " owner\npg_restore: error: could not execute query: ERROR:  " + message + "\n");
+  return read_restore_errors(log, true);
+}
+
+TEST(RestoreLog, AnErrorQuotesNoValue) {
+  EXPECT_EQ(errors_of("INDEX i", "invalid input syntax for type integer: \"secret\"").failure,
+            "could not create INDEX i");
+  EXPECT_EQ(errors_of("INDEX i", "could not create unique index \"i\"\nDETAIL:  Key (a, b)=(secret, 1) is duplicated.")
+                .failure,
+            "could not create INDEX i: could not create unique index \"i\" (columns: a, b)");
+}
+
+TEST(RestoreLog, OnlySomeObjectsMayBeLeftOut) {
+  EXPECT_EQ(errors_of("EVENT TRIGGER e", "permission denied to create event trigger").omitted.size(), 1u);
+  EXPECT_FALSE(errors_of("POLICY t p", "permission denied for function f").failure.empty());
+  EXPECT_FALSE(is_restored_entry("4; 0 0 USER MAPPING - USER MAPPING u SERVER s owner"));
+  EXPECT_TRUE(is_restored_entry("5; 1259 16386 TABLE public USER MAPPING owner"));
+}
+
+}  // namespace
+}  // namespace helium::transfer

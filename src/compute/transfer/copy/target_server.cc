@@ -1,0 +1,109 @@
+#include "compute/transfer/copy/target_server.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/wait.h>
+
+#include <csignal>
+#include <thread>
+#include <utility>
+
+#include "common/io/durable_file.h"
+#include "common/process/spawn.h"
+#include "compute/agent/postgres/log_tail.h"
+#include "compute/agent/postgres/postgres_process.h"
+
+namespace helium::transfer {
+namespace {
+
+// The log gets no errors of statements, because they can quote values.
+constexpr const char* kTargetSettings[] = {"listen_addresses=",
+                                           "port=5432",
+                                           "fsync=off",
+                                           "synchronous_commit=off",
+                                           "wal_init_zero=off",
+                                           "max_wal_size=256MB",
+                                           "autovacuum=off",
+                                           "jit=off",
+                                           "lc_messages=C",
+                                           "log_min_messages=fatal",
+                                           "shared_buffers=64MB",
+                                           "maintenance_work_mem=128MB",
+                                           "dynamic_shared_memory_type=mmap"};
+
+constexpr const char* kSelectInitdbOptions = R"(
+  SELECT unnest(ARRAY['--encoding=' || pg_encoding_to_char(encoding), '--lc-collate=' || datcollate,
+                      '--lc-ctype=' || datctype,
+                      CASE WHEN current_setting('data_checksums')::bool THEN '--data-checksums'
+                           WHEN current_setting('server_version_num')::int >= 180000 THEN '--no-data-checksums'
+                           ELSE '--no-sync' END])
+  FROM pg_database WHERE datname = current_database())";
+
+bool exits_successfully(pid_t child) {
+  int status = -1;
+  while (::waitpid(child, &status, 0) < 0 && errno == EINTR) continue;
+  return status == 0;
+}
+
+}  // namespace
+
+TargetServer::TargetServer(Fd work_dir, std::filesystem::path bin_dir, int pg_version)
+    : work_dir_(std::move(work_dir)),
+      bin_dir_(std::move(bin_dir)),
+      address_{path_of(""), 5432, pg_version, "helium_copy_admin"} {}
+
+TargetServer::~TargetServer() {
+  if (postmaster_ != 0 && ::kill(postmaster_, SIGQUIT) == 0) exits_successfully(postmaster_);
+}
+
+// The path goes through a descriptor, because PostgreSQL's user may lack access to the parent directories.
+std::string TargetServer::path_of(const std::string& name) const {
+  return fmt::format("/proc/self/fd/{}/{}", work_dir_.get(), name);
+}
+
+Result<pid_t> TargetServer::launch(const std::string& name, std::vector<std::string> arguments, int other_fd) const {
+  HELIUM_ASSIGN(const Fd log, open_file(path_of(name + ".log"), O_CREAT | O_TRUNC | O_WRONLY, 0600));
+  arguments.insert(arguments.begin(), (bin_dir_ / name).string());
+  std::vector<int> inherited{work_dir_.get()};
+  if (other_fd >= 0) inherited.push_back(other_fd);
+  return process::spawn({.argv = std::move(arguments),
+                         .environment = agent::clean_environment(),
+                         .working_dir = "/",
+                         .stdin_fd = process::kDevNull,
+                         .stdout_fd = log.get(),
+                         .stderr_fd = log.get(),
+                         .inherited_fds = std::move(inherited),
+                         .new_session = true,
+                         .die_with_parent = true});
+}
+
+Result<bool> TargetServer::run_tool(const std::string& name, std::vector<std::string> arguments, int other_fd) const {
+  HELIUM_ASSIGN(const pid_t child, launch(name, std::move(arguments), other_fd));
+  return exits_successfully(child);
+}
+
+Status TargetServer::start(CopySession& source) {
+  HELIUM_ASSIGN(std::vector<std::string> options, source.list(kSelectInitdbOptions));
+  options.insert(options.end(),
+                 {"--pgdata=" + path_of("new"), "--no-sync", "--auth=trust", "--username=" + address_.superuser});
+  HELIUM_ASSIGN(const bool is_created, run_tool("initdb", std::move(options)));
+  if (!is_created) return fail(ErrorCode::kInternal, "initdb failed: " + agent::last_lines(path_of("initdb.log"), 10));
+  std::vector<std::string> arguments{"-D", path_of("new"), "-k", path_of("")};
+  for (const char* setting : kTargetSettings) arguments.insert(arguments.end(), {"-c", setting});
+  HELIUM_ASSIGN(postmaster_, launch("postgres", std::move(arguments), -1));
+  while (PQping(address_.connection_string("postgres").c_str()) != PQPING_OK) {
+    if (::waitpid(postmaster_, nullptr, WNOHANG) != 0) {
+      postmaster_ = 0;
+      return fail(ErrorCode::kInternal, "PostgreSQL did not start: " + agent::last_lines(path_of("postgres.log"), 10));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+  return {};
+}
+
+Status TargetServer::stop_cleanly() {
+  if (::kill(postmaster_, SIGINT) == 0 && exits_successfully(std::exchange(postmaster_, 0))) return {};
+  return fail(ErrorCode::kInternal, "the copy's PostgreSQL did not stop cleanly");
+}
+
+}  // namespace helium::transfer
