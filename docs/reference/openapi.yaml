@@ -27,6 +27,10 @@ tags:
     description: >-
       [Merge branches](../guides/merge.md) explains merge requests. An undo is a merge request whose source is an earlier
       state of its target. Only the list is open to viewers and read-only keys.
+  - name: Masking
+    description: >-
+      A schema-only or anonymized branch is a copy without a parent. [The guide](../guides/anonymized-branches.md) explains
+      how to create one, and [the reference](masking-rules.md) explains the rules.
   - {name: Upgrades}
   - {name: Operations}
   - {name: Logs}
@@ -349,6 +353,10 @@ paths:
                       description: >-
                         Gives the branch this many values of each sequence, which the parent skips. Both branches need a
                         read-write endpoint. On a protected parent, only an admin may do this.
+                    init_source:
+                      type: string
+                      enum: [parent-data, schema-only]
+                      description: With `schema-only`, the branch gets only the schema of `parent_id`, and has no parent.
                 endpoints:
                   type: array
                   items: {$ref: '#/components/schemas/NewEndpoint'}
@@ -522,6 +530,242 @@ paths:
                 properties:
                   branch: {$ref: '#/components/schemas/Branch'}
                   operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/masking_rules:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Masking]
+      summary: List the masking rules of a branch
+      x-key: writer
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  masking_rules: {type: array, items: {$ref: '#/components/schemas/MaskingRule'}}
+        default: {$ref: '#/components/responses/Error'}
+    patch:
+      tags: [Masking]
+      summary: Replace the masking rules of a branch
+      description: >-
+        The list replaces all rules of the branch. Whether a rule fits its column is checked when a copy is made.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                masking_rules: {type: array, items: {$ref: '#/components/schemas/MaskingRule'}}
+              required: [masking_rules]
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  masking_rules: {type: array, items: {$ref: '#/components/schemas/MaskingRule'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/masking_columns:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Masking]
+      summary: List the columns of a branch with their masking rules
+      x-key: writer
+      description: >-
+        Wakes the read-write endpoint, and reads the tables of all databases. Neon does not have this route.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  columns: {type: array, items: {$ref: '#/components/schemas/MaskingColumn'}}
+                  missing_count: {type: integer, description: The number of columns that need a rule.}
+                  problems: {type: array, items: {type: string}, description: The other reasons for which a copy would fail.}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branch_copies:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Masking]
+      summary: List schema-only and anonymized copies
+      description: >-
+        The newest copy comes first. The copies have no `report`. Neon does not have this route.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copies: {type: array, items: {$ref: '#/components/schemas/BranchCopy'}}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      tags: [Masking]
+      summary: Create a schema-only or anonymized branch
+      description: >-
+        Responds at once. Poll the copy or the operation until it has ended. A column without a rule makes an anonymized
+        copy fail. The branch of a failed copy is deleted permanently. Neon does not have this route.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                kind: {type: string, enum: [anonymized, schema_only], description: What to copy.}
+                name: {type: string, description: The name of the new branch.}
+                source_project_id:
+                  type: string
+                  description: The project of the source, if it is another one. You must be a member of both.
+                source_branch_id: {type: string, description: 'The source. If you omit it, the default branch is used.'}
+                source_lsn: {type: string, description: The LSN at which the source is read.}
+                source_timestamp: {type: string, format: date-time, description: The time at which the source is read.}
+                masking_rules:
+                  type: array
+                  items: {$ref: '#/components/schemas/MaskingRule'}
+                  description: The rules. If you omit them, those of the source are used.
+                protected: {type: boolean, description: Whether the new branch is protected.}
+                expires_at: {type: string, format: date-time, description: The time at which the new branch is deleted.}
+                endpoints:
+                  type: array
+                  items: {$ref: '#/components/schemas/NewEndpoint'}
+                  description: Up to 10 endpoints to create on the new branch.
+              required: [kind]
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copy: {$ref: '#/components/schemas/BranchCopy'}
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
+                  databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
+                  connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branch_copies/{branch_id}:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Masking]
+      summary: Get the progress or the report of a copy
+      description: >-
+        A failed copy can still be read for at least a day, although its branch is deleted.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copy: {$ref: '#/components/schemas/BranchCopy'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branch_copies/{branch_id}/cancel:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Masking]
+      summary: Cancel a copy
+      description: >-
+        Poll the copy until it has ended. The request has no effect on a copy that is already complete.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  copy: {$ref: '#/components/schemas/BranchCopy'}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branch_anonymized:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    post:
+      tags: [Masking]
+      summary: Create an anonymized branch, as Neon's clients do
+      description: >-
+        A column without a rule is copied unchanged, and the report of the copy lists it. The request waits up to 20
+        seconds for its operation.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                branch_create: {type: object, description: The fields `branch` and `endpoints` of a request to create a branch.}
+                masking_rules:
+                  type: array
+                  items: {$ref: '#/components/schemas/MaskingRule'}
+                  description: The rules. If you omit them, those of the source are used.
+                start_anonymization:
+                  type: boolean
+                  description: Whether to copy the rows now. Otherwise the branch has only the schema until you anonymize it.
+                annotation_value: {type: object, additionalProperties: {type: string}, description: Your own labels.}
+      responses:
+        '201':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  branch: {$ref: '#/components/schemas/Branch'}
+                  endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}}
+                  roles: {type: array, items: {$ref: '#/components/schemas/Role'}}
+                  databases: {type: array, items: {$ref: '#/components/schemas/Database'}}
+                  connection_uris: {type: array, items: {$ref: '#/components/schemas/Connection'}}
+                  operations: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/anonymize:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    post:
+      tags: [Masking]
+      summary: Apply the masking rules of an anonymized branch
+      description: >-
+        If the branch has only its schema so far, copies the rows of its source. Otherwise masks the branch's own rows
+        again, and permanently deletes its history. A column without a rule is kept. The branch accepts no connections
+        until the run has ended, and is unchanged if the run fails.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AnonymizedStatus'
+        default: {$ref: '#/components/responses/Error'}
+
+  /projects/{project_id}/branches/{branch_id}/anonymized_status:
+    parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/branch_id'}]
+    get:
+      tags: [Masking]
+      summary: Get the state of an anonymized branch
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/AnonymizedStatus'
         default: {$ref: '#/components/responses/Error'}
 
   /projects/{project_id}/branches/{branch_id}/upgrade:
@@ -3602,11 +3846,109 @@ components:
         compute_time_seconds: {type: integer, description: That time multiplied by the smallest compute size.}
         state_changed_at: {type: string, format: date-time, description: The time of creation or of the last reset.}
         primary: {type: boolean, description: 'The same as `default`.'}
-        init_source: {type: string, description: 'Always `parent-data`.'}
+        init_source:
+          type: string
+          enum: [parent-data, schema-only]
+          description: The value is `schema-only` for a schema-only or anonymized branch.
         cpu_used_sec: {type: integer, description: 'The same as `compute_time_seconds`.'}
         written_data_bytes: {type: integer, description: Always 0.}
         data_transfer_bytes: {type: integer, description: Always 0.}
         creation_source: {type: string, description: 'Always `helium`.'}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    MaskingRule:
+      type: object
+      properties:
+        database_name: {type: string, description: The database.}
+        schema_name: {type: string, description: The schema.}
+        table_name: {type: string, description: 'The table. For a partition, name its root table.'}
+        column_name: {type: string, description: The column.}
+        kind:
+          type: string
+          enum: [keep, 'null', constant, expression, email, name, number, uuid]
+          description: The kind of rule. A request may omit it if it has one of the next two fields.
+        masking_value: {type: string, description: The value of a constant.}
+        masking_function: {type: string, description: 'An SQL expression, or a call of a supported `anon` function.'}
+      required: [database_name, schema_name, table_name, column_name]
+    MaskingColumn:
+      type: object
+      properties:
+        database_name: {type: string, description: The database.}
+        schema_name: {type: string, description: The schema.}
+        table_name: {type: string, description: The table.}
+        column_name: {type: string, description: The column.}
+        type: {type: string, description: The column's type.}
+        nullable: {type: boolean, description: Whether the column accepts NULL.}
+        unique: {type: boolean, description: Whether the column is unique by itself.}
+        kinds: {type: array, items: {type: string}, description: The kinds of rules that fit the column.}
+        kind: {type: string, nullable: true, description: The kind of the rule that applies.}
+        origin:
+          type: string
+          nullable: true
+          enum: [rule, foreign_key, parent_table, generated]
+          description: Where the rule comes from. A generated column needs no rule.
+        references: {type: string, description: The column from which this one can inherit through a foreign key.}
+        needs_rule: {type: boolean, description: Whether the column makes an anonymized copy fail.}
+    BranchCopy:
+      type: object
+      properties:
+        branch_id: {type: string, description: The new branch.}
+        branch_name: {type: string, description: Its name.}
+        project_id: {type: string, description: Its project.}
+        kind: {type: string, enum: [anonymized, schema_only], description: What is copied.}
+        source_project_id: {type: string, description: The project of the source.}
+        source_branch_id: {type: string, description: The source.}
+        source_branch_name: {type: string, description: The name that the source had.}
+        operation_id: {type: string, description: The operation of the latest run.}
+        status:
+          type: string
+          enum: [running, finished, failed, canceled, initialized]
+          description: The status of the latest run. An `initialized` branch has only its schema until you anonymize it.
+        progress:
+          type: object
+          properties:
+            message: {type: string, description: What the run is doing.}
+            done: {type: integer, description: The bytes of tables that it has copied.}
+            total: {type: integer, description: 'The bytes of all tables, or 0 if the step has no measure.'}
+        error:
+          type: object
+          properties:
+            message: {type: string, description: Why the run has failed. It quotes no value of a table.}
+        report:
+          type: object
+          properties:
+            databases: {type: integer, description: The number of databases.}
+            tables: {type: integer, description: The number of tables whose rows were copied.}
+            rows: {type: integer, description: The number of rows.}
+            masked_columns:
+              type: array
+              description: The columns that were masked.
+              items: {type: object, properties: {column: {type: string}, kind: {type: string}}}
+            kept_without_rule:
+              type: array
+              items: {type: string}
+              description: The columns that Neon's routes have copied unchanged, because they have no rule.
+            warnings: {type: array, items: {type: string}, description: What differs from the source or was left out.}
+        created_at: {type: string, format: date-time, description: The time of creation.}
+        updated_at: {type: string, format: date-time, description: The time of the last change.}
+    AnonymizedStatus:
+      type: object
+      properties:
+        project_id: {type: string, description: The project.}
+        branch_id: {type: string, description: The branch.}
+        state:
+          type: string
+          enum: [created, initialized, initialization_error, anonymizing, anonymized, error]
+          description: The state.
+        status_message: {type: string, description: 'The progress, the error or the warnings of the latest run.'}
+        failed_at: {type: string, format: date-time, description: The time at which the latest run has failed.}
+        last_run:
+          type: object
+          properties:
+            started_at: {type: string, format: date-time, description: The start of the latest run.}
+            completed_at: {type: string, format: date-time, description: Its end.}
+            triggered_by_username: {type: string, description: The name of the key or user that has started it.}
+            masked_columns: {type: integer, description: The number of columns that it has masked.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     NewEndpoint:

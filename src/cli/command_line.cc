@@ -4,6 +4,7 @@
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
+#include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
 #include "control/state/suggest.h"
@@ -120,6 +121,7 @@ int run(int argc, char** argv) {
   add_postgres_commands(line);
   add_branch_subcommands(line);
   add_project_commands(line);
+  add_masking_commands(line);
   add_role_commands(line);
   add_database_commands(line);
   add_diff_commands(line);

@@ -1,4 +1,5 @@
 // Implements the subcommands of `helium branch` that manage branches.
+#include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/changes/diff_text.h"
 #include "cli/relative_time.h"
@@ -12,6 +13,7 @@ struct BranchArguments {
   std::string name, new_name, source, expiry, backup_name;
   clients::PointInTime moment;
   int64_t reserved_ids = 0;
+  CopyOptions copy;
   bool is_deleted = false, has_no_endpoint = false, is_protected = false, is_permanent = false, is_read_only = false;
 };
 
@@ -91,6 +93,7 @@ Status create_branch(const ProjectClient& project, const BranchArguments& argume
   if (arguments.reserved_ids != 0) branch["reserve_ids"] = arguments.reserved_ids;
   nlohmann::json request{{"branch", branch}};
   if (!arguments.has_no_endpoint) request["endpoints"][0]["type"] = "read_write";
+  if (arguments.copy.is_set()) return create_branch_copy(project, request, arguments.copy);
   HELIUM_ASSIGN(const nlohmann::json response, project.api.change("POST", project.path + "/branches", request));
   if (response.contains("reserved_ids")) print_reserved_ids(response["reserved_ids"]);
   return print_creation(response, "branch");
@@ -235,6 +238,7 @@ void add_branch_creation(CommandLine& line, CLI::App& group, BranchArguments& ar
                    "collide in a merge.")
       ->check(CLI::PositiveNumber)
       ->excludes("--no-endpoint");
+  add_copy_options(*command, arguments.copy);
   // Accept the option of `helium branch NAME`. It has no effect, because a new endpoint starts by itself.
   command->add_flag("--start")->group("");
 }

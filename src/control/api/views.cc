@@ -116,6 +116,7 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
                                          {"init_source", "parent-data"}});
     add_times(view, branch.created_at, branch.updated_at);
     add_counters(view, usage[branch.id]);
+    if (timeline->copy_root && !control::parent_of(tenant, *timeline)) view["init_source"] = "schema-only";
     if (const state::TimelineConfig* parent = control::parent_of(tenant, *timeline)) {
       view["parent_id"] = parent->branch.id;
       view["parent_lsn"] = to_string(timeline->creation ? timeline->creation->ancestor_lsn

@@ -202,6 +202,11 @@ Status plan_restore(state::TenantConfig& tenant, Operation& operation, TimelineI
 }
 
 Status plan_swap(Operation& operation, const state::TimelineConfig& target, const state::TimelineConfig& other) {
+  if (target.copy_root != other.copy_root)
+    return refuse_branch(target,
+                         "cannot be restored from this source, because one of them is a schema-only or anonymized copy "
+                         "that shares no history with the other",
+                         "To get newer data into a copy, create another copy.");
   for (const state::TimelineConfig* each : {&other, &target}) {
     HELIUM_TRY(check_unprotected(*each));
     lock_branch(operation, "create_branch", *each);

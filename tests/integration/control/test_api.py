@@ -409,7 +409,7 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
         assert slow[-1].recv(12) == b"HTTP/1.1 400"
     for body in ("[]", "{", '{"a":' * 9000 + "1" + "}" * 9000, b'{"branch": {"name": "\xff"}}', {"branch": []}, {"endpoints": 1},
                  {"branch": {"name": "a\nb"}}, {"branch": {"expires_at": "soon"}}, {"branch": {"parent_lsn": ""}},
-                 {"endpoints": [{"suspend_timeout_seconds": 1e30}]}, {"branch": {"init_source": "schema-only"}}):
+                 {"endpoints": [{"suspend_timeout_seconds": 1e30}]}, {"branch": {"init_source": "import"}}):
         api.expect_error(400, "POST", f"{main.project}/branches", body)
     for settings in ({"allowed_ips": {"ips": ["10.0.0.0/"]}}, {"block_public_connections": True}):
         api.expect_error(400, "PATCH", main.project, {"project": {"settings": settings}})

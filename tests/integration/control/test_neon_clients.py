@@ -80,6 +80,34 @@ def test_the_calls_of_the_create_branch_action(node, main):
         assert value(f"postgresql://neondb_owner:{seen['password']}@{host}/neondb?sslmode=require", "TABLE t") == 1
 
 
+def test_a_schema_only_branch(node, main):
+    created = client(node, "neon")(f"branches create --name empty --schema-only --project-id {main.project_id}")
+    assert created["branch"]["init_source"] == "schema-only" and "parent_id" not in created["branch"]
+    assert value(created["connection_uris"][0]["connection_uri"], "SELECT count(*) FROM t") == 0
+
+
+@pytest.mark.long
+def test_the_library_anonymizes_a_branch(node, main):
+    seen = node("-e", """(async projectId => {
+        const api = require("@neondatabase/api-client").createApiClient({ apiKey: process.env.NEON_API_KEY, baseURL: process.env.NEON_API_HOST });
+        const { branch, connection_uris } = (await api.createProjectBranchAnonymized(projectId, {
+            branch_create: { branch: { name: "masked" }, endpoints: [{ type: "read_write" }] } })).data;
+        const waitWhile = async state => {
+            for (;; await new Promise(resolve => setTimeout(resolve, 100))) {
+                const status = (await api.getAnonymizedBranchStatus(projectId, branch.id)).data;
+                if (status.state !== state) return status;
+            }
+        };
+        await waitWhile("created");
+        await api.updateMaskingRules(projectId, branch.id, { masking_rules: [
+            { database_name: "neondb", schema_name: "public", table_name: "t", column_name: "x", masking_function: "anon.random_int_between(5, 9)" }] });
+        await api.startAnonymization(projectId, branch.id);
+        console.log(JSON.stringify({ ...await waitWhile("anonymizing"), ...connection_uris[0], ...(await api.getMaskingRules(projectId, branch.id)).data }));
+        })(process.argv[1])""", main.project_id, cwd=node_modules().parent)
+    assert seen["state"] == "anonymized" and len(seen["masking_rules"]) == 1
+    assert 5 <= value(seen["connection_uri"], "TABLE t") <= 9
+
+
 def test_the_calls_of_branchbench(api):
     """In BranchBench a commit is an LSN, from which it branches and to which it resets."""
     size = {"autoscaling_limit_min_cu": 2.0, "autoscaling_limit_max_cu": 2.0, "suspend_timeout_seconds": -1}

@@ -69,6 +69,7 @@ def test_the_server_knows_every_field_of_the_openapi_file():
     source = source_text("src/control/api") + source_text("src/control/jobs")
     source += source_text("src/control/merges") + source_text("src/diff/merge")
     source += (ROOT / "src/compute/agent/server/statistics.cc").read_text().replace("'", '"')
+    source += source_text("src/compute/transfer/copy") + source_text("src/control/core/copies")  # columns and reports of copies
     assert {name for name in property_names(API_REFERENCE["load"]()) if f'"{name}"' not in source} == set()
 
 
@@ -94,6 +95,8 @@ def test_responses_have_the_types_of_the_openapi_file(api):
         if "Diffs" in operation["tags"]:  # changes/test_diff_api.py covers these
             continue
         if "{merge_request_id}" in template:  # changes/test_merge_requests.py covers these
+            continue
+        if template.endswith(("/branch_copies/{branch_id}", "/anonymized_status")):  # changes/test_masking.py covers these
             continue
         needs_console = operation.get("x-key") in ("none", "session")  # control/test_people.py covers these
         if method == "GET" and not needs_console and not any(each.get("required") for each in operation.get("parameters", ())):

@@ -49,6 +49,7 @@ def validate_response(method, path, status, body):
                       if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
     is_newer_than_spec = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
     is_own_route = path.endswith("/upgrade") or "/merge_requests" in path or re.match("/projects/[^/]+/(diffs|row_histories)", path)
+    is_own_route = is_own_route or "/branch_copies" in path or path.endswith("/masking_columns")
     assert matching_paths or status >= 400 or is_newer_than_spec or is_own_route or openapi.is_for_console(method, path), \
         f"{method} {path} is not in the OpenAPI description"
     if matching_paths and status != 204:

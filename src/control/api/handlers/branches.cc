@@ -5,6 +5,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/access/restricted_keys.h"
+#include "control/api/handlers/copies.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
@@ -78,7 +79,8 @@ void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& tim
 
 void submit_branch_creation(Call& call) {
   const Input input = call.body["branch"];
-  input["init_source"].one_of({"parent-data"});
+  if (input["init_source"].one_of({"parent-data", "schema-only"}) == "schema-only")
+    return submit_schema_only_branch(call);
   input["archived"].reject_if_set();
   const json annotation = call.body["annotation_value"].string_map();
   if (control::json_text(annotation).size() > 4096)

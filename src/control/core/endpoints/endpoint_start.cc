@@ -8,6 +8,7 @@
 #include "common/process/ports.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
+#include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/endpoints/points_in_time.h"
@@ -254,7 +255,7 @@ Status check_may_start(const state::Cluster& cluster, const Endpoint& endpoint) 
     return fail(kNotAllowed, fmt::format("endpoint '{}' is disabled", endpoint.name),
                 "Set its 'disabled' field to false through the API.");
   const state::TimelineConfig* timeline = cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
-  if (timeline == nullptr) return {};
+  if (timeline == nullptr || (endpoint.is_point_in_time && endpoint.name.starts_with(kCopySourcePrefix))) return {};
   const state::TenantConfig& tenant = *cluster.config.find_tenant(endpoint.tenant);
   // A static endpoint may read a history timeline, under the rules of the branch whose history that is.
   if (endpoint.mode == EndpointMode::kStatic) timeline = &state::current_timeline_of(tenant, *timeline);

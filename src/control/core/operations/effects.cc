@@ -6,6 +6,7 @@
 
 #include "common/base/failpoint.h"
 #include "control/core/catalog/catalog.h"
+#include "control/core/copies/copy.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/fence.h"
@@ -327,6 +328,8 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
     outcome = clients::create_in_storage(cluster, id);
   else if (step.kind == StepKind::kUpgrade)
     outcome = build_upgraded_timeline(cluster, operation);
+  else if (step.kind == StepKind::kCopy)
+    outcome = build_copied_timeline(cluster, operation);
   else if (operation.is_process_command())
     done = resume_process_command(cluster, operation, step);
   else

@@ -51,12 +51,11 @@ void swap_branches(state::TenantConfig& tenant, state::TimelineConfig& old_timel
   if (old_timeline.branch.deleted) old_timeline.branch.deleted = now;
 }
 
-// Reopens the branch and discards its upgraded copy.
-void abandon_upgrade(state::TenantConfig& tenant, const Operation& operation, state::Instant now) {
-  const Step& upgrade = *find_upgrade_step(operation);
-  state::TimelineConfig* source = tenant.find_timeline(upgrade.other);
+// Discards the timeline of a kUpgrade or kCopy step, and reopens the branch that it was to replace.
+void abandon_copy(state::TenantConfig& tenant, const Operation& operation, const Step& step, state::Instant now) {
+  state::TimelineConfig* source = tenant.find_timeline(step.other);
   if (source != nullptr && operation.steps.front().kind == StepKind::kClose) source->branch.is_closed = false;
-  if (state::TimelineConfig* copy = tenant.find_timeline(upgrade.timeline)) abandon_creation(tenant, *copy, now);
+  if (state::TimelineConfig* copy = tenant.find_timeline(step.timeline)) abandon_creation(tenant, *copy, now);
 }
 
 void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, const TimelineId& only) {
@@ -140,12 +139,13 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
   }
-  if (!outcome && find_upgrade_step(operation) != nullptr) {
+  if (const Step* copy = step.kind == StepKind::kCopy ? &step : find_upgrade_step(operation); copy && !outcome) {
     ++operation.failures;
     operation.has_failed = true;
-    return abandon_upgrade(*tenant, operation, now);
+    return abandon_copy(*tenant, operation, *copy, now);
   }
-  const bool creates = step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kUpgrade;
+  const bool creates =
+      step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy;
   // A failed creation step counts as successful if a command of an earlier release has finished the creation.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;

@@ -96,8 +96,18 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
   }
 }
 
-// Signals the servers that a killed pg_upgrade has left, and returns true if there are any. pg_ctl detaches them, so
-// they are found by their directory.
+std::string describe_upgrade_step(const Operation& operation) {
+  switch (operation.steps.at(operation.next_step).kind) {
+    case StepKind::kStopEndpoints: return "Stopping the branch's endpoints";
+    case StepKind::kUpgrade: return "Exporting the branch";
+    case StepKind::kStart: return "Starting the new version";
+    case StepKind::kRemoveEndpoints: return "Switching the branch to the new version";
+    default: return "";
+  }
+}
+
+}  // namespace
+
 bool signal_servers_in(const fs::path& dir) {
   std::error_code error, ignored;
   const std::string prefix = fs::weakly_canonical(dir, ignored).string() + "/";
@@ -111,18 +121,6 @@ bool signal_servers_in(const fs::path& dir) {
   }
   return has_servers;
 }
-
-std::string describe_upgrade_step(const Operation& operation) {
-  switch (operation.steps.at(operation.next_step).kind) {
-    case StepKind::kStopEndpoints: return "Stopping the branch's endpoints";
-    case StepKind::kUpgrade: return "Exporting the branch";
-    case StepKind::kStart: return "Starting the new version";
-    case StepKind::kRemoveEndpoints: return "Switching the branch to the new version";
-    default: return "";
-  }
-}
-
-}  // namespace
 
 Status check_upgrade_programs(const state::Cluster& cluster, int pg_version) {
   // Record the build now. Once the new timeline exists, the record of a former project would count as being in use.
@@ -206,17 +204,21 @@ void clean_up_upgrade(state::Cluster& cluster, const Operation& operation) {
                   {{"endpoint", endpoint.name}, {"why", started.error()}});
     }
   }
+  remove_import_files(cluster, id, /*may_have_servers=*/operation.has_failed);
+}
+
+void remove_import_files(state::Cluster& cluster, const TenantTimelineId& id, bool may_have_servers) {
   const fs::path dir = clients::import_dir_path(cluster, id);
   Status removed;
-  // The removal fails if a process of the killed upgrade still creates or deletes files.
+  // The removal fails if a process of a killed program still creates or deletes files.
   for (int attempt = 0; attempt < 3 && (attempt == 0 || !removed); ++attempt) {
     if (attempt > 0) std::this_thread::sleep_for(std::chrono::seconds(1));
-    for (int polls = 0; polls < 50 && operation.has_failed && signal_servers_in(dir); ++polls)
+    for (int polls = 0; polls < 50 && may_have_servers && signal_servers_in(dir); ++polls)
       std::this_thread::sleep_for(kUpgradePollInterval);
     removed = clients::remove_import(cluster, id, dir);
   }
   if (!removed)
-    log::info("could not remove the files of an upgrade", {{"operation", operation.id}, {"why", removed.error()}});
+    log::info("could not remove the files of an import", {{"timeline", id.timeline}, {"why", removed.error()}});
 }
 
 }  // namespace helium::control

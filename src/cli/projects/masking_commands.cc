@@ -1,0 +1,281 @@
+#include "cli/projects/masking_commands.h"
+
+#include <iostream>
+
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
+
+namespace helium::cli {
+namespace {
+
+using nlohmann::json;
+
+struct MaskingArguments {
+  std::string branch, column, kind, file;
+  std::optional<std::string> value;
+  bool only_missing = false;
+};
+
+// Returns the four fields that name the column of a rule or of a listed column.
+json column_fields(const json& object) {
+  json fields;
+  for (const char* name : {"database_name", "schema_name", "table_name", "column_name"}) fields[name] = object.at(name);
+  return fields;
+}
+
+std::string column_label(const json& object) {
+  return fmt::format("{}.{}.{}.{}", field_text(object, "database_name"), field_text(object, "schema_name"),
+                     field_text(object, "table_name"), field_text(object, "column_name"));
+}
+
+// Returns the one object whose label is `name` or ends with it.
+Result<json> pick_column(const json& objects, const std::string& name, const char* kind) {
+  std::vector<json> found;
+  for (const json& each : objects) {
+    if (("." + column_label(each)).ends_with("." + name)) found.push_back(each);
+  }
+  if (found.size() == 1) return found[0];
+  if (found.empty())
+    return fail(ErrorCode::kNotFound, fmt::format("the branch has no {} '{}'", kind, name),
+                "Run 'helium masking columns' to see all columns.");
+  return fail(ErrorCode::kInvalid,
+              fmt::format("'{}' matches {} columns, such as {} and {}", name, found.size(), column_label(found[0]),
+                          column_label(found[1])),
+              "Name the column as TABLE.COLUMN, SCHEMA.TABLE.COLUMN or DATABASE.SCHEMA.TABLE.COLUMN.");
+}
+
+// Reads a file that `helium masking export` has written, or standard input for "-".
+Result<json> read_rules_file(const std::string& path) {
+  HELIUM_ASSIGN(const std::string text,
+                path == "-" ? std::string(std::istreambuf_iterator<char>(std::cin), {}) : read_text_file(path));
+  const json content = json::parse(text, nullptr, false);
+  if (content.contains("masking_rules") && content["masking_rules"].is_array()) return content["masking_rules"];
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a JSON object with the list \"masking_rules\"", path),
+              "'helium masking export' prints such a file.");
+}
+
+// The rules of the branch that the arguments name.
+struct BranchRules {
+  const ProjectClient& project;
+  std::string path;
+
+  Result<json> columns() const { return project.api.get(path + "/masking_columns"); }
+  Result<json> load() const {
+    HELIUM_ASSIGN(const json response, project.api.get(path + "/masking_rules"));
+    return response.at("masking_rules");
+  }
+  Status store(const json& rules, const std::string& message) const {
+    HELIUM_ASSIGN(const json response,
+                  project.api.change("PATCH", path + "/masking_rules", {{"masking_rules", rules}}));
+    return print_result(response, message);
+  }
+};
+
+json without_rule_for(const json& rules, const json& column) {
+  json others = json::array();
+  for (const json& rule : rules) {
+    if (column_fields(rule) != column_fields(column)) others.push_back(rule);
+  }
+  return others;
+}
+
+std::string describe_column_rule(const json& column) {
+  const std::string kind = field_text(column, "kind"), origin = field_text(column, "origin");
+  if (column.at("needs_rule") == true) return "MISSING";
+  if (origin == "generated") return "(generated)";
+  if (origin == "parent_table") return kind + " (from the parent table)";
+  if (origin != "rule" && column.contains("references"))
+    return fmt::format("{}(from {})", kind.empty() ? "" : kind + " ", field_text(column, "references"));
+  return kind;
+}
+
+Status show_masking_columns(const BranchRules& branch, const MaskingArguments& arguments) {
+  HELIUM_ASSIGN(json response, branch.columns());
+  json shown = json::array();
+  std::vector<std::vector<std::string>> rows;
+  for (const json& column : response.at("columns")) {
+    if (arguments.only_missing && column.at("needs_rule") != true) continue;
+    shown.push_back(column);
+    rows.push_back({column_label(column), field_text(column, "type"), describe_column_rule(column)});
+  }
+  response["columns"] = shown;
+  for (const json& problem : response.at("problems")) print_progress("warning: {}", problem.get<std::string>());
+  return print_rows(response, {"COLUMN", "TYPE", "RULE"}, rows);
+}
+
+Status set_masking_rule(const BranchRules& branch, const MaskingArguments& arguments) {
+  if (arguments.value.has_value() != (arguments.kind == "constant" || arguments.kind == "expression"))
+    return fail(ErrorCode::kInvalid, "the kinds constant and expression need a value, and the others take none");
+  HELIUM_ASSIGN(const json listing, branch.columns());
+  HELIUM_ASSIGN(const json column, pick_column(listing.at("columns"), arguments.column, "column"));
+  const auto kinds = column.at("kinds").get<std::vector<std::string>>();
+  if (std::ranges::count(kinds, arguments.kind) == 0) {
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the rule '{}' does not fit {} ({})", arguments.kind, column_label(column),
+                            field_text(column, "type")),
+                fmt::format("Use one of: {}.", fmt::join(kinds, ", ")));
+  }
+  json rule = column_fields(column);
+  rule["kind"] = arguments.kind;
+  if (arguments.value) rule[arguments.kind == "constant" ? "masking_value" : "masking_function"] = *arguments.value;
+  HELIUM_ASSIGN(const json stored, branch.load());
+  json rules = without_rule_for(stored, column);
+  rules.push_back(rule);
+  return branch.store(rules, fmt::format("{} has the rule '{}'.", column_label(column), arguments.kind));
+}
+
+Status unset_masking_rule(const BranchRules& branch, const MaskingArguments& arguments) {
+  HELIUM_ASSIGN(const json rules, branch.load());
+  HELIUM_ASSIGN(const json rule, pick_column(rules, arguments.column, "rule for"));
+  return branch.store(without_rule_for(rules, rule), fmt::format("{} has no rule.", column_label(rule)));
+}
+
+Status keep_remaining_columns(const BranchRules& branch, const MaskingArguments&) {
+  HELIUM_ASSIGN(const json listing, branch.columns());
+  HELIUM_ASSIGN(json rules, branch.load());
+  std::string kept;
+  for (const json& column : listing.at("columns")) {
+    if (column.at("needs_rule") != true) continue;
+    rules.emplace_back(column_fields(column))["kind"] = "keep";
+    kept += "\n  " + column_label(column);
+  }
+  return branch.store(rules, kept.empty() ? "All columns have a rule." : "These columns are copied unchanged:" + kept);
+}
+
+Status export_masking_rules(const BranchRules& branch, const MaskingArguments&) {
+  HELIUM_ASSIGN(const json rules, branch.load());
+  print_line("{}", json{{"masking_rules", rules}}.dump(2));
+  return {};
+}
+
+Status import_masking_rules(const BranchRules& branch, const MaskingArguments& arguments) {
+  HELIUM_ASSIGN(const json rules, read_rules_file(arguments.file));
+  return branch.store(rules, fmt::format("Stored the masking rules ({}).", rules.size()));
+}
+
+// Returns the path of the newest copy with this name or id. The branch of a failed copy no longer exists.
+Result<std::string> find_copy_path(const ProjectClient& project, const std::string& name) {
+  HELIUM_ASSIGN(const json listing, project.api.get(project.path + "/branch_copies"));
+  for (const json& each : listing.at("copies")) {
+    if (each.at("branch_name") == name || each.at("branch_id") == name)
+      return project.path + "/branch_copies/" + field_text(each, "branch_id");
+  }
+  return fail(ErrorCode::kNotFound, fmt::format("the project has no schema-only or anonymized branch '{}'", name));
+}
+
+Status show_copy(const ProjectClient& project, const std::string& name) {
+  HELIUM_ASSIGN(const std::string path, find_copy_path(project, name));
+  HELIUM_ASSIGN(const json response, project.api.get(path));
+  const json &copy = response.at("copy"), report = copy.value("report", json::object());
+  std::vector<std::pair<std::string, std::string>> fields{
+      {"Branch", field_text(copy, "branch_name")},
+      {"Kind", field_text(copy, "kind")},
+      {"Source", field_text(copy, "source_branch_name")},
+      {"Status", field_text(copy, "status")},
+      {"Progress", field_text(copy.value("progress", json::object()), "message")},
+      {"Error", field_text(copy.value("error", json::object()), "message")},
+      {"Rows", field_text(report, "rows")}};
+  for (const json& each : report.value("masked_columns", json::array()))
+    fields.emplace_back("Masked", fmt::format("{} ({})", field_text(each, "column"), field_text(each, "kind")));
+  for (const json& each : report.value("warnings", json::array())) fields.emplace_back("Note", each.get<std::string>());
+  return print_fields(copy, fields);
+}
+
+Status cancel_branch_copy(const ProjectClient& project, const std::string& name) {
+  HELIUM_ASSIGN(const std::string path, find_copy_path(project, name));
+  HELIUM_ASSIGN(const json response, project.api.change("POST", path + "/cancel", json::object()));
+  if (response.at("copy").at("status") != "running")
+    return fail(ErrorCode::kInvalid, fmt::format("the copy '{}' is not running", name));
+  return print_result(response["copy"], fmt::format("The copy '{}' is being canceled.", name));
+}
+
+}  // namespace
+
+void add_copy_options(CLI::App& command, CopyOptions& options) {
+  CLI::Option* schema_only = command.add_flag("--schema-only", options.is_schema_only,
+                                              "Copy only the schema, into a branch without a parent.");
+  CLI::Option* anonymized = command.add_flag("--anonymized", options.is_anonymized,
+                                             "Copy the data with its masking rules, into a branch without a parent.");
+  anonymized->excludes(schema_only);
+  not_empty(command.add_option("--rules", options.rules_file,
+                               "File with the masking rules. Default: the rules of the source branch."))
+      ->needs(anonymized);
+  not_empty(command.add_option("--to-project", options.to_project,
+                               "Create the schema-only or anonymized branch in this project."));
+}
+
+Status create_branch_copy(const ProjectClient& project, const json& request, const CopyOptions& options) {
+  if (!options.is_schema_only && !options.is_anonymized)
+    return fail(ErrorCode::kInvalid, "--to-project needs --schema-only or --anonymized");
+  json body{{"kind", options.is_anonymized ? "anonymized" : "schema_only"},
+            {"endpoints", request.value("endpoints", json::array())}};
+  for (const auto& item : request.at("branch").items()) {
+    const std::string& name = item.key();
+    body[name == "parent_id"           ? "source_branch_id"
+         : name.starts_with("parent_") ? "source" + name.substr(6)
+                                       : name] = item.value();
+  }
+  if (!options.rules_file.empty()) {
+    HELIUM_ASSIGN(body["masking_rules"], read_rules_file(options.rules_file));
+  }
+  std::string path = project.path;
+  if (!options.to_project.empty()) {
+    HELIUM_ASSIGN(const ProjectClient target, open_project(project.api, options.to_project));
+    body["source_project_id"] = path.substr(path.rfind('/') + 1);
+    path = target.path;
+  }
+  HELIUM_ASSIGN(json response, project.api.change("POST", path + "/branch_copies", body));
+  const std::string id = field_text(response.at("copy"), "branch_id");
+  for (const std::string& part : {"/branch_copies/" + id, "/branches/" + id}) {
+    HELIUM_ASSIGN(const json current, project.api.get(path + part));
+    response.update(current);
+  }
+  for (const json& warning : response["copy"].at("report").at("warnings"))
+    print_progress("note: {}", warning.get<std::string>());
+  return print_creation(response, "branch");
+}
+
+void add_masking_commands(CommandLine& line) {
+  static MaskingArguments arguments;
+  CLI::App& group = *line.app.add_subcommand("masking", "Manage the rules with which anonymized branches are masked.");
+  group.require_subcommand(1);
+  const auto add = [&](const char* name, const char* description,
+                       Status (*action)(const BranchRules&, const MaskingArguments&)) {
+    CLI::App* command =
+        add_project_command(line, group, name, description, [action](const ProjectClient& project) -> Status {
+          HELIUM_ASSIGN(const json branch, project.find_branch(arguments.branch));
+          return action({project, project.path_of(branch)}, arguments);
+        });
+    not_empty(
+        command->add_option("--branch", arguments.branch, "Branch that has the rules. Default: the default branch."));
+    return command;
+  };
+  const auto with_column = [](CLI::App* command) {
+    not_empty(command->add_option("column", arguments.column, "Column, as [[DATABASE.]SCHEMA.]TABLE.COLUMN."))
+        ->required();
+    return command;
+  };
+  add("columns", "List the columns of all databases with their masking rules.", show_masking_columns)
+      ->add_flag("--missing", arguments.only_missing, "List only the columns that need a rule.");
+  CLI::App* set = with_column(add("set", "Set the masking rule of a column.", set_masking_rule));
+  set->add_option("kind", arguments.kind, "keep, null, constant, expression, email, name, number or uuid.")->required();
+  set->add_option_function<std::string>(
+      "value", [](const std::string& value) { arguments.value = value; }, "The constant, or the SQL expression.");
+  with_column(add("unset", "Remove the masking rule of a column.", unset_masking_rule));
+  add("keep-remaining", "Give the rule 'keep' to each column that needs a rule.", keep_remaining_columns);
+  add("export", "Print the masking rules as JSON.", export_masking_rules);
+  not_empty(add("import", "Replace the masking rules with those of a file.", import_masking_rules)
+                ->add_option("file", arguments.file, "File from 'helium masking export', or - for standard input."))
+      ->required();
+  const auto add_for_copy = [&](const char* name, const char* description,
+                                Status (*action)(const ProjectClient&, const std::string&)) {
+    not_empty(add_project_command(line, group, name, description,
+                                  [action](const ProjectClient& project) { return action(project, arguments.branch); })
+                  ->add_option("branch", arguments.branch, "Name or ID of the schema-only or anonymized branch."))
+        ->required();
+  };
+  add_for_copy("status", "Show the progress or the report of a schema-only or anonymized branch.", show_copy);
+  add_for_copy("cancel", "Stop the creation of a schema-only or anonymized branch.", cancel_branch_copy);
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,349 @@
+#include "control/api/handlers/copies.h"
+
+#include <set>
+
+#include "control/api/access/access.h"
+#include "control/api/handlers/protection.h"
+#include "control/api/views.h"
+#include "control/core/copies/copy.h"
+#include "control/core/copies/copy_records.h"
+#include "control/core/copies/copy_rules.h"
+#include "control/core/endpoints/wake.h"
+
+namespace helium::api {
+namespace {
+
+constexpr size_t kMaskingRulesMax = 50'000;
+// Neon's clients do not poll the operation, so their routes wait as long as a small copy takes.
+constexpr Timeout kNeonCopyTimeout = std::chrono::seconds(20);
+
+using MaskingRules = std::vector<control::MaskingRule>;
+
+MaskingRules read_masking_rules(const Input& list) {
+  MaskingRules rules;
+  std::set<std::vector<std::string>> columns;
+  for (const Input& item : list.items(kMaskingRulesMax)) {
+    item.check_known_fields(
+        {"database_name", "schema_name", "table_name", "column_name", "kind", "masking_value", "masking_function"});
+    control::MaskingRule rule{item["database_name"].text(), item["schema_name"].text(), item["table_name"].text(),
+                              item["column_name"].text(), item["kind"].text()};
+    if (item["masking_value"]) rule.masking_value = item["masking_value"].text();
+    rule.masking_function = item["masking_function"].text();
+    rules.push_back(or_throw(control::complete_masking_rule(rule)));
+    if (!columns.insert({rule.database_name, rule.schema_name, rule.table_name, rule.column_name}).second)
+      item.reject(fmt::format("is a second rule for {}.{}", rule.table_name, rule.column_name));
+  }
+  return rules;
+}
+
+MaskingRules stored_masking_rules(Call& call) {
+  return or_throw(control::load_masking_rules(call.cluster, call.branch().branch.id));
+}
+
+json get_masking_rules(Call& call) { return {{"masking_rules", stored_masking_rules(call)}}; }
+
+void replace_masking_rules(Call& call) {
+  const MaskingRules rules = read_masking_rules(call.body["masking_rules"].required());
+  call.submit([&](control::Operation& operation, state::Instant) {
+    operation.shares = {operation.branch_id = call.branch().branch.id};
+    or_throw(control::stage_copy_cleanup(call.cluster, call.project()));
+    control::stage_masking_rules(call.cluster, operation.tenant, operation.branch_id, rules);
+  });
+}
+
+json get_masking_columns(Call& call) {
+  const MaskingRules rules = stored_masking_rules(call);
+  const std::string name = call.primary_of(call.branch()).name;
+  or_throw(control::wake_endpoint(call.cluster, name));
+  return or_throw(
+      control::list_masking_columns(call.cluster, or_throw(control::find_endpoint(call.cluster, name)), rules));
+}
+
+// Stages the roles and databases of a copy. Its PostgreSQL has no passwords, so its first primary sets them. Unless
+// `keeps_passwords` is set, the roles get new ones by the rule for the children of protected branches.
+void stage_catalog_of_copy(Call& call, const control::Catalog& source, bool keeps_passwords) {
+  control::Catalog catalog{.roles = source.roles, .databases = source.databases, .sets_passwords = true};
+  for (auto& [name, role] : catalog.roles) {
+    const std::string& owner = name;
+    const bool owns_database =
+        std::ranges::any_of(catalog.databases, [&](const auto& each) { return each.second.owner == owner; });
+    if (!keeps_passwords) {
+      const bool gets_password = !role.verifier.empty() && (!role.is_set_by_sql || owns_database);
+      role = {.can_login = role.can_login, .created_at = state::unix_millis(), .updated_at = state::unix_millis()};
+      if (gets_password) or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
+    }
+    role.oid = 0;
+    role.verifier_lsn = 0;
+    role.is_pending = !role.verifier.empty();
+  }
+  for (auto& [name, database] : catalog.databases) database.oid = 0;
+  catalog.first_start_id = hex(random_id_bytes());
+  control::stage_catalog(call.cluster, call.project().id, call.project().timelines.back(), catalog);
+}
+
+// Resets the record for the run that `operation` makes, and stages it with the run's rules.
+void stage_run(Call& call, const control::Operation& operation, control::CopyRecord record, const MaskingRules& rules) {
+  or_throw(control::stage_copy_cleanup(call.cluster, call.project()));
+  record.operation_id = operation.id;
+  record.started_by = call.key.name;
+  record.outcome = record.error = "";
+  record.is_cancel_requested = false;
+  record.started_at = record.updated_at = operation.created_at;
+  control::stage_copy(call.cluster, operation.tenant, record);
+  control::stage_masking_rules(call.cluster, operation.tenant, operation.id, rules);
+}
+
+// What the routes that create a copy have in common.
+struct CopyRequest {
+  Input options;  // Has the fields name, protected and expires_at.
+  Input source_project, source_branch, lsn, time, endpoints, annotation;
+  Input rules{nullptr, ""};  // If absent, the source's stored rules apply.
+  bool is_anonymized = false, awaits_rows = false, keeps_unlisted = false;
+};
+
+void submit_copy(Call& call, const CopyRequest& request) {
+  json annotation = request.annotation.string_map();
+  if (control::json_text(annotation).size() > 4096) request.annotation.reject("must not be larger than 4096 bytes");
+  if (request.is_anonymized) annotation["anonymized"] = "true";  // Neon's clients look for this.
+  Call source_call = call;  // The caller needs the same rights in the source's project.
+  source_call.path = {{"project", request.source_project.text(call.path["project"])}};
+  check_access(source_call, {.method = "POST", .pattern = "P/branch_copies"});
+  const bool is_same_project = source_call.project().id == call.project().id;
+  const std::string source_id = request.source_branch.text().empty()
+                                    ? control::default_branch(source_call.project()).branch.id
+                                    : request.source_branch.text();
+  const MaskingRules rules = !request.is_anonymized ? MaskingRules()
+                             : request.rules        ? read_masking_rules(request.rules)
+                                                    : or_throw(control::load_masking_rules(call.cluster, source_id));
+  const BranchSource source = choose_source(source_call, source_call.branch(source_id), request.lsn, request.time);
+
+  call.submit([&](control::Operation& operation, state::Instant now) {
+    const state::TimelineConfig from = source_call.branch(source_id);
+    if (const state::TimelineConfig* ancestor = source_call.project().find_timeline(source.spec.ancestor))
+      check_may_copy(source_call, *ancestor, source.spec.creation.ancestor_lsn);
+    const control::CopyStep step{.source_project_id = to_string(source_call.project().id),
+                                 .source_branch_id = source_id,
+                                 .source_lsn = request.lsn.text(),
+                                 .source_time = request.time.text(),
+                                 .has_rows = request.is_anonymized && !request.awaits_rows,
+                                 .keeps_unlisted = request.keeps_unlisted};
+    state::TenantConfig& tenant = call.project();
+    or_throw(control::plan_copy(tenant, operation, from.pg_version, step));
+    state::TimelineConfig& timeline = tenant.timelines.back();
+    or_throw(control::make_public(
+        control::rename_branch(tenant, timeline, request.options["name"].text(timeline.branch_name))));
+    or_throw(control::make_public(control::set_lifetime(tenant, timeline, request.options["protected"].flag(),
+                                                        request.options["expires_at"].time(), now)));
+    if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
+    stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
+    // An expression can contain a secret, such as a salt, so the rules do not go to another project.
+    if (is_same_project) control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id, rules);
+    stage_run(call, operation,
+              {.branch_id = timeline.branch.id,
+               .branch_name = timeline.branch_name,
+               .is_anonymized = request.is_anonymized,
+               .awaits_rows = request.awaits_rows,
+               .source_project_id = step.source_project_id,
+               .source_branch_id = source_id,
+               .source_branch_name = from.branch_name,
+               .source_lsn = step.source_lsn,
+               .source_time = step.source_time,
+               .created_at = now.at},
+              step.has_rows ? rules : MaskingRules());
+    call.audit_details = {{"source_project", step.source_project_id},
+                          {"source_branch", source_id},
+                          {"kind", request.is_anonymized ? "anonymized" : "schema_only"}};
+    for (const Input& endpoint : request.endpoints.items(10)) plan_endpoint(call, operation, timeline, endpoint);
+  });
+}
+
+// Reads Neon's request to create a branch.
+CopyRequest read_neon_request(Call& call, const Input& creation) {
+  const Input branch = creation["branch"];
+  branch["archived"].reject_if_set();
+  branch["reserve_ids"].reject_if_set();
+  call.timeout = kNeonCopyTimeout;
+  return {branch,
+          {nullptr, ""},
+          branch["parent_id"],
+          branch["parent_lsn"],
+          branch["parent_timestamp"],
+          creation["endpoints"],
+          call.body["annotation_value"]};
+}
+
+void create_neon_anonymized_branch(Call& call) {
+  call.body["branch_create"]["branch"]["init_source"].one_of({"parent-data"});
+  CopyRequest request = read_neon_request(call, call.body["branch_create"]);
+  request.rules = call.body["masking_rules"];
+  request.is_anonymized = request.keeps_unlisted = true;
+  request.awaits_rows = !call.body["start_anonymization"].flag();
+  submit_copy(call, request);
+}
+
+void create_copy(Call& call) {
+  const Input& body = call.body;
+  body.check_known_fields({"kind", "name", "source_project_id", "source_branch_id", "source_lsn", "source_timestamp",
+                           "masking_rules", "expires_at", "protected", "endpoints"});
+  const bool is_anonymized = body["kind"].required().one_of({"anonymized", "schema_only"}) == "anonymized";
+  if (!is_anonymized && body["masking_rules"]) body["masking_rules"].reject("needs the kind anonymized");
+  call.timeout = Timeout(0);
+  submit_copy(call, {body,
+                     body["source_project_id"],
+                     body["source_branch_id"],
+                     body["source_lsn"],
+                     body["source_timestamp"],
+                     body["endpoints"],
+                     {nullptr, ""},
+                     body["masking_rules"],
+                     is_anonymized});
+}
+
+control::CopyRecord find_copy(Call& call, const std::string& branch_id) {
+  control::CopyRecord record = or_throw(control::load_copy(call.cluster, call.project().id, branch_id));
+  if (record.branch_id.empty())
+    reject_request(control::kObjectNotFound, "this branch is not a schema-only or anonymized copy");
+  return record;
+}
+
+// An anonymized branch that awaited its rows has them once another run than its creation has finished.
+bool still_awaits_rows(const control::CopyRecord& record) {
+  return record.awaits_rows && (record.started_at == record.created_at || record.outcome != "finished");
+}
+
+// A run counts as running until its operation has ended, because the branch cannot be used before.
+std::string copy_status(Call& call, const control::CopyRecord& record) {
+  const Result<control::Operation> operation = control::load_operation(call.cluster, record.operation_id);
+  if (operation && operation->is_open()) return "running";
+  // The record may have been read before the operation ended.
+  const control::CopyRecord current = record.outcome.empty() ? find_copy(call, record.branch_id) : record;
+  if (current.operation_id != record.operation_id || current.outcome != record.outcome) return "running";
+  if (record.outcome == "finished" && still_awaits_rows(record)) return "initialized";
+  return record.outcome.empty() ? "failed" : record.outcome;
+}
+
+json copy_view(Call& call, const control::CopyRecord& record, bool with_report = true) {
+  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), record.branch_id);
+  const std::string status = copy_status(call, record);
+  json view{{"branch_id", record.branch_id},
+            {"branch_name", timeline && timeline->branch.is_listed() ? timeline->branch_name : record.branch_name},
+            {"project_id", to_string(call.project().id)},
+            {"kind", record.is_anonymized ? "anonymized" : "schema_only"},
+            {"source_project_id", record.source_project_id},
+            {"source_branch_id", record.source_branch_id},
+            {"source_branch_name", record.source_branch_name},
+            {"operation_id", record.operation_id},
+            {"status", status},
+            {"created_at", rfc3339(record.created_at)},
+            {"updated_at", rfc3339(record.updated_at)}};
+  if (status == "running" && !record.progress.is_null()) view["progress"] = record.progress;
+  if (status != "running" && !record.error.empty()) view["error"] = {{"message", record.error}};
+  if (status != "running" && with_report && !record.report.is_null()) view["report"] = record.report;
+  return view;
+}
+
+json new_copy_response(Call& call) {
+  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), call.operation.branch_id);
+  json response = timeline != nullptr && timeline->branch.is_listed()
+                      ? new_branch_response(call)
+                      : json{{"operations", json::array({operation_view(call.operation)})}};
+  response["copy"] = copy_view(call, find_copy(call, call.operation.branch_id));
+  return response;
+}
+
+json list_branch_copies(Call& call) {
+  json views = json::array();
+  for (const control::CopyRecord& record : or_throw(control::list_copies(call.cluster, call.project().id)))
+    views.push_back(copy_view(call, record, /*with_report=*/false));
+  return {{"copies", views}};
+}
+
+json get_copy(Call& call) { return {{"copy", copy_view(call, find_copy(call, call.path["copy"]))}}; }
+
+void cancel_copy(Call& call) {
+  call.submit([&](control::Operation& operation, state::Instant) {
+    control::CopyRecord record = find_copy(call, call.path["copy"]);
+    operation.branch_id = record.branch_id;
+    record.is_cancel_requested = true;
+    if (record.outcome.empty()) control::stage_copy(call.cluster, operation.tenant, record);
+  });
+}
+
+control::CopyRecord find_anonymized_branch(Call& call) {
+  control::CopyRecord record = find_copy(call, call.path["branch"]);
+  if (!record.is_anonymized) reject_request(control::kObjectNotFound, "this branch is not an anonymized branch");
+  return record;
+}
+
+json anonymized_status(Call& call) {
+  const control::CopyRecord record = find_anonymized_branch(call);
+  const std::string status = copy_status(call, record);
+  const bool is_initializing = record.awaits_rows && record.started_at == record.created_at;
+  const bool has_failed = status == "failed" || status == "canceled";
+  json view{{"project_id", to_string(call.project().id)},
+            {"branch_id", record.branch_id},
+            {"state", status == "running"    ? (is_initializing ? "created" : "anonymizing")
+                      : has_failed           ? (is_initializing ? "initialization_error" : "error")
+                      : status == "finished" ? "anonymized"
+                                             : "initialized"},
+            {"created_at", rfc3339(record.created_at)},
+            {"updated_at", rfc3339(record.updated_at)}};
+  if (has_failed) view.update({{"status_message", record.error}, {"failed_at", rfc3339(record.updated_at)}});
+  if (status == "running" && record.progress.is_object()) view["status_message"] = record.progress.value("message", "");
+  if (is_initializing) return view;
+  view["last_run"] = {{"started_at", rfc3339(record.started_at)}, {"triggered_by_username", record.started_by}};
+  if (status != "running") view["last_run"]["completed_at"] = rfc3339(record.updated_at);
+  if (status != "finished") return view;
+  view["last_run"]["masked_columns"] = record.report.at("masked_columns").size();
+  view["status_message"] =
+      fmt::format("{}", fmt::join(record.report.at("warnings").get<std::vector<std::string>>(), " "));
+  return view;
+}
+
+// The first run reads the source. A later one reads the branch itself, as Neon's does. So whoever may change a copy's
+// rules cannot get at the source's values with them.
+void start_anonymization(Call& call) {
+  or_throw(control::store_current_catalog(call.cluster, {call.project().id, call.branch().id}));
+  call.timeout = Timeout(0);
+  call.submit([&](control::Operation& operation, state::Instant now) {
+    control::CopyRecord record = find_anonymized_branch(call);
+    record.awaits_rows = still_awaits_rows(record);
+    const TimelineId target = call.branch().id;
+    const state::TimelineConfig source = record.awaits_rows ? call.branch(record.source_branch_id) : call.branch();
+    check_may_copy(call, source,
+                   record.awaits_rows && !record.source_lsn.empty() ? parse_lsn(record.source_lsn).value_or(Lsn())
+                                                                    : source.start_lsn);
+    or_throw(control::plan_replacing_copy(call.project(), operation, target, source.pg_version,
+                                          {.source_project_id = to_string(operation.tenant),
+                                           .source_branch_id = source.branch.id,
+                                           .source_lsn = record.awaits_rows ? record.source_lsn : "",
+                                           .source_time = record.awaits_rows ? record.source_time : "",
+                                           .has_rows = true,
+                                           .keeps_unlisted = true},
+                                          now));
+    stage_catalog_of_copy(call, or_throw(control::last_known_catalog(call.cluster, {operation.tenant, target})),
+                          /*keeps_passwords=*/true);
+    stage_run(call, operation, record, stored_masking_rules(call));
+  });
+}
+
+}  // namespace
+
+void submit_schema_only_branch(Call& call) { submit_copy(call, read_neon_request(call, call.body)); }
+
+Routes copy_routes() {
+  return {
+      {"GET", "B/masking_rules", get_masking_rules, nullptr, 200, Permission::kPasswords},
+      {"PATCH", "B/masking_rules", get_masking_rules, replace_masking_rules},
+      {"GET", "B/masking_columns", get_masking_columns, nullptr, 200, Permission::kPasswords},
+      {"GET", "P/branch_copies", list_branch_copies},
+      {"POST", "P/branch_copies", new_copy_response, create_copy, 201},
+      {"GET", "P/branch_copies/:copy", get_copy},
+      {"POST", "P/branch_copies/:copy/cancel", get_copy, cancel_copy},
+      {"POST", "P/branch_anonymized", new_branch_response, create_neon_anonymized_branch, 201},
+      {"POST", "B/anonymize", anonymized_status, start_anonymization},
+      {"GET", "B/anonymized_status", anonymized_status},
+  };
+}
+
+}  // namespace helium::api

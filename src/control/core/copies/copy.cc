@@ -1,0 +1,278 @@
+#include "control/core/copies/copy.h"
+
+#include <fcntl.h>
+#include <sys/statvfs.h>
+#include <sys/wait.h>
+
+#include <csignal>
+#include <fstream>
+#include <thread>
+
+#include "common/base/log.h"
+#include "common/io/durable_file.h"
+#include "common/process/spawn.h"
+#include "control/clients/branch_point.h"
+#include "control/clients/imports.h"
+#include "control/clients/pageserver_call.h"
+#include "control/core/copies/copy_records.h"
+#include "control/core/copies/copy_rules.h"
+#include "control/core/documents.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/operations/effects.h"
+#include "control/core/operations/named_lock.h"
+#include "control/core/operations/operation_store.h"
+#include "control/core/public_error.h"
+#include "control/core/quotas.h"
+#include "control/core/storage_errors.h"
+#include "control/core/upgrade/upgrade.h"
+#include "control/core/upgrade/upgrade_rules.h"
+#include "control/node/disk_reserve.h"
+#include "control/state/postgres_builds.h"
+
+namespace helium::control {
+namespace {
+
+namespace fs = std::filesystem;
+using nlohmann::json;
+
+constexpr Timeout kCopyPollInterval{50};
+constexpr int kCopyPollsPerUpdate = 10;
+
+json copy_job(const state::Cluster& cluster, const char* action, const Endpoint& source,
+              const std::vector<MaskingRule>& rules) {
+  return {{"action", action},
+          {"socket_dir", (cluster.endpoint_files(source.name).dir / "sock").string()},
+          {"port", socket_port(source)},
+          {"pg_version", source.pg_version},
+          {"rules", rules_for_job(rules)}};
+}
+
+// Returns the result or the error that `helium_transfer copy` has printed, or `if_missing` if there is neither.
+Result<json> decode_copy_output(const std::string& text, Error if_missing) {
+  try {
+    json output = json::parse(text);
+    if (output.contains("result")) return std::move(output["result"]);
+    const auto code = static_cast<ErrorCode>(output.at("code").get<int>());
+    if (code == ErrorCode::kClosed) return fail(std::move(if_missing));
+    return fail(Error{.code = output.at("is_public") ? kNotAllowed : code,
+                      .message = output.at("message").get<std::string>(),
+                      .detail = output.at("detail").get<std::string>(),
+                      .hint = output.at("hint").get<std::string>()});
+  } catch (const json::exception&) {
+    return fail(std::move(if_missing));
+  }
+}
+
+class CopyRun {
+ public:
+  CopyRun(state::Cluster& cluster, const Operation& operation)
+      : cluster_(cluster),
+        operation_(operation),
+        id_{operation.tenant, operation.steps.at(operation.next_step).timeline},
+        endpoint_name_(std::string(kCopySourcePrefix) + to_string(id_.timeline)) {}
+
+  Result<Lsn> run() {
+    const Result<Lsn> outcome = build();
+    remove_source();
+    remove_import_files(cluster_, id_, /*may_have_servers=*/!outcome);
+    HELIUM_TRY(update([&](CopyRecord& record, Operation& stored) {
+      record.outcome = outcome ? "finished" : is_canceled_ ? "canceled" : "failed";
+      record.error = outcome ? "" : public_text(outcome.error());
+      record.progress = nullptr;
+      stage_masking_rules(cluster_, id_.tenant, operation_.id, {});
+      if (!outcome) return;
+      record.report = report_;
+      stored.warnings = report_.value("warnings", std::vector<std::string>());
+      if (state::TimelineConfig* timeline = cluster_.config.find_timeline(id_)) timeline->system_id = system_id_;
+    }));
+    return outcome;
+  }
+
+ private:
+  Result<Lsn> build() {
+    HELIUM_ASSIGN(step_, decode_copy_step(operation_.steps.at(operation_.next_step).input));
+    if (step_.process_id != upgrade_process_id())
+      return fail(kTemporarilyUnavailable, "the copy was interrupted, and its data was discarded", "Start it again.");
+    store_progress({{"message", "Starting a read-only endpoint on the source"}, {"done", 0}, {"total", 0}});
+    HELIUM_ASSIGN(const Endpoint source, start_source());
+    HELIUM_ASSIGN(const std::vector<MaskingRule> rules, load_masking_rules(cluster_, operation_.id));
+    HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster_, source.pg_version));
+    HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster_, id_));
+    json job = copy_job(cluster_, step_.has_rows ? "anonymized" : "schema_only", source, rules);
+    job.update({{"keeps_unlisted", step_.keeps_unlisted},
+                {"work_dir", (dir.path / "work").string()},
+                {"bin_dir", bin_dir.string()}});
+    HELIUM_ASSIGN(report_, run_job(job, dir.path));
+    remove_source();
+
+    if (::rename((dir.path / "work/new").c_str(), (dir.path / "pgdata").c_str()) != 0)
+      return fail_errno("move the copy", errno);
+    const auto report_import = [&](const std::string& text) {
+      store_progress({{"message", text}, {"done", 0}, {"total", 0}});
+    };
+    report_import("Importing the copy");
+    const state::ClusterConfig config = cluster_.config;  // A copy, because storing the progress reloads the cluster.
+    const Status imported = clients::store_import(config, dir, [&] { return !check_not_canceled(); }, report_import);
+    HELIUM_TRY(check_not_canceled());
+    HELIUM_TRY(imported);
+    HELIUM_ASSIGN(const json created, clients::call_pageserver(config, "GET", clients::timeline_path(id_)));
+    system_id_ = created.value("system_identifier", "");
+    return clients::lsn_field(created, "initdb_lsn");
+  }
+
+  Result<state::TimelineConfig> find_source(const TenantId& tenant) const {
+    const state::TenantConfig* found = cluster_.config.find_tenant(tenant);
+    if (found != nullptr && !found->project.deleted) {
+      for (const state::TimelineConfig& each : found->timelines) {
+        if (each.branch.id == step_.source_branch_id && each.branch.is_listed()) return each;
+      }
+    }
+    return fail(kObjectNotFound, "the source branch no longer exists");
+  }
+
+  // The endpoint is not shared with clients, and is removed together with its log, which can quote original values.
+  Result<Endpoint> start_source() {
+    HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(step_.source_project_id));
+    HELIUM_ASSIGN(const state::TimelineConfig branch, find_source(tenant));
+    // The roles and databases of a new project exist only after its primary has started.
+    const std::vector<Endpoint> endpoints = endpoints_on(cluster_, {tenant, branch.id});
+    if (const Endpoint* primary = primary_among(endpoints, branch.id); primary && branch.awaits_catalog)
+      (void)wake_endpoint(cluster_, primary->name);
+    const Result<clients::LeasedPoint> point =
+        clients::lease_point_in_time(cluster_.config, tenant, branch, {step_.source_lsn, step_.source_time});
+    if (!point) return fail(branch_point_error(cluster_.config, tenant, point.error()));
+    const state::TimelineConfig* timeline = cluster_.config.find_timeline({tenant, point->timeline});
+    Endpoint endpoint{.name = endpoint_name_,
+                      .tenant = tenant,
+                      .settings = {{"max_locks_per_transaction", "512"}},  // pg_dump locks all tables at once.
+                      .has_fixed_ports = false,
+                      .mode = EndpointMode::kStatic,
+                      .lsn = point->renewal_lsn,
+                      .is_point_in_time = true};
+    endpoint.set_branch(timeline != nullptr ? *timeline : branch);
+    // The housekeeper removes point-in-time endpoints that do not run, unless this lock is held.
+    const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
+    {
+      HELIUM_ASSIGN(const state::ClusterLock lock, cluster_.take_lock());
+      HELIUM_TRY(cluster_.load(tenant));
+      HELIUM_TRY(find_source(tenant));
+      HELIUM_TRY(check_point_limit(cluster_, tenant));
+      HELIUM_TRY(store_endpoint(cluster_, endpoint, cluster_.identity()));
+    }
+    HELIUM_TRY(wake_endpoint(cluster_, endpoint.name));
+    return find_endpoint(cluster_, endpoint.name);
+  }
+
+  // An endpoint that cannot be removed now is removed by the housekeeper once it has stopped.
+  void remove_source() {
+    const Result<Endpoint> endpoint = find_endpoint(cluster_, endpoint_name_);
+    if (!endpoint) return;
+    if (const Status removed = remove_endpoints(cluster_, {*endpoint}); !removed)
+      log::info("could not remove the endpoint of a copy", {{"operation", operation_.id}, {"why", removed.error()}});
+  }
+
+  Result<json> run_job(const json& job, const fs::path& dir) {
+    HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
+    HELIUM_ASSIGN(const Fd input, open_file(dir / "job", O_CREAT | O_TRUNC | O_RDWR, 0600));
+    HELIUM_TRY(pwrite_all(input, as_bytes(json_text(job)), 0));
+    HELIUM_ASSIGN(const Fd output, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
+    HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_WRONLY, 0600));
+    HELIUM_ASSIGN(const pid_t child, process::spawn({.argv = {program.string(), "copy"},
+                                                     .stdin_fd = input.get(),
+                                                     .stdout_fd = output.get(),
+                                                     .stderr_fd = progress.get(),
+                                                     .close_other_fds = true,
+                                                     .die_with_parent = true,
+                                                     .unblock_signals = true}));
+    std::ifstream progress_lines(dir / "progress");
+    for (int polls = 1; ::waitpid(child, nullptr, WNOHANG) == 0; ++polls) {
+      std::this_thread::sleep_for(kCopyPollInterval);
+      if (polls % kCopyPollsPerUpdate != 0) continue;
+      Status may_continue = check_not_canceled();
+      if (may_continue) may_continue = check_disk_space(dir);
+      if (!may_continue) {
+        signal_servers_in(dir);  // With SIGQUIT, PostgreSQL removes its shared memory.
+        ::kill(child, SIGKILL);
+        ::waitpid(child, nullptr, 0);
+        return fail(may_continue.error());
+      }
+      json latest;
+      progress_lines.clear();
+      for (std::string line; std::getline(progress_lines, line);) {
+        if (json parsed = json::parse(line, nullptr, false); parsed.contains("message")) latest = std::move(parsed);
+      }
+      if (!latest.is_null()) store_progress(latest);
+    }
+    HELIUM_ASSIGN(const std::string text, read_text_file(dir / "report"));
+    return decode_copy_output(text, {.code = kTemporarilyUnavailable,
+                                     .message = "the copy has stopped, because its source was restored or deleted, or "
+                                                "one of its processes was killed",
+                                     .hint = "Start it again."});
+  }
+
+  Status check_not_canceled() {
+    is_canceled_ |= load_copy(cluster_, id_.tenant, operation_.branch_id).value_or(CopyRecord()).is_cancel_requested;
+    return is_canceled_ ? fail(kNotAllowed, "the copy was canceled") : Status();
+  }
+
+  // A tenant's expression or view can produce any amount of data, which must not fill the safekeepers' disk.
+  Status check_disk_space(const fs::path& dir) const {
+    struct statvfs disk{};
+    if (::statvfs(dir.c_str(), &disk) != 0) return {};
+    if (uint64_t{disk.f_bavail} * disk.f_frsize > node::disk_reserve_at(cluster_, dir)) return {};
+    return fail(kTemporarilyUnavailable, "the server does not have enough disk space for the copy",
+                "Ask the server's operator to free some.");
+  }
+
+  Status update(const std::function<void(CopyRecord&, Operation&)>& change) {
+    return cluster_.update(id_.tenant, [&](state::ClusterConfig&) -> Status {
+      HELIUM_ASSIGN(Operation stored, load_operation(cluster_, operation_.id));
+      HELIUM_ASSIGN(CopyRecord record, load_copy(cluster_, id_.tenant, operation_.branch_id));
+      change(record, stored);
+      record.updated_at = stored.updated_at = state::unix_millis();
+      stage_operation(cluster_, stored);
+      if (!record.branch_id.empty()) stage_copy(cluster_, id_.tenant, record);
+      return {};
+    });
+  }
+
+  // Errors are ignored, because the copy does not depend on its progress being stored.
+  void store_progress(const json& progress) {
+    (void)update([&](CopyRecord& record, Operation& stored) {
+      record.progress = progress;
+      const uint64_t total = progress.value("total", uint64_t{0});
+      stored.progress = progress.value("message", "");
+      if (total > 0) stored.progress += fmt::format(" ({}% of all rows)", 100 * progress.value("done", total) / total);
+    });
+  }
+
+  state::Cluster& cluster_;
+  const Operation& operation_;
+  const TenantTimelineId id_;
+  const std::string endpoint_name_;
+  CopyStep step_;
+  bool is_canceled_ = false;
+  json report_;
+  std::string system_id_;
+};
+
+}  // namespace
+
+Result<Lsn> build_copied_timeline(state::Cluster& cluster, const Operation& operation) {
+  return CopyRun(cluster, operation).run();
+}
+
+Result<json> list_masking_columns(const state::Cluster& cluster, const Endpoint& endpoint,
+                                  const std::vector<MaskingRule>& rules) {
+  const NamedLock named_lock("columns " + to_string(endpoint.tenant), std::chrono::seconds(30));
+  const Error timeout{
+      .code = kTemporarilyUnavailable, .message = "timed out reading the branch's columns", .hint = "Try again later."};
+  if (!named_lock) return fail(timeout);
+  HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
+  HELIUM_ASSIGN(const process::ProgramResult result,
+                process::run_program({"/usr/bin/timeout", "-sKILL", "50", program.string(), "copy"},
+                                     json_text(copy_job(cluster, "columns", endpoint, rules))));
+  return decode_copy_output(result.output, timeout);
+}
+
+}  // namespace helium::control

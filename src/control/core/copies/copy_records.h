@@ -1,0 +1,40 @@
+// Stores masking rules, and the status of schema-only and anonymized copies, in control.db. Both belong to a branch
+// id, so they follow a branch through a restore. The functions block. The stage_…() functions add to the next commit,
+// so their caller must hold the cluster lock.
+#pragma once
+
+#include "control/core/copies/masking_rules.h"
+#include "control/state/cluster.h"
+
+namespace helium::control {
+
+// Describes a copy and its latest run. It outlives the branch of a failed run by a day.
+struct CopyRecord {
+  std::string branch_id, branch_name;
+  bool is_anonymized = false;
+  // True while an anonymized branch has only its schema, because its first run has not been requested or has failed.
+  bool awaits_rows = false;
+  std::string source_project_id, source_branch_id, source_branch_name;
+  std::string source_lsn, source_time;  // Both are empty for the source's newest state.
+  std::string operation_id, started_by;
+  std::string outcome;  // "finished", "failed" or "canceled". Empty until the run's kCopy step has ended.
+  bool is_cancel_requested = false;
+  std::string error;                // The public text of the run's error.
+  nlohmann::json progress, report;  // In the API's format, or null.
+  state::UnixMillis created_at = 0, started_at = 0, updated_at = 0;
+};
+
+// Returns a record with an empty `branch_id` if the branch is not a copy in this project.
+Result<CopyRecord> load_copy(const state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id);
+Result<std::vector<CopyRecord>> list_copies(const state::Cluster& cluster, const TenantId& tenant);  // Newest first.
+void stage_copy(state::Cluster& cluster, const TenantId& tenant, const CopyRecord& record);
+
+// `owner_id` is the id of a branch, or that of an operation for the rules that its run uses.
+Result<std::vector<MaskingRule>> load_masking_rules(const state::Cluster& cluster, const std::string& owner_id);
+void stage_masking_rules(state::Cluster& cluster, const TenantId& tenant, const std::string& owner_id,
+                         const std::vector<MaskingRule>& rules);
+
+// Removes the rules and the old records of branches that no longer exist.
+Status stage_copy_cleanup(state::Cluster& cluster, const state::TenantConfig& tenant);
+
+}  // namespace helium::control

@@ -1,0 +1,50 @@
+#include "control/core/copies/copy_rules.h"
+
+#include "control/core/branch_rules.h"
+#include "control/core/documents.h"
+#include "control/core/upgrade/upgrade_rules.h"
+
+namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CopyStep, source_project_id, source_branch_id, source_lsn, source_time,
+                                                has_rows, keeps_unlisted, process_id)
+
+Result<CopyStep> decode_copy_step(std::string_view text) { return decode_document<CopyStep>("copy", text); }
+
+Status plan_copy(state::TenantConfig& tenant, Operation& operation, int pg_version, CopyStep step) {
+  if (tenant.moving_to) return fail(kObjectLocked, "the project is moving to another pageserver", "Try again later.");
+  const auto id = random_id<TimelineId>();
+  state::TimelineConfig& timeline = tenant.timelines.emplace_back(
+      state::TimelineConfig{.id = id, .pg_version = pg_version, .creation = state::PendingCreation(), .copy_root = id});
+  operation.branch_id = timeline.branch_name = timeline.branch.id = state::readable_id("br", to_string(id));
+  operation.action = "create_branch";
+  // The source is not locked, so that a long copy cannot delay its restore. Such a restore makes the copy fail.
+  operation.holds.insert(timeline.branch.id);
+  step.process_id = upgrade_process_id();
+  operation.steps.push_back({.kind = StepKind::kCopy, .timeline = id, .input = json_text(step)});
+  return {};
+}
+
+Status plan_replacing_copy(state::TenantConfig& tenant, Operation& operation, TimelineId target, int pg_version,
+                           CopyStep step, state::Instant now) {
+  HELIUM_TRY(plan_copy(tenant, operation, pg_version, std::move(step)));
+  state::TimelineConfig &old_timeline = *tenant.find_timeline(target), &new_timeline = tenant.timelines.back();
+  if (!listed_children(tenant, old_timeline).empty()) {
+    return fail(
+        kNotAllowed,
+        fmt::format("branch '{}' has child branches, which would keep its current values", old_timeline.branch_name),
+        "Delete them first, or create another anonymized branch.");
+  }
+  new_timeline.copy_root = old_timeline.copy_root;
+  Step copy = operation.steps.back();
+  copy.other = target;
+  operation.steps.pop_back();
+  HELIUM_TRY(plan_swap(operation, old_timeline, new_timeline));
+  operation.steps.insert(operation.steps.end() - 1, std::move(copy));
+  // The swap gives this record to the old timeline.
+  mark_deleted(tenant, new_timeline, now);
+  new_timeline.branch.is_closed = new_timeline.branch.is_purging = true;
+  return {};
+}
+
+}  // namespace helium::control
