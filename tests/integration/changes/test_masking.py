@@ -191,6 +191,8 @@ def test_a_copy_and_other_branches_cannot_replace_each_other(api, outside, copy)
         assert "shares no history" in message
     message = api.expect_error(422, "POST", f"{outside.project}/diffs", {"from": {"branch_id": outside.id}, "to": {"branch_id": child.id}})
     assert "no common history" in message
+    merge = {"source_branch_id": outside.id, "target_branch_id": masked.id}
+    assert "no common history" in api.expect_error(422, "POST", f"{outside.project}/merge_requests", merge)
     api("POST", f"{child.path}/restore", {"source_branch_id": masked.id})
 
 
