@@ -49,6 +49,8 @@ control::Endpoint rehearsal_endpoint(const control::Endpoint& primary, const sta
                        {"cron.max_running_jobs", "0"},
                        {"cron.launch_active_jobs", "off"},
                        {"archive_mode", "off"},
+                       // A script must not read the target's statement texts, which may contain its passwords.
+                       {"pg_stat_statements.save", "off"},
                        {"autovacuum", "off"}};
   // The scripts may need the target's libraries and limits. A setting that is listed above stays as it is.
   endpoint.settings.insert(primary.settings.begin(), primary.settings.end());

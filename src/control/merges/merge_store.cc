@@ -241,7 +241,7 @@ std::string encode_request(const MergeRequest& request) {
 
 Result<MergeRequest> decode_request(std::string_view text) { return decode_fields<MergeRequest>(kRequestKind, text); }
 
-Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest request) {
+Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest request, bool has_restricted_key) {
   request.id = state::readable_id("mr", hex(random_id_bytes()));
   HELIUM_TRY(cluster.update(request.tenant, [&](state::ClusterConfig& config) -> Status {
     if (config.find_tenant(request.tenant) == nullptr) return fail(control::kObjectNotFound, "project not found");
@@ -254,6 +254,17 @@ Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest reques
       return fail(control::kNotAllowed,
                   fmt::format("the project has reached its limit of {} open merge requests", kOpenRequestsPerProject),
                   "Close one first.");
+    }
+    if (has_restricted_key) {
+      HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, request.tenant, /*only_open=*/true));
+      const auto is_own = [&](const ListedRequest& each) {
+        return each.request.creator_key_id == request.creator_key_id;
+      };
+      if (std::ranges::count_if(open, is_own) >= kOpenRequestsPerRestrictedKey)
+        return fail(
+            control::kNotAllowed,
+            fmt::format("this API key has reached its limit of {} open merge requests", kOpenRequestsPerRestrictedKey),
+            "Update an existing one, or ask a person to merge or close one.");
     }
     HELIUM_ASSIGN(const std::vector<state::Document> oldest, select_after(false, kEndedRequestsPerProject));
     update_branch_names(cluster, request);

@@ -12,13 +12,15 @@
 namespace helium::merges {
 
 inline constexpr int64_t kOpenRequestsPerProject = 50, kEndedRequestsPerProject = 1000;
+inline constexpr int64_t kOpenRequestsPerRestrictedKey = 5;
 inline constexpr size_t kRequestBytesMax = 8 << 20;
 
 std::string encode_request(const MergeRequest& request);
 Result<MergeRequest> decode_request(std::string_view text);
 
-// Assigns an id and stores a new request. Errors: kNotAllowed if the project has too many open requests.
-Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest request);
+// Assigns an id and stores a new request. Errors: kNotAllowed if the project has too many open requests. With
+// `has_restricted_key`, a lower limit applies to the requests of its creator.
+Result<MergeRequest> create_request(state::Cluster& cluster, MergeRequest request, bool has_restricted_key = false);
 // Errors: kObjectNotFound.
 Result<MergeRequest> load_request(const state::Cluster& cluster, const TenantId& tenant, const std::string& id);
 // Applies `change` under the cluster lock, and stores the request unless `change` fails. The same commit stores the

@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from harness.agent_clients import mcp_client
-from harness.cluster import ROOT
+from harness.cluster import ROOT, wait_until
 from harness.console import Console, operator_console
-from harness.control_plane import as_admin
+from harness.control_plane import Api, as_admin
 
 
 def connect(api, key, mode="auto", through_proxy=False):
@@ -63,10 +63,30 @@ def test_an_agent_changes_a_copy_and_a_person_merges_it(api, shop, agent_key):
         slow = tool("list_slow_queries", branch="prices", limit=100)["queries"]
         assert [each["calls"] for each in slow if each["query"] == "SELECT pg_sleep($1)"] == [1]
         assert rows(tool("run_sql", branch="prices", sql="SELECT extname FROM pg_extension")) == [["plpgsql"]]
-        #REVIEW
 
+        diff = tool("diff_branch", branch="prices")
+        (changed,) = diff["tables"][0]["rows"]
+        assert (changed["old"]["price"], changed["new"]["price"], diff["summary"]["schema_changes"]) == ("2", "3", 1)
+        assert tool("get_diff", diff_id=diff["id"]) == diff
+        shop.sql("UPDATE product SET price = 4 WHERE name = 'pen'")
+        opened = tool("open_merge_request", branch="prices", title="Raise a price")
+        id = opened["merge_request"]["id"]
+        assert opened["merge_request"]["status"] == "conflicts" and len(opened["conflicts"]) == 1
+        tool("run_sql", branch="prices", sql="UPDATE product SET price = price + 1")
+        request = tool("update_merge_request", merge_request_id=id, description="Both prices")["merge_request"]
+        assert (request["status"], request["description"], request["approval"]) == ("ready", "Both prices", {"required": True, "approved": False})
+        assert tool("get_diff", diff_id=request["diff_id"], rows_per_table=1)["tables"][0]["rows_truncated"]
+        assert shop.sql("SELECT sum(price) FROM product") == 13
+
+        path, revision = f"{shop.project}/merge_requests/{id}", {"revision": request["revision"]}
+        for action in ("approve", "merge"):
+            Api(api.cluster, agent_key).expect_error(403, "POST", f"{path}/{action}", revision)
+            api("POST", f"{path}/{action}", revision)
+        wait_until(lambda: tool("get_merge_request", merge_request_id=id)["merge_request"]["status"] == "merged", 120, "the merge")
+        assert shop.sql("SELECT sum(price) + count(note) FROM product") == 14
         assert tool("delete_branch", branch="prices")["status"] == "finished"
         assert "not found" in tool.error("run_sql", branch="prices", sql="SELECT 1")
+        assert tool.called == {each["name"] for each in tool.connection["tools"]}
 
 
 def test_the_earlier_protocol_and_the_reference_page(api, agent, agent_key):
@@ -83,7 +103,7 @@ def test_the_earlier_protocol_and_the_reference_page(api, agent, agent_key):
 def test_no_tool_reaches_the_parent(shop, agent):
     samples = {"sql": "DELETE FROM product", "title": "t"}
     for each in agent.connection["tools"]:
-        if "branch" in each["inputSchema"]["required"] and "merge" not in each["name"]:
+        if "branch" in each["inputSchema"]["required"]:
             for name in ("main", shop.id):
                 arguments = {field: samples.get(field, name) for field in each["inputSchema"]["required"]}
                 assert "only the expiring branches" in agent.error(each["name"], **arguments), each["name"]

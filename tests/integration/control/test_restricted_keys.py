@@ -11,15 +11,17 @@ import psycopg
 import pytest
 
 from harness import openapi
+from harness.cluster import wait_until
 from harness.console import operator_console
 from harness.control_plane import Api, Branch
 
 P = "/projects/{project_id}"
 B, E, D, H = (P + each for each in ("/branches/{branch_id}", "/endpoints/{endpoint_id}", "/diffs/{diff_id}", "/row_histories/{row_history_id}"))
+M = P + "/merge_requests/{merge_request_id}"
 
 # The routes that are open to a restricted key. All others must refuse it, even for its own branch.
 LISTS = {"GET /auth", "GET /users/me", "GET /regions", "GET /projects", f"GET {P}", f"GET {P}/operations", f"GET {P}/branches",
-         f"GET {P}/branches/count", f"GET {P}/endpoints"}
+         f"GET {P}/branches/count", f"GET {P}/endpoints", f"GET {P}/merge_requests"}
 ALLOWED = LISTS | {
     f"GET {P}/operations/{{operation_id}}", f"POST {P}/branches", f"GET {B}", f"PATCH {B}", f"DELETE {B}",
     f"GET {B}/endpoints", f"POST {P}/endpoints", f"GET {E}", f"DELETE {E}", f"POST {E}/start", f"POST {E}/suspend", f"POST {E}/restart",
@@ -29,6 +31,8 @@ ALLOWED = LISTS | {
     f"GET {B}/databases", f"POST {B}/databases", f"GET {B}/databases/{{database_name}}", f"PATCH {B}/databases/{{database_name}}",
     f"DELETE {B}/databases/{{database_name}}", f"GET {P}/connection_uri", f"GET {B}/schema", f"GET {B}/sql_access", f"POST {B}/sql_tickets",
     f"POST {P}/diffs", f"GET {D}", f"DELETE {D}", f"GET {D}/rows", f"GET {D}/sql", f"POST {P}/row_histories", f"GET {H}", f"DELETE {H}",
+    f"POST {P}/merge_requests", f"GET {M}", f"PATCH {M}", f"GET {M}/conflicts", f"GET {M}/equal_changes", f"POST {M}/update",
+    f"POST {M}/cancel", f"POST {M}/close",
 }
 TYPED_PASSWORD = "typed-on-the-parent"
 
@@ -43,6 +47,13 @@ def restricted_key(api, branch):
 
 def own_branch(key, parent, endpoint=True, **options):
     return Branch(key, key("POST", parent.project + "/branches", {"branch": options, "endpoints": [{"type": "read_write"}] * endpoint}))
+
+
+def rehearse(key, source, **fields):
+    """Opens a merge request, and returns it after its rehearsal."""
+    id = key("POST", source.project + "/merge_requests", {"source_branch_id": source.id} | fields)["merge_request"]["id"]
+    path = f"{source.project}/merge_requests/{id}?wait=5"
+    return wait_until(lambda: (request := key("GET", path)["merge_request"])["status"] != "preparing" and request, 120, "the rehearsal")
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +71,8 @@ def world(api, main):
     history = {"branch_id": own.id, "table": "t", "key": {"x": "1"}}
     ids = {"snapshot_id": api("POST", parent.path + "/snapshot")["snapshot"]["id"],
            "diff_id": api("POST", own.project + "/diffs?wait=10", {"to": {"branch_id": own.id}})["diff"]["id"],
-           "row_history_id": api("POST", own.project + "/row_histories?wait=10", history)["row_history"]["id"]}
+           "row_history_id": api("POST", own.project + "/row_histories?wait=10", history)["row_history"]["id"],
+           "merge_request_id": rehearse(api, own)["id"]}
     return types.SimpleNamespace(key=key, parent=parent, own=own, rival=own_branch(other_key, parent),
                                  sibling=parent.child(expires_at=in_hours(1)), ids=ids)
 
@@ -80,14 +92,18 @@ def attempt(world, method, template, branch):
     body = {"role": {"name": "added"}, "database": {"name": "added", "owner_name": "neondb_owner"}, "role_name": "neondb_owner",
             "database_name": "neondb", "endpoint": {"branch_id": branch.id, "type": "read_only"}, "source_branch_id": branch.id,
             "branch": {"parent_id": world.own.id if branch is world.parent else branch.id}}
-    body = {f"{P}/diffs": {"to": {"branch_id": branch.id}}, f"{P}/merge_requests": {"source_branch_id": branch.id},
+    body = {f"{P}/diffs": {"to": {"branch_id": branch.id}}, f"{P}/merge_requests": {"source_branch_id": branch.id}, M: {"title": "mine"},
             f"{P}/row_histories": {"branch_id": branch.id, "table": "t", "key": {"x": "1"}}}.get(template, body)
     return world.key.send(method, path, None if method == "GET" else body)
 
 
 def test_no_route_reaches_the_objects_of_others(api, main, world):
     assert ALLOWED <= {f"{method} {template}" for method, template in routes()}
-    operations = api("GET", main.project + "/operations")["operations"]
+
+    def operations():  # The finished rehearsal may still be removing its hidden branch.
+        return [each["id"] for each in api("GET", main.project + "/operations")["operations"] if each["action"] != "delete_timeline"]
+
+    before = operations()
     foreign = [main, world.parent, world.sibling, world.rival]
     for method, template in routes():
         route = f"{method} {template}"
@@ -99,10 +115,11 @@ def test_no_route_reaches_the_objects_of_others(api, main, world):
                 visible = json.dumps(response).replace(f'"parent_id": "{main.id}"', "")
                 assert status == 200 and not [each for each in (main, world.sibling, world.rival) if each.id in visible], route
                 assert world.parent.endpoint_id not in visible and world.parent.response["operations"][0]["id"] not in visible
+                assert world.ids["merge_request_id"] not in visible
             else:
                 # Objects without a branch in their path are not found. Nothing gives the 204 of a finished deletion.
                 assert status == (404 if route in ALLOWED and re.search("{(?!project|branch|endpoint|role|database)", template) else 403), (route, response)
-    assert api("GET", main.project + "/operations")["operations"] == operations
+    assert operations() == before and all(each.get() for each in foreign)
     assert {each["id"] for each in world.key("GET", main.project + "/branches")["branches"]} == {world.parent.id, world.own.id}
     elsewhere = api.project()
     for method, template in routes():
@@ -177,6 +194,34 @@ def test_requests_cannot_name_another_branch_in_their_fields(api, main, world):
     api("PATCH", f"{main.project}/branches/{mine}", {"branch": {"expires_at": None}})
     key.expect_error(403, "POST", main.project + "/branches", request, same)
     key.expect_error(403, "DELETE", f"{main.project}/branches/{mine}")
+
+
+def test_a_merge_request_changes_nothing_and_reveals_no_password(api, main, world):
+    key, requests = world.key, main.project + "/merge_requests"
+    branch = own_branch(key, world.parent)
+    branch.sql("UPDATE t SET x = 5")
+    for request in ({"source_branch_id": branch.id, "target_branch_id": main.id},
+                    {"source_branch_id": world.parent.id, "target_branch_id": branch.id},
+                    {"kind": "restore_table", "target_branch_id": world.parent.id, "tables": ["t"], "timestamp": in_hours(0)},
+                    {"kind": "revert_transaction", "target_branch_id": world.parent.id, "xid": 700}):
+        key.expect_error(403, "POST", requests, request)
+    # The script runs on a copy of the parent, and its error goes to the key.
+    script = f"""DELETE FROM public.t; DO $$BEGIN RAISE 'found %', (SELECT count(*) FROM public.pg_stat_statements
+                 WHERE query LIKE 'ALTER ROLE%{TYPED_PASSWORD}%'); END$$"""
+    failed = rehearse(key, branch, scripts={"before": script, "after": ""})
+    assert "found 0" in json.dumps(failed) and world.parent.sql("SELECT x FROM t") == 1
+    assert [each["id"] for each in key("GET", requests)["merge_requests"]] == [failed["id"]]
+    key("POST", f"{requests}/{failed['id']}/close", {})
+
+
+@pytest.mark.long
+def test_a_key_has_a_limit_of_open_merge_requests(api, main):
+    key = restricted_key(api, main)
+    branch = own_branch(key, main)
+    opened = [rehearse(key, branch)["id"] for _ in range(5)]
+    assert "limit of 5" in key.expect_error(422, "POST", main.project + "/merge_requests", {"source_branch_id": branch.id})
+    key("POST", f"{main.project}/merge_requests/{opened[0]}/close", {})
+    rehearse(key, branch)
 
 
 def test_a_key_cannot_use_up_the_project(api, main):

@@ -116,6 +116,7 @@ def test_events_of_branches_are_signed_and_filtered(api, main, receive):
     assert b"url-secret" not in (api.cluster.repo / "control.log").read_bytes()
 
 
+@pytest.mark.long
 def test_a_failed_operation_and_a_quota_are_announced(api, receive):
     branch = api.project()
     receiver = receive(branch, events=["operation.failed", "quota.*"])
@@ -128,6 +129,23 @@ def test_a_failed_operation_and_a_quota_are_announced(api, receive):
     api("PATCH", branch.project, {"project": {"settings": {"quota": {"active_time_seconds": 1}}}})
     exceeded = receiver.wait_for("quota.exceeded")
     assert exceeded["endpoint_id"] == branch.endpoint_id and "active_time_seconds" in exceeded["message"]
+
+
+@pytest.mark.long
+def test_a_merge_request_is_announced_without_its_rows(api, receive):
+    target = api.project()
+    target.sql("CREATE TABLE t (id int PRIMARY KEY, x text)")
+    source = target.child()
+    source.sql("INSERT INTO t VALUES (1, 'confidential')")
+    receiver = receive(target)
+    request = api("POST", target.project + "/merge_requests", {"source_branch_id": source.id, "title": "Add a row"})["merge_request"]
+    revision = receiver.wait_for("merge_request.ready")["merge_request"]["revision"]
+    for action in ("approve", "merge"):
+        api("POST", f"{target.project}/merge_requests/{request['id']}/{action}", {"revision": revision})
+    merged = receiver.wait_for("merge_request.merged")["merge_request"]
+    assert (merged["id"], merged["title"], merged["target_branch_name"]) == (request["id"], "Add a row", "main")
+    assert [each["type"] for each in receiver.events()] == [f"merge_request.{each}" for each in ("opened", "ready", "approved", "merged")]
+    assert "confidential" not in str(receiver.requests)
 
 
 def test_events_survive_failures_and_restarts_and_a_hung_receiver_delays_nobody(api, main, receive):

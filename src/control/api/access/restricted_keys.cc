@@ -62,6 +62,15 @@ constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] =
     {"POST", "P/row_histories"},
     {"GET", "P/row_histories/:row_history"},
     {"DELETE", "P/row_histories/:row_history"},
+    {"GET", "P/merge_requests"},
+    {"POST", "P/merge_requests"},
+    {"GET", "P/merge_requests/:merge_request"},
+    {"PATCH", "P/merge_requests/:merge_request"},
+    {"GET", "P/merge_requests/:merge_request/conflicts"},
+    {"GET", "P/merge_requests/:merge_request/equal_changes"},
+    {"POST", "P/merge_requests/:merge_request/update"},
+    {"POST", "P/merge_requests/:merge_request/cancel"},
+    {"POST", "P/merge_requests/:merge_request/close"},
 };
 
 std::vector<std::string> created_branches(const Call& call) {

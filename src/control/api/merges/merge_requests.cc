@@ -181,7 +181,7 @@ json create_merge_request(Call& call) {
   check_may_read_branches(call, request);
   choose_merge_login(call, request, login);
 
-  request = or_throw(merges::create_request(call.cluster, std::move(request)));
+  request = or_throw(merges::create_request(call.cluster, std::move(request), call.key.is_restricted()));
   merges::advance_request(call.engine, request.tenant, request.id);
   call.audit_details = {{"merge_request", request.id},
                         {"kind", std::string(kind_name(request.kind))},
