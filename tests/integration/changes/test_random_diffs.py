@@ -3,6 +3,7 @@
 Method: a round grows a random tree of branches in a new tenant, and keeps some of its states. Each history is a pair of
 those states, with the two paths that lead to them from their fork. Its diff is compared with `full`, and with the rows
 that this test reads itself. Starting a compute takes longer than a diff, so the histories of a round share computes.
+Each round also applies the SQL of one diff.
 
 HELIUM_DIFF_HISTORIES sets the number of histories of the long test, for all versions together. A failure prints the
 seed of its round, and HELIUM_DIFF_SEED makes the long test begin with that round.
@@ -23,6 +24,11 @@ from harness.cluster import PG_DISTRIB_DIR
 from random_history import RandomHistory, create_tables
 
 VERSIONS = [14, 15, 16, 17, 18, 19]
+
+
+def sorted_rows(columns, rows):
+    """Ignores the order of rows and of columns. A script cannot change the order of columns."""
+    return sorted(sorted(zip(columns, row)) for row in rows)
 
 
 class Round:
@@ -66,7 +72,7 @@ class Round:
                 history.step()
 
     def check(self, history_count):
-        tables = {state.endpoint.name: diff_program.read_tables(state.endpoint) for state in self.states}
+        tables = self.tables = {state.endpoint.name: diff_program.read_tables(state.endpoint) for state in self.states}
         for pair in self.random.sample(list(itertools.combinations(self.states, 2)), history_count):
             a, b = self.random.sample(pair, 2)
             self.log.append(f"-- comparing {a} with {b}")
@@ -85,6 +91,31 @@ class Round:
                                 "tables by blocks": statistics["tables"] - statistics["whole_tables"],
                                 "changed rows": sum(map(len, full.rows.values()))})
 
+    def check_script(self):
+        """Applies the SQL of one diff to a new branch of A, which must then have the rows of B."""
+        a, b = self.random.sample(self.states, 2)
+        self.log.append(f"-- applying the script from {a} to {b}")
+        script = self.cluster.dir / "diff.sql"
+        result = diff_program.diff(a, b)
+        if any(each["kind"] == "unlogged_table" for each in result.summary["not_compared"]):
+            return
+        if diff_program.run_job({"job": "sql", "diff_file": result.path, "output": str(script)})["unsupported"]:
+            self.counts["scripts that name an unsupported change"] += 1
+            return
+        expected = self.tables[b.endpoint.name]
+        self.cluster.branch("copy", a.endpoint.branch, a.lsn)
+        self.cluster.endpoints.pop(a.endpoint.name).stop("immediate", destroy=True)  # This frees its ports.
+        copy = self.cluster.endpoint("copy", settings=SETTINGS)
+        for gid, in copy.sql("SELECT gid FROM pg_prepared_xacts"):
+            copy.sql(f"ROLLBACK PREPARED '{gid}'")
+        applied = copy.tool("psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", diff_program.ROLE, "-f", script, check=False)
+        assert applied.returncode == 0, f"{applied.stderr}\n{script.read_text()[:20000]}"
+        actual = diff_program.read_tables(copy)
+        assert actual.keys() == expected.keys()
+        for name in expected:
+            assert sorted_rows(*actual[name]) == sorted_rows(*expected[name]), f"{name}\n{script.read_text()[:20000]}"
+        self.counts["scripts applied"] += 1
+
     def destroy(self):
         for endpoint in self.cluster.endpoints.values():
             endpoint.stop("immediate", destroy=True)
@@ -102,6 +133,7 @@ def run_rounds(make_cluster, version, history_count, first_seed, branch_count, s
         try:
             current.grow(branch_count, static_count)
             current.check(min(math.comb(len(current.states), 2), history_count - counts["histories"]))
+            current.check_script()
         except BaseException:
             print("\n".join(current.log), f"\nThe round with seed {seed} failed on PostgreSQL {version}.")
             raise
