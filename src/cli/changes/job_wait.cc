@@ -5,6 +5,7 @@
 
 #include <atomic>
 #include <thread>
+#include <utility>
 
 #include "cli/changes/diff_text.h"
 #include "common/base/output.h"

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "common/base/timestamp.h"
 #include "control/clients/pageserver_call.h"
 #include "control/core/storage_errors.h"
 
@@ -22,7 +23,9 @@ Result<Transaction> find_transaction(const state::Cluster& cluster, const State&
   };
   HELIUM_ASSIGN(transaction.after, read_state("timeline_id", "commit_lsn"));
   HELIUM_ASSIGN(transaction.before, read_state("before_timeline_id", "before_lsn"));
-  transaction.committed_at = response.value("commit_time", "");
+  HELIUM_ASSIGN(const Timestamp time, parse_timestamp(response.value("commit_time", "")));
+  const std::string text = format_timestamp(time);
+  transaction.committed_at = text.substr(0, 10) + "T" + text.substr(11, text.find('+') - 11) + "Z";
   return transaction;
 }
 

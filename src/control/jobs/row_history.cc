@@ -11,7 +11,7 @@ namespace helium::jobs {
 namespace {
 
 // The number of states that a search may read in addition to one for each version.
-constexpr size_t kExtraReadsMax = 80;
+constexpr size_t kExtraReadsMax = 100;
 constexpr size_t kHistoryBytesMax = 8 << 20;
 
 RowInState parse_row(const json& read) {
@@ -31,7 +31,8 @@ RowInState parse_row(const json& read) {
 // Reads the row through a new static compute for each state.
 class ComputeRowSource : public RowSource {
  public:
-  ComputeRowSource(Job& job, const RowHistoryRequest& request) : job_(job), request_(request) {}
+  ComputeRowSource(Job& job, const RowHistoryRequest& request, Lsn branch_start)
+      : job_(job), request_(request), branch_start_(branch_start) {}
 
   // Reads the newest state, which decides the database, and the identity of the table and its key columns.
   Result<RowInState> read_newest(json& result) {
@@ -48,6 +49,8 @@ class ComputeRowSource : public RowSource {
     }
     return parse_row(read);
   }
+
+  Lsn branch_start() const override { return branch_start_; }
 
   Result<std::optional<Lsn>> state_at(Lsn lsn) override {
     HELIUM_TRY(job_.check_not_canceled());
@@ -124,16 +127,17 @@ class ComputeRowSource : public RowSource {
 
   Job& job_;
   const RowHistoryRequest& request_;
+  const Lsn branch_start_;
   std::string database_;
   json table_;  // The table in the newest state, as the program describes it.
   std::map<int, std::string> names_;
   uint64_t reads_ = 0;
 };
 
-Result<json> list_versions(Job& job, const RowHistoryRequest& request) {
+Result<json> list_versions(Job& job, const RowHistoryRequest& request, Lsn branch_start) {
   json result{{"versions", json::array()}};
   job.set_progress({"history", "reading the row"});
-  ComputeRowSource source(job, request);
+  ComputeRowSource source(job, request, branch_start);
   HELIUM_ASSIGN(RowInState newest, source.read_newest(result));
   job.publish(result);
   size_t bytes = 0;
@@ -153,6 +157,8 @@ Result<json> list_versions(Job& job, const RowHistoryRequest& request) {
 
 Result<JobRecord> start_row_history(control::Engine& engine, const state::Cluster& cluster,
                                     const RowHistoryRequest& request) {
+  const State& newest = request.newest.state;
+  const Lsn branch_start = cluster.config.find_timeline({newest.tenant, newest.timeline})->start_lsn;
   return start_job(engine,
                    {.tenant = request.newest.state.tenant,
                     .kind = kRowHistoryKind,
@@ -161,7 +167,7 @@ Result<JobRecord> start_row_history(control::Engine& engine, const state::Cluste
                                 {"table", request.table},
                                 {"key", request.key}},
                     .key_id = request.key_id},
-                   [request](Job& job) { return list_versions(job, request); });
+                   [request, branch_start](Job& job) { return list_versions(job, request, branch_start); });
 }
 
 }  // namespace helium::jobs

@@ -1,6 +1,7 @@
 #include "control/jobs/row_versions.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace helium::jobs {
 namespace {
@@ -8,6 +9,8 @@ namespace {
 constexpr uint64_t kLsnStep = 8;  // WAL records are aligned to this many bytes.
 // The number of recent transactions among which the one that deleted the row is searched.
 constexpr uint64_t kDeleterCandidates = 256;
+// The number of states that are read between those at doubling distances, before a row counts as not found.
+constexpr size_t kGapReadsMax = 20;
 
 Lsn midpoint(Lsn low, Lsn high) { return low + std::max(kLsnStep, (high - low) / 2 / kLsnStep * kLsnStep); }
 
@@ -36,6 +39,9 @@ class VersionSearch {
     if (!current.row.fields) {
       Reading absent = std::move(current);
       HELIUM_ASSIGN(std::optional<Reading> present, find_earlier_row(absent));
+      if (!present) {
+        HELIUM_ASSIGN(present, search_gaps(absent));
+      }
       if (present) HELIUM_TRY(bisect_deletion(*present, absent));
       if (reads_left_ == 0) return "limit";
       if (!present) return has_found_creation_ ? "created" : "retention";
@@ -50,6 +56,12 @@ class VersionSearch {
   struct Reading {
     Lsn lsn;
     RowInState row;
+  };
+
+  // The unread history between two states that do not have the row.
+  struct Gap {
+    Lsn low;
+    Reading high;
   };
 
   Result<Reading> read(Lsn lsn) {
@@ -71,12 +83,44 @@ class VersionSearch {
         HELIUM_ASSIGN(Reading earlier, read(*state));
         if (earlier.row.fields) return earlier;
         if (earlier.row.has_table) {
+          gaps_.push_back({earlier.lsn, std::move(absent)});
           absent = std::move(earlier);
           continue;
         }
         has_found_creation_ = true;
       }
       floor = target;
+    }
+    return std::nullopt;
+  }
+
+  // Reads more of the states that find_earlier_row() has skipped: first the start of the branch, and then the middle of
+  // the largest gap. If it finds the row, it sets `absent` to the end of that gap.
+  Result<std::optional<Reading>> search_gaps(Reading& absent) {
+    const Lsn start = source_.branch_start();
+    const auto has_start = [&](const Gap& gap) { return gap.low < start && start < gap.high.lsn; };
+    for (size_t reads = 0; reads < kGapReadsMax && reads_left_ > 0 && !gaps_.empty();) {
+      Gap& gap = *std::ranges::max_element(
+          gaps_, {}, [&](const Gap& each) { return has_start(each) ? UINT64_MAX : each.high.lsn - each.low; });
+      const Lsn target = has_start(gap) ? start : midpoint(gap.low, gap.high.lsn);
+      std::optional<Lsn> state;
+      // If the first half of the gap has no state, its last state is taken instead.
+      for (const Lsn each : {target, Lsn(gap.high.lsn.bytes() - kLsnStep)}) {
+        if (state > gap.low || each >= gap.high.lsn) continue;
+        HELIUM_ASSIGN(state, source_.state_at(each));
+      }
+      if (state <= gap.low) {
+        gaps_.erase(gaps_.begin() + (&gap - gaps_.data()));
+        continue;
+      }
+      ++reads;
+      HELIUM_ASSIGN(Reading between, read(*state));
+      if (between.row.fields) {
+        absent = gap.high;
+        return between;
+      }
+      const Lsn low = std::exchange(gap.low, between.lsn);
+      gaps_.push_back({low, std::move(between)});
     }
     return std::nullopt;
   }
@@ -142,6 +186,7 @@ class VersionSearch {
   RowSource& source_;
   size_t reads_left_;
   const std::function<bool(const RowVersion&)>& emit_;
+  std::vector<Gap> gaps_;
   bool has_found_creation_ = false;  // True if a state without the table was read.
 };
 

@@ -1,8 +1,9 @@
 // Finds the versions of one row by reading it in earlier states. Does no I/O itself.
 //
 // A row's xmin names the transaction that wrote it, and the state before that commit has the previous version. A row
-// that does not exist has no xmin, so it is searched at doubling distances in the WAL, and its deletion is then found
-// by bisection. That search can miss a row that existed for less WAL than was written since its deletion.
+// that does not exist has no xmin, so it is searched at doubling distances in the WAL, and then in some of the states
+// between those. Its deletion is found by bisection. In a long history, that search can miss a row that existed for
+// less WAL than was written since its deletion, unless the row existed at the start of the branch.
 #pragma once
 
 #include <cstdint>
@@ -42,6 +43,7 @@ struct RowCommit {
 class RowSource {
  public:
   virtual ~RowSource() = default;
+  virtual Lsn branch_start() const = 0;
   // Returns the newest state at or before `lsn`, or nullopt if that is not retained or may not be read.
   virtual Result<std::optional<Lsn>> state_at(Lsn lsn) = 0;
   // Reads the row in a state that state_at() has returned. This is the expensive call.

@@ -15,7 +15,7 @@ struct SimulatedHistory : RowSource {
     RowInState row;
   };
   std::vector<Commit> states{{Lsn(8000), {.has_table = false}}, {Lsn(8800), {}}};
-  Lsn retained_from{8000};
+  Lsn retained_from{8000}, start{8000};
   size_t reads = 0;
 
   void commit_other(uint64_t wal_bytes) { states.push_back({states.back().lsn + wal_bytes, states.back().row}); }
@@ -30,6 +30,7 @@ struct SimulatedHistory : RowSource {
     return index;
   }
 
+  Lsn branch_start() const override { return start; }
   Result<std::optional<Lsn>> state_at(Lsn lsn) override {
     if (lsn < retained_from) return std::nullopt;
     return states[index_at(lsn)].lsn;
@@ -98,11 +99,39 @@ TEST(RowVersions, TheSearchEndsAtTheRetainedHistoryAndAtItsLimits) {
   EXPECT_EQ(history.search(), "unknown c ?; retention");
 }
 
+TEST(RowVersions, ABriefRowIsFoundInAShortHistory) {
+  for (unsigned seed = 0; seed < 300; ++seed) {
+    std::mt19937 random(seed);
+    SimulatedHistory history;
+    const auto commit_others = [&] {
+      for (unsigned count = random() % 10; count > 0; --count) history.commit_other(uint64_t{8} << random() % 20);
+    };
+    commit_others();
+    history.write("a");
+    history.write(std::nullopt);
+    const size_t xid = history.states.size() - 1;
+    commit_others();
+    EXPECT_EQ(history.search(),
+              "removed - " + std::to_string(xid) + "; added a " + std::to_string(xid - 1) + "; created")
+        << "seed " << seed;
+  }
+}
+
+TEST(RowVersions, ABriefRowIsFoundIfTheBranchStartedWithIt) {
+  SimulatedHistory history;
+  for (int i = 0; i < 1000; ++i) history.commit_other(100'000);
+  history.write("a");
+  history.start = history.states.back().lsn;
+  history.write(std::nullopt);
+  for (int i = 0; i < 1000; ++i) history.commit_other(70'000);
+  EXPECT_EQ(history.search(), "removed - 1003; added a 1002; created");
+}
+
 TEST(RowVersions, ARowThatNeverExistedCostsFewReads) {
   SimulatedHistory history;
   for (int i = 0; i < 10'000; ++i) history.commit_other(100'000);
   EXPECT_EQ(history.search(), "created");
-  EXPECT_LT(history.reads, 40u);
+  EXPECT_LT(history.reads, 60u);
 }
 
 }  // namespace

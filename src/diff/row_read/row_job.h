@@ -12,6 +12,7 @@
 // an error too (kInvalid).
 #pragma once
 
+#include <cstddef>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>

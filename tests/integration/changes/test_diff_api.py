@@ -175,6 +175,7 @@ def test_states_can_be_times_lsns_and_snapshots(api):
     time, lsn = now(), main.sql("SELECT pg_current_wal_flush_lsn()::text")
     api("POST", main.path + "/snapshot?name=before")
     child = main.child(name="a@b")
+    child.uri = main.uri.replace(main.endpoint_id, child.endpoint_id)
     child.sql("INSERT INTO t VALUES (7)")
     main.sql("INSERT INTO t VALUES (2); ALTER ROLE neondb_owner PASSWORD 'another long password'")
     for first in (f"main@{time}", f"@{lsn}", "before"):
