@@ -203,6 +203,13 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     cache_initdb_images(cluster.repo / "pageserver_1" / "initdb_cache")
 
 
+def test_the_diff_and_merge_of_the_readme(make_cluster, temp_dir):
+    session = re.search(r"^## Diff and merge$.*?```console\n(.*?)```", (ROOT / "README.md").read_text(), re.M | re.S)[1]
+    steps = [Step(0, command, output) for command, output in re.findall(r"^\$ ((?:.*\\\n)*.*\n)((?:[^$].*\n|\n)*?)(?=\$ |\Z)", session, re.M)]
+    assert len(steps) == session.count("\n$ ") + 1
+    run_steps([Step(0, "helium init\nhelium start\n"), *steps], make_cluster(start=False), temp_dir, {})
+
+
 @pytest.mark.parametrize("text", ["```js\nrun()\n```", "```\nls\n```", "<!-- test: skip -->\n```sh\nls\n```",
                                   "<!-- test: skip needs DNS -->\nText.\n\n```sh\nls\n```",
                                   "<!--test: skip needs DNS -->\n```sh\nls\n```"])

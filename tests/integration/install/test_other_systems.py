@@ -53,7 +53,8 @@ def test_quickstart_and_the_quick_check_on_debian_13(make_machine):
     machine.run("apt-get -qq install --no-install-recommends git && git config --global safe.directory '*' && "
                 "git clone /srv/source /srv/helium && cd /srv/helium && scripts/deps build check && scripts/build", 2 * HOURS)
     machine.boot()
-    assert "no data was lost" in machine.run("cd /srv/helium && ./quickstart && build/bin/helium stop", HOURS)
+    tour = machine.run("cd /srv/helium && ./quickstart && build/bin/helium stop", HOURS)
+    assert "no data was lost" in tour and "Merged 'prices_1' into 'main'" in tour
     assert machine.run("cd /srv/helium && ./check --quick", HOURS).endswith(" passed, 0 failed\n")
 
 
