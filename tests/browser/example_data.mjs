@@ -45,6 +45,27 @@ for (const { id, branch_id } of (await api('GET', `${project}/endpoints`)).endpo
   if (![ids.main, ids.staging, ids['fix-checkout']].includes(branch_id))
     await api('POST', `${project}/endpoints/${id}/suspend`);
 }
+
+const query = `branch_id=${ids['fix-checkout']}&role_name=shop_owner&database_name=shop`;
+await psql(
+  (await api('GET', `${project}/connection_uri?${query}`)).uri,
+  `ALTER TABLE customer ADD COLUMN newsletter boolean NOT NULL DEFAULT false;
+   CREATE INDEX ON purchase (customer_id);
+   UPDATE product SET price = price * 1.1 WHERE id <= 37;
+   INSERT INTO category (name) VALUES ('Gift cards');
+   DELETE FROM purchase WHERE id <= 5`,
+);
+await psql(uri, 'UPDATE product SET price = price - 1, stock = stock + 50 WHERE id IN (12, 31)');
+await api('POST', `${project}/merge_requests`, { source_branch_id: ids['fix-checkout'], title: 'Raise the prices' });
+await api('POST', `${project}/webhooks`, {
+  webhook: {
+    url: 'https://ci.example.com/helium',
+    description: 'Starts the tests',
+    events: ['merge_request.*'],
+    enabled: false,
+  },
+});
+
 await api('DELETE', `${project}/branches/${ids['old-experiment']}`);
 await api('PATCH', `${project}/branches/${ids.main}`, { branch: { protected: true } });
 

@@ -130,6 +130,7 @@ export class Visitor {
   see = (text) => this.page.getByText(text).first().waitFor();
   goTo = (screen) => this.role('navigation', 'Main').getByRole('link', { name: screen, exact: true }).click();
   cell = (text) => this.role('gridcell', text).first();
+  requestIs = (state) => this.role('status', 'State of the request').getByText(state).waitFor();
 
   /** Submits the dialog with its button `name`, and waits until that has succeeded. */
   async submit(name) {

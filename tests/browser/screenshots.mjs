@@ -84,7 +84,27 @@ const SCENES = {
     const slider = user.role('slider', 'Moment');
     await slider.fill(String(Math.round((await slider.inputValue()) * 0.8)));
   },
-  restore: () => SCENES.branches().then(() => user.click('Restore to here')),
+  async restore() {
+    await SCENES.branches();
+    await user.click('Restore to here');
+    await user.role('navigation', 'Sections').waitFor();
+  },
+  async diff() {
+    const { branches } = await api('GET', `projects/${shop.id}/branches`);
+    await inShop(`/diff?branch=${branches.find(({ name }) => name === 'fix-checkout').id}`);
+    await user.click('Compare');
+    await user.click(/^product/);
+  },
+  merge_requests: () => inShop('/merge-requests', 'Raise the prices'),
+  async merge() {
+    await inShop('/merge-requests');
+    await user.click('Raise the prices');
+    await user.role('radio', 'Take fix-checkout').first().check();
+  },
+  row_history: () => inShop('/tables?table=public.product&view=history&row=["12"]', /older versions/i),
+  masking: () => inShop('/masking').then(() => user.click(/^customer/)),
+  agents: () => inShop('/agents', 'No restricted keys'),
+  webhooks: () => inShop('/webhooks', 'No deliveries yet'),
   branch_menu: () => inShop('/branches').then(() => user.click(/^More actions/)),
   deleted_branches: () => inShop('/branches?deleted=show', 'old-experiment'),
   charts: () => inShop('/monitoring', 'Transactions per second'),

@@ -2,10 +2,13 @@
 
 import {
   Activity,
+  Bot,
   Building2,
   Cpu,
   Database,
+  Diff,
   GitBranch,
+  GitPullRequest,
   KeyRound,
   LayoutDashboard,
   LayoutGrid,
@@ -19,6 +22,8 @@ import {
   Table2,
   UserRound,
   Users,
+  VenetianMask,
+  Webhook,
 } from 'lucide-react';
 import { type ComponentType, lazy } from 'react';
 import { type Scope, branchUrl } from './scope';
@@ -48,9 +53,23 @@ export const SCREENS: Screen[] = [
   screen('Project', 'sql', 'SQL editor', SquareTerminal, () => import('../screens/editor/editor')),
   screen('Project', 'tables', 'Tables', Table2, () => import('../screens/tables/tables')),
   screen('Project', 'branches', 'Branches', GitBranch, () => import('../screens/branches/branches')),
+  screen('Project', 'diff', 'Diff', Diff, () => import('../screens/diff/diff')),
+  screen(
+    'Project',
+    'merge-requests',
+    'Merge requests',
+    GitPullRequest,
+    () => import('../screens/merges/merge_requests'),
+  ),
   screen('Project', 'monitoring', 'Monitoring', Activity, () => import('../screens/monitoring/monitoring')),
   screen('Manage', 'endpoints', 'Endpoints', Cpu, () => import('../screens/project/endpoints')),
   screen('Manage', 'databases', 'Roles and databases', Database, () => import('../screens/project/databases')),
+  screen('Manage', 'masking', 'Masking', VenetianMask, () => import('../screens/masking/masking')),
+  screen('Manage', 'agents', 'Coding agents', Bot, () => import('../screens/project/agents')),
+  {
+    ...screen('Manage', 'webhooks', 'Webhooks', Webhook, () => import('../screens/project/webhooks')),
+    needsAdmin: true,
+  },
   screen('Manage', 'operations', 'Operations', ListChecks, () => import('../screens/project/operations')),
   {
     ...screen('Manage', 'settings', 'Settings', Settings, () => import('../screens/project/settings')),

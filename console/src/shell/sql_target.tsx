@@ -16,18 +16,21 @@ import { ActionButton, Empty, Loaded } from '../ui/states';
 import { setParameters, useParameters } from '../ui/url';
 import { branchUrl, useProjectScope } from './scope';
 
+export function ViewerNotice() {
+  return (
+    <Empty icon={Eye} title="Viewers cannot read or change data">
+      An admin of the organization can make you a member.
+    </Empty>
+  );
+}
+
 /** Renders its children if the user can run SQL on the branch, and otherwise explains what is missing. */
 export function WithSqlTarget({ children }: { children(target: Target, access: SqlAccess): ReactNode }) {
   const { branch, canChange } = useProjectScope();
   const parameters = useParameters();
 
   function content(access: SqlAccess) {
-    if (access.access === 'none')
-      return (
-        <Empty icon={Eye} title="Viewers cannot read or change data">
-          An admin of the organization can make you a member.
-        </Empty>
-      );
+    if (access.access === 'none') return <ViewerNotice />;
     if (!access.connection) {
       const create = () =>
         change('POST', `projects/${branch.project_id}/endpoints`, {
@@ -86,15 +89,21 @@ export function WithSqlTarget({ children }: { children(target: Target, access: S
   return <Loaded query={useSqlAccess(branch)}>{content}</Loaded>;
 }
 
+/** Returns the time in RFC 3339 format or the LSN that the user typed. Throws an error for other text. */
+export function parseMoment(text: string) {
+  const time = parseTime(text);
+  if (time === undefined && !isLsn(text.trim()))
+    throw new Error('Enter a time such as 2026-11-22 06:00:00, or an LSN such as 0/16B5A50.');
+  return time === undefined ? text.trim() : isoTime(time);
+}
+
 function MomentDialog({ at }: { at: string }) {
-  function choose(text: string) {
-    const time = parseTime(text);
-    if (time === undefined && !isLsn(text))
-      throw new Error('Enter a time such as 2026-11-22 06:00:00, or an LSN such as 0/16B5A50.');
-    setParameters({ at: time === undefined ? text : isoTime(time) });
-  }
   return (
-    <FormDialog title="Query the past" submit="Use this moment" onSubmit={(fields) => choose(fields('at').trim())}>
+    <FormDialog
+      title="Query the past"
+      submit="Use this moment"
+      onSubmit={(fields) => setParameters({ at: parseMoment(fields('at')) })}
+    >
       <p>You get a read-only view of the branch as it was at that moment. The branch does not change.</p>
       <TextInput
         name="at"
@@ -117,7 +126,9 @@ export function TargetPickers({ target, access }: { target: Target; access: SqlA
         icon={Database}
         value={target.database}
         options={options(access.databases)}
-        onChange={(database) => setParameters({ database, role: '', table: '', filters: '', sort: '', page: '' })}
+        onChange={(database) =>
+          setParameters({ database, role: '', table: '', filters: '', sort: '', page: '', row: '' })
+        }
       />
       <Picker
         label="Role"

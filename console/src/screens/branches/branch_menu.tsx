@@ -1,5 +1,5 @@
 import { Menu, NativeSelect, TextInput } from '@mantine/core';
-import { Pencil, RotateCcw, Shield, ShieldOff, Star, Timer, Trash2 } from 'lucide-react';
+import { GitPullRequest, Pencil, RotateCcw, Shield, ShieldOff, Star, Timer, Trash2 } from 'lucide-react';
 import { change } from '../../api/client';
 import { branchPath } from '../../api/queries';
 import type { Branch } from '../../api/types';
@@ -8,6 +8,7 @@ import { FormDialog, confirmLoss, openDialog, report } from '../../ui/dialogs';
 import { formatTime } from '../../ui/format';
 import { MoreMenu } from '../../ui/layout';
 import { setParameters } from '../../ui/url';
+import { NewMergeRequestDialog } from '../merges/create';
 import { LIFETIMES, expiryOf } from './create_branch';
 import { ResetDialog } from './restore';
 
@@ -119,6 +120,14 @@ export function BranchMenu({ branch }: { branch: Branch }) {
       {branch.protected && (
         <Menu.Item leftSection={<ShieldOff />} onClick={unprotect}>
           Remove the protection
+        </Menu.Item>
+      )}
+      {parent && (
+        <Menu.Item
+          leftSection={<GitPullRequest />}
+          onClick={() => openDialog(<NewMergeRequestDialog source={branch} />)}
+        >
+          New merge request
         </Menu.Item>
       )}
       <Menu.Divider />

@@ -1,9 +1,12 @@
-import { NativeSelect, TextInput } from '@mantine/core';
-import { change } from '../../api/client';
+import { Checkbox, NativeSelect, TextInput } from '@mantine/core';
+import { useState } from 'react';
+import { change, queryClient, request, withQuery } from '../../api/client';
+import { useProjects } from '../../api/queries';
 import type { Branch } from '../../api/types';
+import { useScope } from '../../shell/scope';
 import { type Fields, FormDialog, notify } from '../../ui/dialogs';
-import { DAY, HOUR, formatTime, isoTime } from '../../ui/format';
-import { setParameters } from '../../ui/url';
+import { DAY, HOUR, formatCount, formatTime, isoTime } from '../../ui/format';
+import { navigate, setParameters } from '../../ui/url';
 
 /** The value of a choice is a lifetime in milliseconds. */
 export const LIFETIMES = [
@@ -16,7 +19,19 @@ export const LIFETIMES = [
 
 export const expiryOf = (lifetime: string) => (lifetime ? isoTime(Date.now() + Number(lifetime)) : undefined);
 
-export function CreateBranchDialog({ parent, moment }: { parent: Branch; moment?: number }) {
+const CONTENTS = [
+  { value: 'all', label: 'All data' },
+  { value: 'schema_only', label: 'Schema only' },
+  { value: 'anonymized', label: 'Anonymized data' },
+];
+const RESERVED_IDS = 100_000;
+
+export function CreateBranchDialog(props: { parent: Branch; moment?: number; contents?: string }) {
+  const { parent, moment } = props;
+  const { organization, canChange } = useScope();
+  const [contents, setContents] = useState(props.contents ?? 'all');
+  const projects = useProjects(organization?.id).data;
+
   async function create(fields: Fields) {
     const { branch } = await change<{ branch: Branch }>('POST', `projects/${parent.project_id}/branches`, {
       branch: {
@@ -24,16 +39,35 @@ export function CreateBranchDialog({ parent, moment }: { parent: Branch; moment?
         parent_id: parent.id,
         parent_timestamp: moment && isoTime(moment),
         expires_at: expiryOf(fields('lifetime')),
+        reserve_ids: fields('reserve') ? RESERVED_IDS : undefined,
       },
       endpoints: [{ type: 'read_write' }],
     });
     setParameters({ branch: branch.id, at: '', endpoint: '', deleted: '' });
     notify(`Created the branch ${branch.name}.`);
   }
+
+  /** A copy takes as long as its data needs, so the user follows it in the list of copies. */
+  async function copy(fields: Fields) {
+    const projectId = fields('project') || parent.project_id;
+    await request('POST', `projects/${projectId}/branch_copies`, {
+      kind: contents,
+      name: fields('name'),
+      source_project_id: parent.project_id,
+      source_branch_id: parent.id,
+      source_timestamp: moment && isoTime(moment),
+      expires_at: expiryOf(fields('lifetime')),
+      endpoints: [{ type: 'read_write' }],
+    });
+    await queryClient.invalidateQueries({ queryKey: ['api'] });
+    const branch = projectId === parent.project_id ? parent.id : undefined;
+    navigate(withQuery(`/projects/${projectId}/masking`, { branch, view: 'copies' }));
+  }
+
   return (
-    <FormDialog title="New branch" submit="Create the branch" onSubmit={create}>
+    <FormDialog title="New branch" submit="Create the branch" onSubmit={contents === 'all' ? create : copy}>
       <p>
-        The branch starts with the data that <b>{parent.name}</b>{' '}
+        The branch starts with the {contents === 'schema_only' ? 'schema' : 'data'} that <b>{parent.name}</b>{' '}
         {moment ? (
           <>
             had at <b>{formatTime(moment)}</b>
@@ -41,10 +75,39 @@ export function CreateBranchDialog({ parent, moment }: { parent: Branch; moment?
         ) : (
           'has now'
         )}
-        . Nothing is copied, and changes on one side do not affect the other.
+        .{' '}
+        {contents === 'all'
+          ? 'Nothing is copied, and changes on one side do not affect the other.'
+          : contents === 'schema_only'
+            ? 'It has no rows and no shared history, so it cannot be merged.'
+            : 'The saved masking rules change the values on the way, and a column without a rule stops the copy.'}
       </p>
       <TextInput name="name" label="Name" placeholder="fix-checkout" required data-autofocus autoComplete="off" />
-      <NativeSelect name="lifetime" label="Delete automatically" data={LIFETIMES} />
+      <div className="field-pairs">
+        <NativeSelect
+          label="Contents"
+          data={CONTENTS}
+          value={contents}
+          onChange={(event) => setContents(event.target.value)}
+        />
+        <NativeSelect name="lifetime" label="Delete automatically" data={LIFETIMES} />
+      </div>
+      {contents === 'all' && !moment && canChange(parent) && (
+        <Checkbox
+          name="reserve"
+          label="Reserve ids for a later merge"
+          description={`Each sequence of ${parent.name} skips ${formatCount(RESERVED_IDS)} values, which only this branch uses.`}
+        />
+      )}
+      {contents !== 'all' && projects && (
+        <NativeSelect
+          name="project"
+          label="Create it in the project"
+          description="Whoever can read that project can read all its branches."
+          data={projects.map(({ id, name }) => ({ value: id, label: name }))}
+          defaultValue={parent.project_id}
+        />
+      )}
     </FormDialog>
   );
 }

@@ -1,11 +1,13 @@
 import { TextInput } from '@mantine/core';
 import { change, queryClient } from '../../api/client';
+import { stateOf } from '../../api/jobs';
 import { branchPath } from '../../api/queries';
 import type { Branch } from '../../api/types';
 import { FormDialog, notify } from '../../ui/dialogs';
 import { TIME_ZONE, formatBytes, formatDuration, formatTime, isoTime } from '../../ui/format';
 import { Note } from '../../ui/layout';
 import { setParameters } from '../../ui/url';
+import { DiscardedChanges } from './discarded';
 import { useHistory, writesOf } from './history';
 
 async function restore(branch: Branch, request: object, message: string) {
@@ -37,6 +39,7 @@ export function RestoreDialog({ branch, moment }: { branch: Branch; moment: numb
       title={`Restore ${branch.name}?`}
       submit="Restore the branch"
       danger
+      wide
       disabled={branch.protected}
       onSubmit={(fields) =>
         restore(branch, { ...request, preserve_under_name: fields('backup') }, `Restored ${branch.name}.`)
@@ -55,6 +58,7 @@ export function RestoreDialog({ branch, moment }: { branch: Branch; moment: numb
         )}
         .
       </Note>
+      <DiscardedChanges branch={branch} from={stateOf(branch.id, isoTime(moment))} />
       {branch.protected ? (
         <Note>This branch is protected. Remove the protection first.</Note>
       ) : (
@@ -70,6 +74,7 @@ export function ResetDialog({ branch, parent }: { branch: Branch; parent: Branch
       title={`Reset ${branch.name}?`}
       submit="Reset the branch"
       danger
+      wide
       onSubmit={(fields) =>
         restore(branch, { source_branch_id: parent.id, preserve_under_name: fields('backup') }, `Reset ${branch.name}.`)
       }
@@ -78,6 +83,7 @@ export function ResetDialog({ branch, parent }: { branch: Branch; parent: Branch
         The branch gets the data that <b>{parent.name}</b> has now. Open sessions end. Connection strings stay the same.
       </p>
       <Note tone="warn">The branch loses all of its own changes.</Note>
+      <DiscardedChanges branch={branch} />
       <BackupName branch={branch} />
     </FormDialog>
   );

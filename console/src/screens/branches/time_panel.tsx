@@ -1,13 +1,15 @@
 // The write activity of the selected branch, the time slider, and the actions for the chosen moment.
 
 import { Button } from '@mantine/core';
-import { GitBranchPlus, RotateCcw, SkipBack, SkipForward, SquareTerminal, Table2, ZoomIn } from 'lucide-react';
+import { Diff, GitBranchPlus, RotateCcw, SkipBack, SkipForward, SquareTerminal, Table2, ZoomIn } from 'lucide-react';
 import { Link } from 'wouter';
 import { branchUrl, useProjectScope } from '../../shell/scope';
 import { openDialog } from '../../ui/dialogs';
 import { TIME_ZONE, capitalize, formatBytes, formatRelative, formatTime, isoTime } from '../../ui/format';
 import { IconButton } from '../../ui/layout';
+import { ActionButton } from '../../ui/states';
 import { TimeInput } from '../../ui/time_input';
+import { openDiff } from '../diff/open_diff';
 import { BranchMenu } from './branch_menu';
 import { CreateBranchDialog } from './create_branch';
 import { percent } from './graph';
@@ -131,6 +133,13 @@ export function TimePanel({ range, moment, setMoment, zoomIn }: Props) {
             >
               Branch here
             </Button>
+            <ActionButton
+              leftSection={<Diff />}
+              disabled={!at && !parent}
+              action={() => openDiff(branch, at ? { from: branch.id, from_at: at } : {})}
+            >
+              {at || !parent ? 'Diff to now' : 'Show its changes'}
+            </ActionButton>
             {canChange(branch) && (
               <Button
                 color="red"

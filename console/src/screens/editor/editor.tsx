@@ -9,10 +9,10 @@ import { WithSqlTarget } from '../../shell/sql_target';
 import { confirmLoss, notify } from '../../ui/dialogs';
 import { IconButton } from '../../ui/layout';
 import { useStore } from '../../ui/store';
-import { setParameters, useParameters } from '../../ui/url';
+import { useParameters } from '../../ui/url';
 import { Library } from './library';
 import { TabContent } from './tab_content';
-import { type Tab, type Workspace, sessionOf, workspaceOf } from './workspace';
+import { type Tab, type Workspace, sessionOf, showTab, workspaceOf } from './workspace';
 
 export default function EditorScreen() {
   return (
@@ -20,13 +20,6 @@ export default function EditorScreen() {
       <h1 className="hidden">SQL editor</h1>
       <WithSqlTarget>{(target, access) => <Editor target={target} access={access} />}</WithSqlTarget>
     </>
-  );
-}
-
-function show({ id, target }: Tab, replace = false) {
-  setParameters(
-    { branch: target.branchId, database: target.database, role: target.role, at: target.at, tab: id, sql: '' },
-    { replace },
   );
 }
 
@@ -59,13 +52,13 @@ function Editor({ target, access }: { target: Target; access: SqlAccess }) {
   useEffect(() => {
     const tab = chooseTab(workspace, target, parameters);
     workspace.change({ lastTabId: tab.id });
-    show(tab, true);
+    showTab(tab, true);
   }, [parameters]);
 
   /** A tab of a deleted branch moves to the current target, so that its text stays reachable. */
   function select(tab: Tab) {
-    if (branches.some(({ id }) => id === tab.target.branchId)) return show(tab);
-    show({ ...tab, target });
+    if (branches.some(({ id }) => id === tab.target.branchId)) return showTab(tab);
+    showTab({ ...tab, target });
     notify(`The branch of ${tab.name} was deleted. The tab now runs on ${branch.name}.`, 'red');
   }
 
@@ -86,7 +79,11 @@ function Editor({ target, access }: { target: Target; access: SqlAccess }) {
 
   return (
     <div className="split">
-      <Library workspace={workspace} target={target} open={(sql, name) => show(workspace.addTab(target, sql, name))} />
+      <Library
+        workspace={workspace}
+        target={target}
+        open={(sql, name) => showTab(workspace.addTab(target, sql, name))}
+      />
       <div className="fill">
         <nav className="editor-tabs" aria-label="Tabs of the editor">
           {tabs.map((tab) => (
@@ -98,7 +95,7 @@ function Editor({ target, access }: { target: Target; access: SqlAccess }) {
               onClose={() => close(tab)}
             />
           ))}
-          <IconButton icon={Plus} label="New tab" onClick={() => show(workspace.addTab(target))} />
+          <IconButton icon={Plus} label="New tab" onClick={() => showTab(workspace.addTab(target))} />
         </nav>
         {current && <TabContent key={current.id} tab={current} workspace={workspace} access={access} />}
       </div>

@@ -2,7 +2,7 @@
 
 import { Button, Loader } from '@mantine/core';
 import { CircleCheck, Download } from 'lucide-react';
-import { useEffect, useMemo, useState } from 'react';
+import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Notice } from '../../postgres/protocol';
 import { MODIFIER_KEY } from '../../shell/navigation';
 import { formatCount, formatDuration, plural } from '../../ui/format';
@@ -21,7 +21,8 @@ const SHORTCUTS = [
   ['Save the query', 'S'],
 ];
 
-export function Output({ session }: { session: TabSession }) {
+/** `changes` is the content of the tab Changes, which only a trial has. */
+export function Output({ session, changes }: { session: TabSession; changes?: ReactNode }) {
   const { phase, results, messages, error, warning, runs } = useStore(session.state);
   const [choice, setChoice] = useState({ runs, tab: '' });
 
@@ -34,7 +35,7 @@ export function Output({ session }: { session: TabSession }) {
       </div>
     );
   }
-  if (runs === 0) {
+  if (runs === 0 && !changes) {
     return (
       <div className="empty">
         <dl className="shortcuts">
@@ -57,10 +58,12 @@ export function Output({ session }: { session: TabSession }) {
     String(result.id),
     `${result.plan ? 'Plan' : 'Result'}${results.length > 1 ? ` ${index + 1}` : ''}`,
   ]);
+  if (changes) tabs.push(['changes', 'Changes']);
   const noticeCount = messages.filter(({ severity }) => severity !== 'OK').length;
-  const tab = (choice.runs === runs && choice.tab) || (tabs.at(-1)?.[0] ?? 'messages');
+  const tab =
+    (choice.runs === runs && choice.tab) || (tabs.at(changes && results.length > 0 ? -2 : -1)?.[0] ?? 'messages');
   const result = results.find(({ id }) => String(id) === tab);
-  const isOnlyError = error !== undefined && messages.length === 1 && results.length === 0;
+  const isOnlyError = !changes && error !== undefined && messages.length === 1 && results.length === 0;
   return (
     <section className="fill" aria-label="Output">
       {warning && (
@@ -84,7 +87,9 @@ export function Output({ session }: { session: TabSession }) {
           tabs={[...tabs, ['messages', noticeCount ? `Messages (${noticeCount})` : 'Messages']]}
         />
       )}
-      {result ? (
+      {tab === 'changes' ? (
+        changes
+      ) : result ? (
         <ResultView key={result.id} result={result} session={session} />
       ) : (
         !isOnlyError && <Messages messages={messages} />

@@ -1,7 +1,7 @@
 import type { EditorView } from '@codemirror/view';
 import { Button, TextInput, Tooltip } from '@mantine/core';
 import { useLocalStorage } from '@mantine/hooks';
-import { Bookmark, Play, Square } from 'lucide-react';
+import { Bookmark, FlaskConical, Play, Square } from 'lucide-react';
 import { type PointerEvent, useRef } from 'react';
 import type { SqlAccess } from '../../api/types';
 import { useCatalog } from '../../postgres/catalog';
@@ -11,10 +11,12 @@ import { useProjectScope } from '../../shell/scope';
 import { TargetPickers } from '../../shell/sql_target';
 import { FormDialog, openDialog } from '../../ui/dialogs';
 import { IconButton } from '../../ui/layout';
+import { ActionButton } from '../../ui/states';
 import { useStore } from '../../ui/store';
 import { CodeEditor, type Command } from './code_editor';
 import { Output } from './output';
-import { type Tab, type Workspace, sessionOf } from './workspace';
+import { TrialBar, TrialOutput, createTrial, isTrial } from './trial';
+import { type Tab, type Workspace, sessionOf, showTab } from './workspace';
 
 /** Returns the selected statements. Without a selection, it returns all of them or the one at the cursor. */
 function chosenStatements({ state }: EditorView, all: boolean) {
@@ -74,6 +76,22 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
     workspace.addToHistory({ sql, time, branch: branch.name, succeeded });
   }
 
+  async function tryOnBranch() {
+    const statements = chosenStatements(view.current!, true);
+    if (statements.length === 0) throw new Error('Write the statements that you want to try.');
+    const last = statements.at(-1)!;
+    const { state } = view.current!;
+    const sql = state.selection.main.empty
+      ? state.doc.toString()
+      : state.sliceDoc(statements[0]!.from, last.from + last.text.length);
+    const screen = location.pathname;
+    const trial = await createTrial(workspace, tab, state.doc.toString());
+    const time = Date.now();
+    const run = sessionOf(trial.tab).run(statements, 'run');
+    if (location.pathname === screen) showTab(trial.tab);
+    workspace.addToHistory({ sql, time, branch: trial.branchName, succeeded: await run });
+  }
+
   const resize = (percent: number) => setHeight(Math.round(Math.min(85, Math.max(10, percent))));
   function drag(event: PointerEvent<HTMLElement>) {
     const { top, height } = event.currentTarget.parentElement!.getBoundingClientRect();
@@ -94,6 +112,11 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
             </Button>
           </Tooltip>
         )}
+        {!isTrial(tab) && tab.target.at === '' && (
+          <ActionButton leftSection={<FlaskConical />} disabled={isBusy || transaction !== 'idle'} action={tryOnBranch}>
+            Try on a branch
+          </ActionButton>
+        )}
         <Tooltip label={`Show the plan without running the statement (${MODIFIER_KEY} E)`}>
           <Button disabled={isBusy} onClick={() => perform('explain')}>
             Explain
@@ -108,6 +131,7 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
         <div className="grow" />
         <TargetPickers target={tab.target} access={access} />
       </div>
+      {isTrial(tab) && <TrialBar tab={tab} workspace={workspace} />}
       {!workspace.isStored && (
         <div className="transaction" data-tone="warn" role="status">
           The browser's storage is full, so the text of your tabs will be lost when you close this page.
@@ -159,7 +183,7 @@ export function TabContent({ tab, workspace, access }: { tab: Tab; workspace: Wo
           onPointerMove={drag}
           onKeyDown={({ key }) => resize(height + (key === 'ArrowDown' ? 5 : key === 'ArrowUp' ? -5 : 0))}
         />
-        <Output session={session} />
+        {isTrial(tab) ? <TrialOutput tab={tab} /> : <Output session={session} />}
       </div>
     </>
   );

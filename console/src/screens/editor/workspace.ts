@@ -2,6 +2,7 @@
 
 import { type Target, targetKey } from '../../postgres/sessions';
 import { Store } from '../../ui/store';
+import { setParameters } from '../../ui/url';
 import { TabSession } from './tab_session';
 
 export interface Tab {
@@ -9,6 +10,8 @@ export interface Tab {
   name: string;
   sql: string;
   target: Target;
+  /** The branch that "Try on a branch" created for this tab, and the tab in which the user clicked. */
+  trial?: { branchId: string; originTabId: string };
 }
 export interface SavedQuery {
   name: string;
@@ -51,6 +54,13 @@ export function sessionOf(tab: Tab) {
   session?.close();
   sessions.set(tab.id, new TabSession(tab.target));
   return sessions.get(tab.id)!;
+}
+
+export function showTab({ id, target }: Tab, replace = false) {
+  setParameters(
+    { branch: target.branchId, database: target.database, role: target.role, at: target.at, tab: id, sql: '' },
+    { replace },
+  );
 }
 
 export class Workspace extends Store<Contents> {

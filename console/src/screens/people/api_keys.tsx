@@ -8,22 +8,35 @@ import { DAY, isoTime } from '../../ui/format';
 import { Ago, Card, List, Page, Tag } from '../../ui/layout';
 import { Empty, Loaded } from '../../ui/states';
 
-interface ApiKey {
+export interface ApiKey {
   id: number;
   name: string;
   read_only: boolean;
   project_id?: string;
+  /** A restricted key works only on its own copies of this branch. */
+  branches_of?: string;
   created_at: string;
   last_used_at?: string;
   expires_at?: string;
 }
 
-const LIFETIME_DAYS = [
+export const LIFETIME_DAYS = [
   { value: '30', label: 'After 30 days' },
   { value: '90', label: 'After 90 days' },
   { value: '365', label: 'After 1 year' },
   { value: '', label: 'Never' },
 ];
+
+export const expiryInDays = (days: string) => (days ? isoTime(Date.now() + Number(days) * DAY) : undefined);
+
+/** `path` is that of the list that contains the key. */
+export const revokeKey = (path: string, key: ApiKey) =>
+  confirmLoss({
+    title: `Revoke ${key.name}?`,
+    loss: 'Every program that uses this key stops working. You cannot undo this.',
+    submit: 'Revoke the key',
+    action: () => change('DELETE', `${path}/${key.id}`),
+  });
 
 export default function ApiKeysScreen() {
   const { organization, isAdmin } = useScope();
@@ -46,12 +59,11 @@ function Keys({ path, title, description }: { path: string; title: string; descr
   const projects = useProjects(useScope().organization?.id).data ?? [];
 
   async function submit(fields: Fields) {
-    const expiry = fields('days') ? isoTime(Date.now() + Number(fields('days')) * DAY) : undefined;
     const { key } = await change<{ key: string }>('POST', path, {
       key_name: fields('name'),
       read_only: fields('read_only') !== '',
       project_id: fields('project') || undefined,
-      expires_at: expiry,
+      expires_at: expiryInDays(fields('days')),
     });
     showSecret('Your new API key', 'Copy the key now. It is not shown again.', key);
   }
@@ -68,13 +80,6 @@ function Keys({ path, title, description }: { path: string; title: string; descr
         <Checkbox name="read_only" label="Read-only" description="The key changes nothing and sees no passwords." />
       </FormDialog>,
     );
-  const revoke = (key: ApiKey) =>
-    confirmLoss({
-      title: `Revoke ${key.name}?`,
-      loss: 'Every program that uses this key stops working. You cannot undo this.',
-      submit: 'Revoke the key',
-      action: () => change('DELETE', `${path}/${key.id}`),
-    });
 
   return (
     <Card
@@ -101,6 +106,7 @@ function Keys({ path, title, description }: { path: string; title: string; descr
                     <div className="row">
                       <span className="strong">{key.name}</span>
                       {key.read_only && <Tag>Read-only</Tag>}
+                      {key.branches_of && <Tag>Restricted</Tag>}
                     </div>
                   ),
                 },
@@ -114,7 +120,7 @@ function Keys({ path, title, description }: { path: string; title: string; descr
                 { title: 'Expires', cell: (key) => <Ago time={key.expires_at} /> },
               ]}
               actions={(key) => (
-                <Button variant="subtle" color="red" onClick={() => revoke(key)}>
+                <Button variant="subtle" color="red" onClick={() => revokeKey(path, key)}>
                   Revoke
                 </Button>
               )}

@@ -5,6 +5,7 @@ import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import {
   ChevronLeft,
   ChevronRight,
+  History,
   Pencil,
   Plus,
   RefreshCw,
@@ -65,7 +66,8 @@ export function TableRows({
   });
 
   const canInsert = !isReadOnly && (table.kind === 'r' || table.kind === 'p');
-  const canEdit = canInsert && table.columns.some((column) => column.isKey);
+  const hasKey = table.columns.some((column) => column.isKey);
+  const canEdit = canInsert && hasKey;
   const { edits, setEdit, clearEdits } = usePendingEdits(editsKey);
   const [selectedIds, setSelectedIds] = useState<string[]>([]);
   const columns = useMemo(
@@ -78,7 +80,7 @@ export function TableRows({
       .filter(([, edit]) => !edit.original)
       .map(([id, edit]): GridRow => ({ id, values: edit.values!, state: 'added' }));
     const stored = (query.data?.rows ?? []).slice(0, PAGE_ROWS).map((original, index): GridRow => {
-      const id = canEdit ? JSON.stringify(original.filter((_, column) => table.columns[column]!.isKey)) : String(index);
+      const id = hasKey ? JSON.stringify(original.filter((_, column) => table.columns[column]!.isKey)) : String(index);
       const edit = edits.get(id);
       return {
         id,
@@ -136,12 +138,20 @@ export function TableRows({
             Undo
           </Button>
         )}
-        {selected.length === 1 && (
+        {selected.length === 1 && selected[0]!.original && (
+          <Button
+            leftSection={<History />}
+            onClick={() => setParameters({ view: 'history', row: selected[0]!.id, versions: '' })}
+          >
+            Row history
+          </Button>
+        )}
+        {canEdit && selected.length === 1 && (
           <Button leftSection={<Pencil />} onClick={() => openRow(selected[0]!)}>
             Edit
           </Button>
         )}
-        {selected.length > 0 && (
+        {canEdit && selected.length > 0 && (
           <Button
             color="red"
             leftSection={<Trash2 />}
@@ -190,7 +200,7 @@ export function TableRows({
                 onSort={(next) =>
                   setParameters({ sort: next?.column, order: next?.descending ? 'desc' : '', page: '' })
                 }
-                onSelect={canEdit ? setSelectedIds : undefined}
+                onSelect={hasKey ? setSelectedIds : undefined}
                 onEdit={(row, column, value) =>
                   editRow(row, row.values.with(column, cellValue(table.columns[column]!, value)))
                 }

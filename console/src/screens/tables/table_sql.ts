@@ -35,6 +35,19 @@ export function parseFilters(json: string | undefined, table: Table): Filter[] {
   }
 }
 
+/** Reads the values of a primary key from a URL. Returns them by column name, or undefined if they do not fit. */
+export function parseRowKey(json: string | undefined, table: Table) {
+  const names = table.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
+  try {
+    const values: unknown[] = JSON.parse(json ?? '');
+    if (names.length === 0 || values.length !== names.length || !values.every((value) => typeof value === 'string'))
+      return undefined;
+    return Object.fromEntries(names.map((name, index) => [name, values[index]!]));
+  } catch {
+    return undefined;
+  }
+}
+
 function condition({ column, operator, value }: Filter) {
   if (operator === 'contains')
     return `${quoteName(column)}::text ILIKE ${quoteValue(`%${value.replace(/[\\%_]/g, '\\$&')}%`)}`;

@@ -10,6 +10,7 @@ import { TargetPickers, WithSqlTarget } from '../../shell/sql_target';
 import { Tabs, Tag } from '../../ui/layout';
 import { Empty, Loaded } from '../../ui/states';
 import { setParameters, useChoice, useParameters } from '../../ui/url';
+import { TableHistory } from './row_history';
 import { TableRows } from './rows';
 import { Structure } from './structure';
 import { TableList } from './table_list';
@@ -32,13 +33,16 @@ export default function TablesScreen() {
 function Tables({ target, access }: { target: Target; access: SqlAccess }) {
   const { branch } = useProjectScope();
   const parameters = useParameters();
-  const [view, setView] = useChoice('view', ['rows', 'structure']);
+  const [view, setView] = useChoice('view', ['rows', 'structure', 'history']);
   const catalog = useCatalog(target);
   const table = catalog.data?.tables.find((each) => !parameters.table || quoteTable(each) === parameters.table);
-  const open = (next: Table) => setParameters({ table: quoteTable(next), filters: '', sort: '', order: '', page: '' });
+  const open = (next: Table) =>
+    setParameters({ table: quoteTable(next), filters: '', sort: '', order: '', page: '', row: '' });
+  const hasHistory = table?.kind === 'r' || table?.kind === 'p';
 
   function content() {
     if (table && view === 'structure') return <Structure target={target} table={table} />;
+    if (hasHistory && view === 'history') return <TableHistory key={table.oid} target={target} table={table} />;
     // Pending edits refer to columns by position, so they belong to one definition of the table.
     const key = table && JSON.stringify([targetKey(target), table.oid, table.columns.map(({ name }) => name)]);
     if (table)
@@ -90,11 +94,12 @@ function Tables({ target, access }: { target: Target; access: SqlAccess }) {
               <Tabs
                 inset
                 label="View"
-                value={view}
+                value={view === 'history' && !hasHistory ? 'rows' : view}
                 onChange={setView}
                 tabs={[
                   ['rows', 'Rows'],
                   ['structure', 'Structure'],
+                  ...(hasHistory ? [['history', 'History'] as ['history', string]] : []),
                 ]}
               />
             </>

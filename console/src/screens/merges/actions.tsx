@@ -1,0 +1,116 @@
+// The buttons of a merge review. Approval and merge name the revision on the screen, so they apply to nothing else.
+
+import { Button, Tooltip } from '@mantine/core';
+import { Check, GitMerge, RefreshCw, Undo2 } from 'lucide-react';
+import type { MergeRequest } from '../../api/changes';
+import { change } from '../../api/client';
+import { useProjectScope } from '../../shell/scope';
+import { FormDialog, confirmLoss, openDialog } from '../../ui/dialogs';
+import { formatTime, plural } from '../../ui/format';
+import { CodeBlock } from '../../ui/layout';
+import { ActionButton } from '../../ui/states';
+import { describeRequest, isBusy, isOpen, openMergeRequest, requestPath } from './requests';
+
+/** Says what the request waits for. */
+function nextStep(request: MergeRequest, hasDrafts: boolean) {
+  const { status, approval, target_branch_name: target } = request;
+  if (status === 'merged') return `Merged by ${request.merged_by} at ${formatTime(request.merged_at ?? '')}.`;
+  if (status === 'closed') return `This request is closed. It did not change ${target}.`;
+  if (status === 'merging') return `All changes reach ${target} in one transaction.`;
+  if (status === 'preparing') return `The rehearsal does not change ${target}.`;
+  if (hasDrafts) return 'You have unsaved choices or scripts.';
+  if (status === 'conflicts')
+    return request.conflict_count > 0
+      ? 'Resolve the conflicts, and save your choices.'
+      : 'The summary says what blocks this request. Fix that, and then click Update.';
+  if (status === 'failed') return `The rehearsal failed, and ${target} is unchanged.`;
+  if (approval.approved) return `The rehearsal succeeded. Approved by ${approval.approved_by}.`;
+  return approval.required
+    ? `The rehearsal succeeded. An admin must approve, because ${target} is protected.`
+    : 'The rehearsal succeeded.';
+}
+
+export function Actions(props: { request: MergeRequest; hasDrafts: boolean; showSummary(): void }) {
+  const { request, hasDrafts } = props;
+  const { project, branch, isAdmin } = useProjectScope();
+  const { revision, approval, target_branch_name: target } = request;
+  const post = (action: string, body = {}) => change('POST', `${requestPath(project.id, request.id)}/${action}`, body);
+  const isReady = request.status === 'ready' && !hasDrafts;
+  const verb = request.kind === 'merge' ? 'Merge' : 'Apply';
+
+  function confirmMerge() {
+    const { inserted = 0, updated = 0, deleted = 0 } = request.result?.totals ?? {};
+    const scripts = [...(request.result?.enum_values ?? []), request.scripts?.before, request.scripts?.after]
+      .filter((script) => script?.trim())
+      .join('\n');
+    void openDialog(
+      <FormDialog
+        title={`${describeRequest(request)}?`}
+        submit={`${verb} now`}
+        wide={scripts !== ''}
+        onSubmit={() => post('merge', { revision }).then(props.showSummary)}
+      >
+        <p>
+          The rehearsal inserted {plural(inserted, 'row')}, updated {plural(updated, 'row')} and deleted{' '}
+          {plural(deleted, 'row')}. Helium now does the same on <b>{target}</b>, in one transaction. Writes to the
+          affected tables may have to wait for it. If a new conflict has appeared, nothing changes.
+        </p>
+        {scripts && (
+          <>
+            <p>It also runs this SQL:</p>
+            <CodeBlock text={scripts} />
+          </>
+        )}
+      </FormDialog>,
+    );
+  }
+
+  const close = () =>
+    confirmLoss({
+      title: 'Close this request?',
+      loss: 'Its choices and scripts are lost, and it cannot be opened again. No branch changes.',
+      submit: 'Close the request',
+      action: () => post('close'),
+    });
+
+  return (
+    <div className="row review-footer">
+      <span className="grow dim">{nextStep(request, hasDrafts)}</span>
+      {request.status === 'merged' && (
+        <ActionButton
+          leftSection={<Undo2 />}
+          action={() => openMergeRequest(branch, { kind: 'revert_merge', merge_request_id: request.id })}
+        >
+          Undo this merge
+        </ActionButton>
+      )}
+      {isOpen(request) && (
+        <>
+          <Button variant="subtle" color="red" disabled={request.status === 'merging'} onClick={close}>
+            Close the request
+          </Button>
+          <Tooltip label="Rehearse again with the newest data of both sides">
+            <span>
+              <ActionButton leftSection={<RefreshCw />} disabled={isBusy(request)} action={() => post('update')}>
+                Update
+              </ActionButton>
+            </span>
+          </Tooltip>
+          {isAdmin && approval.required && !approval.approved && (
+            <ActionButton leftSection={<Check />} disabled={!isReady} action={() => post('approve', { revision })}>
+              Approve
+            </ActionButton>
+          )}
+          <Button
+            variant="filled"
+            leftSection={<GitMerge />}
+            disabled={!isReady || (approval.required && !approval.approved)}
+            onClick={confirmMerge}
+          >
+            {verb}
+          </Button>
+        </>
+      )}
+    </div>
+  );
+}
