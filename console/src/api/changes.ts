@@ -137,7 +137,9 @@ export interface MergeRequest {
   role_name: string;
   tables: string[];
   timestamp?: string;
+  lsn?: string;
   xid?: number;
+  resolve_all?: 'source' | 'target';
   reverted_merge_request_id?: string;
   status: 'preparing' | 'conflicts' | 'ready' | 'failed' | 'merging' | 'merged' | 'closed';
   revision: number;
@@ -174,6 +176,9 @@ export interface Conflict {
   truncated?: string[];
   resolution: Choice | null;
   /** The values of the resolution "edit". */
-  values?: Values;
+  resolved_values?: Values;
+  /** A conflict about a whole table has the number of its rows, and lists the valid choices. */
+  count?: number;
+  choices?: Choice[];
   stale: boolean;
 }

@@ -70,10 +70,9 @@ export function Rules() {
 }
 
 function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[]; reload(): Promise<unknown> }) {
-  const { branch, canChange } = useProjectScope();
+  const { branch } = useProjectScope();
   const [drafts, setDrafts] = useRuleDrafts(branch);
   const place = usePlaceInUrl();
-  const isEditable = canChange(branch);
   const rules = new Map(applyDrafts(stored, drafts).map((rule) => [keyOf(rule), rule]));
   const edit = (edits: [ColumnName, Rule | null][]) =>
     setDrafts(new Map([...drafts, ...edits.map(([column, rule]) => [keyOf(column), rule] as const)]));
@@ -102,7 +101,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
           size="xs"
           w={220}
           aria-label={`Rule for ${column.column_name}`}
-          disabled={!isEditable}
+          
           value={rule?.kind ?? ''}
           data={[
             { value: '', label: inherited || 'No rule' },
@@ -121,7 +120,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
             classNames={{ input: 'mono' }}
             placeholder={rule.kind === 'constant' ? 'The value, without quotes' : 'left(city, 1)'}
             autoComplete="off"
-            readOnly={!isEditable}
+            
             value={rule.masking_value ?? rule.masking_function ?? ''}
             onChange={({ target }) => edit([[column, ruleFor(column, rule.kind, target.value)]])}
           />
@@ -157,7 +156,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
               <span className="dim">{schema_name}.</span>
               {table_name}
             </h2>
-            {isEditable && missing.length > 0 && (
+            {missing.length > 0 && (
               <Button onClick={() => edit(missing.map((column) => [column, ruleFor(column, 'keep')]))}>
                 Keep the remaining columns
               </Button>
@@ -195,7 +194,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
                 {capitalize(problem)}
               </Note>
             ))}
-            {isEditable && obsolete.length > 0 && (
+            {obsolete.length > 0 && (
               <div>
                 <Button onClick={() => edit(obsolete.map((rule) => [rule, null]))}>
                   Remove {plural(obsolete.length, 'rule')} without a column
@@ -219,8 +218,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
         <span className="grow dim" role="status">
           {missingCount > 0
             ? `${plural(missingCount, 'column has', 'columns have')} no rule. An anonymized branch needs one for each column.`
-            : 'Every column has a rule.'}{' '}
-          {!isEditable && 'Only an admin can change the rules of a protected branch.'}
+            : 'Every column has a rule.'}
         </span>
         {drafts.size > 0 && (
           <>

@@ -7,7 +7,7 @@ import { change, withQuery } from '../../api/client';
 import { useApi } from '../../api/queries';
 import { quoteTable } from '../../postgres/quote';
 import { useProjectScope } from '../../shell/scope';
-import { confirmLoss } from '../../ui/dialogs';
+import { confirmLoss, report } from '../../ui/dialogs';
 import { capitalize, plural } from '../../ui/format';
 import { Tag } from '../../ui/layout';
 import { Pager, type Pages } from '../../ui/pager';
@@ -51,7 +51,7 @@ export function Conflicts(props: { request: MergeRequest; pages: Pages; drafts: 
       title: `Use ${names[side]} for all conflicts?`,
       loss:
         `The conflicting values of ${names[side === 'source' ? 'target' : 'source']} are lost in the merge, ` +
-        'also on the other pages. Your unsaved choices are discarded.',
+        'also on the other pages and after an update. Saved choices stay, and unsaved ones are discarded.',
       submit: 'Resolve and rehearse',
       action: () => save({ resolve_all: side }),
     });
@@ -93,6 +93,7 @@ export function Conflicts(props: { request: MergeRequest; pages: Pages; drafts: 
           <Menu.Dropdown>
             <Menu.Item onClick={() => resolveAll('target')}>Keep {names.target}</Menu.Item>
             <Menu.Item onClick={() => resolveAll('source')}>Take {names.source}</Menu.Item>
+            {request.resolve_all && <Menu.Item onClick={() => report(save({ resolve_all: null }))}>Choose one by one again</Menu.Item>}
           </Menu.Dropdown>
         </Menu>
         <ActionButton variant="filled" disabled={draftCount === 0 || isBusy(request)} action={saveDrafts}>
@@ -109,7 +110,9 @@ const EXPLANATIONS: Record<string, string> = {
   serial_key: 'A sequence gave both sides this key, so these are probably two different rows. Only one can be kept.',
   deleted_in_target: 'One side deleted this row, and the other changed it.',
   deleted_in_source: 'One side deleted this row, and the other changed it.',
-  missing_row: 'This row is to be deleted, but it no longer exists. Either choice accepts that.',
+  missing_rows: 'These rows are to be deleted, but they no longer exist. Either choice accepts that.',
+  table_dropped_in_source: 'The merge drops this table, and with it the rows that the target has changed.',
+  table_dropped_in_target: 'The target has dropped this table, so the changes to its rows cannot be merged.',
 };
 
 function ConflictCard(props: {
@@ -122,13 +125,14 @@ function ConflictCard(props: {
   const { version, conflicting_columns: conflicting, truncated = [] } = conflict;
   const names = sideNames(request);
   const choice = draft?.choice ?? conflict.resolution;
-  const title = `${quoteTable({ schema: conflict.schema, name: conflict.table })} ${describeKey(conflict.key)}`;
+  const title = `${quoteTable({ schema: conflict.schema, name: conflict.table })} ${conflict.count ? `(${plural(conflict.count, 'row')})` : describeKey(conflict.key)}`;
   // A value that arrived cut off must not be written back.
   const editable = conflicting.filter(
     (column) => !truncated.includes(column) && !Object.hasOwn(conflict.key ?? {}, column),
   );
   const canEdit = editable.length > 0 && conflict.source !== null && conflict.target !== null;
-  const values = draft?.values ?? conflict.values;
+  const choices = conflict.choices ?? ['target', 'source', ...(canEdit || choice === 'edit' ? ['edit'] : [])];
+  const values = draft?.values ?? conflict.resolved_values;
   const isLocked = isBusy(request);
 
   function choose(next: Choice) {
@@ -153,14 +157,10 @@ function ConflictCard(props: {
   }
 
   function editor(column: string) {
-    if (!editable.includes(column)) return undefined;
-    const value = valueOf(values, column);
-    if (value === undefined)
-      return (
-        <Button size="compact-xs" disabled={isLocked} onClick={() => choose('edit')}>
-          Edit again
-        </Button>
-      );
+    // An edit that was made through the API can also set other columns, or leave a conflicting one as it is.
+    const edited = valueOf(values, column);
+    if (!editable.includes(column) && edited === undefined) return undefined;
+    const value = edited === undefined ? valueOf(conflict.target, column) : edited;
     return (
       <div className="row">
         <Textarea
@@ -200,7 +200,7 @@ function ConflictCard(props: {
         </div>
         {draft ? <Tag>Unsaved</Tag> : choice ? <Tag tone="good">Resolved</Tag> : <Tag tone="warn">Unresolved</Tag>}
       </div>
-      <div className="scroll" tabIndex={0}>
+      <div className="scroll" tabIndex={0} hidden={!conflict.base && !conflict.source && !conflict.target}>
         <table className="values">
           <thead>
             <tr>
@@ -236,7 +236,7 @@ function ConflictCard(props: {
           ] as const
         ).map(
           ([value, label]) =>
-            (value !== 'edit' || canEdit) && (
+            choices.includes(value) && (
               <Radio
                 key={value}
                 size="xs"

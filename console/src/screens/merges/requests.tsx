@@ -39,7 +39,7 @@ export function describeRequest(request: MergeRequest) {
     case 'merge':
       return `Merge ${tables && `${tables} of `}${request.source_branch_name} into ${target}`;
     case 'restore_table':
-      return `Restore ${tables} on ${target} to ${formatTime(request.timestamp ?? request.source?.lsn ?? 'an LSN')}`;
+      return `Restore ${tables} on ${target} to ${formatTime(request.timestamp ?? request.lsn ?? '')}`;
     case 'revert_transaction':
       return `Undo transaction ${request.xid} on ${target}`;
     case 'revert_merge':
