@@ -240,6 +240,7 @@ const steps = {
     await admin.audit('the merge requests');
     await admin.click(HOSTILE);
     await admin.click('Approve');
+    await admin.submit('Approve');
     await admin.see('Approved by');
 
     // A newer state of the source needs a new approval.
@@ -247,6 +248,7 @@ const steps = {
     await admin.click('Update');
     await admin.see('An admin must approve');
     await admin.click('Approve');
+    await admin.submit('Approve');
     await admin.see('Approved by');
     await member.page.reload();
     await member.click('Merge');
@@ -271,6 +273,35 @@ const steps = {
     await viewer.goTo('Merge requests');
     await viewer.see('No open merge requests');
     await viewer.page.close();
+  },
+
+  async 'reserved ids, and one choice for all conflicts'() {
+    const { path, uri, uriOf } = await createProject();
+    await psql(uri, 'CREATE TABLE note (id serial PRIMARY KEY)');
+    await admin.open(`/${path}/branches`);
+    await admin.click('New branch');
+    await admin.fill('Name', 'work');
+    await page.getByLabel('Reserve ids for a later merge').check();
+    await admin.submit('Create the branch');
+    const work = await uriOf('work');
+    await psql(work, `INSERT INTO note DEFAULT VALUES; DELETE FROM ${TABLE} WHERE id = 1`);
+    await psql(work, `UPDATE ${TABLE} SET constructor = 'work'`);
+    await psql(uri, `INSERT INTO note DEFAULT VALUES; UPDATE ${TABLE} SET constructor = 'main'`);
+
+    await admin.click('Show its changes');
+    await admin.click('New merge request');
+    await admin.submit('Create the request');
+    await admin.see('One side deleted this row');
+    await admin.audit('a deleted row');
+    await admin.click('Resolve all');
+    await admin.click('Take work');
+    await admin.submit('Resolve and rehearse');
+    await admin.requestIs('Ready');
+    await admin.click('Merge');
+    await admin.submit('Merge now');
+    await admin.requestIs('Merged');
+    assert.equal(await rowsOf(uri), await rowsOf(work));
+    assert.equal(await psql(uri, 'SELECT count(*) FROM note'), '2');
   },
 
   async 'masking rules and copies'() {
@@ -368,15 +399,11 @@ const steps = {
 
     const { url, headers } = JSON.parse(config).mcpServers.helium;
     const listTools = () =>
-      page.evaluate(
-        ([url, headers]) =>
-          fetch(url, {
-            method: 'POST',
-            headers: { ...headers, 'Content-Type': 'application/json', Accept: 'application/json, text/event-stream' },
-            body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'tools/list' }),
-          }).then((response) => response.status),
-        [url, headers],
-      );
+      fetch(url, {
+        method: 'POST',
+        headers: { ...headers, 'Content-Type': 'application/json', Accept: 'application/json, text/event-stream' },
+        body: JSON.stringify({ jsonrpc: '2.0', id: 1, method: 'tools/list' }),
+      }).then((response) => response.status);
     assert.equal(await listTools(), 200);
     const query = `branch_id=${branch.id}&role_name=app_owner&database_name=app`;
     assert.equal(

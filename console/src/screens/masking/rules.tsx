@@ -101,7 +101,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
           size="xs"
           w={220}
           aria-label={`Rule for ${column.column_name}`}
-          
+
           value={rule?.kind ?? ''}
           data={[
             { value: '', label: inherited || 'No rule' },
@@ -120,7 +120,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
             classNames={{ input: 'mono' }}
             placeholder={rule.kind === 'constant' ? 'The value, without quotes' : 'left(city, 1)'}
             autoComplete="off"
-            
+
             value={rule.masking_value ?? rule.masking_function ?? ''}
             onChange={({ target }) => edit([[column, ruleFor(column, rule.kind, target.value)]])}
           />

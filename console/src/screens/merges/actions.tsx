@@ -38,22 +38,24 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
   const isReady = request.status === 'ready' && !hasDrafts;
   const verb = request.kind === 'merge' ? 'Merge' : 'Apply';
 
-  function confirmMerge() {
+  /** The dialog keeps the revision that it shows. The server refuses it if the request has changed meanwhile. */
+  function confirm(action: 'approve' | 'merge') {
     const { inserted = 0, updated = 0, deleted = 0 } = request.result?.totals ?? {};
     const scripts = [...(request.result?.enum_values ?? []), request.scripts?.before, request.scripts?.after]
       .filter((script) => script?.trim())
       .join('\n');
     void openDialog(
       <FormDialog
-        title={`${describeRequest(request)}?`}
-        submit={`${verb} now`}
+        title={action === 'merge' ? `${describeRequest(request)}?` : `Approve revision ${revision}?`}
+        submit={action === 'merge' ? `${verb} now` : 'Approve'}
         wide={scripts !== ''}
-        onSubmit={() => post('merge', { revision }).then(props.showSummary)}
+        onSubmit={() => post(action, { revision }).then(props.showSummary)}
       >
         <p>
           The rehearsal inserted {plural(inserted, 'row')}, updated {plural(updated, 'row')} and deleted{' '}
-          {plural(deleted, 'row')}. Helium now does the same on <b>{target}</b>, in one transaction. Writes to the
-          affected tables may have to wait for it. If a new conflict has appeared, nothing changes.
+          {plural(deleted, 'row')}. {action === 'merge' ? 'Helium now does' : 'With your approval, any member can do'}{' '}
+          the same on <b>{target}</b>, in one transaction. Writes to the affected tables may have to wait for it. If a
+          new conflict has appeared, nothing changes.
         </p>
         {scripts && (
           <>
@@ -97,15 +99,15 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
             </span>
           </Tooltip>
           {isAdmin && approval.required && !approval.approved && (
-            <ActionButton leftSection={<Check />} disabled={!isReady} action={() => post('approve', { revision })}>
+            <Button leftSection={<Check />} disabled={!isReady} onClick={() => confirm('approve')}>
               Approve
-            </ActionButton>
+            </Button>
           )}
           <Button
             variant="filled"
             leftSection={<GitMerge />}
             disabled={!isReady || (approval.required && !approval.approved)}
-            onClick={confirmMerge}
+            onClick={() => confirm('merge')}
           >
             {verb}
           </Button>

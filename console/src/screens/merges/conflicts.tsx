@@ -93,7 +93,9 @@ export function Conflicts(props: { request: MergeRequest; pages: Pages; drafts: 
           <Menu.Dropdown>
             <Menu.Item onClick={() => resolveAll('target')}>Keep {names.target}</Menu.Item>
             <Menu.Item onClick={() => resolveAll('source')}>Take {names.source}</Menu.Item>
-            {request.resolve_all && <Menu.Item onClick={() => report(save({ resolve_all: null }))}>Choose one by one again</Menu.Item>}
+            {request.resolve_all && (
+              <Menu.Item onClick={() => report(save({ resolve_all: null }))}>Choose one by one again</Menu.Item>
+            )}
           </Menu.Dropdown>
         </Menu>
         <ActionButton variant="filled" disabled={draftCount === 0 || isBusy(request)} action={saveDrafts}>

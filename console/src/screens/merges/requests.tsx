@@ -9,12 +9,12 @@ import { Tag, type Tone } from '../../ui/layout';
 import { navigate } from '../../ui/url';
 
 const STATUSES: Record<MergeRequest['status'], [string, Tone]> = {
-  preparing: ['Rehearsing', 'info'],
+  preparing: ['Rehearsing', 'neutral'],
   conflicts: ['Conflicts', 'warn'],
-  ready: ['Ready', 'good'],
+  ready: ['Ready', 'info'],
   failed: ['Failed', 'bad'],
-  merging: ['Merging', 'info'],
-  merged: ['Merged', 'accent'],
+  merging: ['Merging', 'neutral'],
+  merged: ['Merged', 'good'],
   closed: ['Closed', 'neutral'],
 };
 

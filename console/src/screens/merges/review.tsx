@@ -138,7 +138,7 @@ function Request({ request }: { request: MergeRequest }) {
       </div>
       {isBusy(request) && (
         <ProgressLine
-          title={request.status === 'merging' ? 'Merging' : 'Rehearsing on a temporary copy'}
+          title={request.status === 'merging' ? 'Merging' : 'Rehearsing'}
           progress={request.progress}
           cancel={() => change('POST', `${path}/cancel`, {})}
         />
