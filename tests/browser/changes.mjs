@@ -266,8 +266,13 @@ const steps = {
     await member.page.close();
 
     const viewer = await invite(project, 'viewer');
-    for (const screen of [review.pathname + review.search, `/${path}/diff`, `/${path}/masking`]) {
-      await viewer.open(screen);
+    for (const [title, url] of [
+      ['Merge request', review.pathname + review.search],
+      ['Diff', `/${path}/diff`],
+      ['Masking', `/${path}/masking`],
+    ]) {
+      await viewer.open(url);
+      await viewer.role('heading', title).waitFor({ state: 'attached' });
       await viewer.see('Viewers cannot read or change data');
     }
     await viewer.goTo('Merge requests');

@@ -34,7 +34,7 @@ export default function MaskingScreen() {
           <Button
             leftSection={<Plus />}
             // The copy would use the saved rules, which may keep a column that the screen shows as masked.
-            disabled={drafts.size > 0 && view === 'rules'}
+            disabled={drafts.size > 0}
             onClick={() => openDialog(<CreateBranchDialog parent={branch} contents="anonymized" />)}
           >
             New anonymized branch

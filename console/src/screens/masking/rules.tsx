@@ -131,7 +131,8 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
 
   function state(column: Column) {
     if (lacksRule(column)) return <Tag tone="warn">Needs a rule</Tag>;
-    const kind = rules.get(keyOf(column))?.kind ?? (column.origin === 'rule' ? null : column.kind);
+    // Only the server knows which rule a column inherits, so that is unknown until the edits are saved.
+    const kind = rules.get(keyOf(column))?.kind ?? (drafts.size > 0 ? null : column.kind);
     return kind && (kind === 'keep' ? <Tag>Copied unchanged</Tag> : <Tag tone="good">Masked</Tag>);
   }
 

@@ -75,7 +75,7 @@ export default function AgentsScreen() {
       </Card>
       <Card
         title="Restricted keys"
-        description="Such a key can use only the expiring branches that it creates. It can open a merge request, but cannot merge."
+        description="Such a key uses only its own expiring branches. It can open a merge request, but cannot merge."
         actions={
           isMember && (
             <Button leftSection={<Plus />} onClick={create}>
