@@ -79,18 +79,26 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   for (schema::RelationPair& pair : schema::relation_pairs(schemas)) {
     input.matches.push_back({.a = pair.a_oid, .b = pair.b_oid, .columns = std::move(pair.columns)});
   }
-  HELIUM_ASSIGN(const Plan plan, make_plan(input));
+  HELIUM_ASSIGN(Plan plan, make_plan(input));
 
-  HELIUM_ASSIGN(const auto writer, DiffWriter::create(output, job.value("max_file_bytes", uint64_t{0})));
-  writer->summary().is_full = changes.all_blocks;
-  writer->summary().table_filters = input.table_filters;
-  HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, *writer));
-  if (!job.value("schema_only", false)) HELIUM_TRY(compare_rows(*a, *b, plan, changes, planted_bug, *writer));
-  HELIUM_TRY(writer->finish());
-
-  nlohmann::json result = to_json(writer->summary());
-  result["schema_change_count"] = schema_change_count;
-  return Result<nlohmann::json>(std::in_place, std::move(result));
+  const auto write_file = [&](const std::filesystem::path& path) -> Result<nlohmann::json> {
+    HELIUM_ASSIGN(const auto writer, DiffWriter::create(path, job.value("max_file_bytes", uint64_t{0})));
+    writer->summary().is_full = changes.all_blocks;
+    writer->summary().table_filters = input.table_filters;
+    HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, *writer));
+    if (!job.value("schema_only", false)) HELIUM_TRY(compare_rows(*a, *b, plan, changes, planted_bug, *writer));
+    HELIUM_TRY(writer->finish());
+    nlohmann::json result = to_json(writer->summary());
+    result["schema_change_count"] = schema_change_count;
+    return Result<nlohmann::json>(std::in_place, std::move(result));
+  };
+  Result<nlohmann::json> result = write_file(output);
+  if (result && job.contains("full_output")) {
+    changes.all_blocks = true;
+    HELIUM_ASSIGN(plan, make_plan(input));
+    HELIUM_TRY(write_file(job.at("full_output").get<std::string>()));
+  }
+  return result;
 }
 
 }  // namespace helium::diff::rows

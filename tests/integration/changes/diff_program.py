@@ -127,16 +127,20 @@ def diff_job(a, b, blocks=None, **fields):
 def diff(a, b, blocks=None, env=None, **fields):
     """Compares two states. The next call replaces the file of the result."""
     job = diff_job(a, b, blocks, **fields)
-    summary = run_job(job, env)
+    return read_diff(job["output"], run_job(job, env))
+
+
+def read_diff(path, summary=None):
     rows = {}
-    with contextlib.closing(sqlite3.connect(job["output"])) as file:
+    with contextlib.closing(sqlite3.connect(path)) as file:
+        summary = summary or json.loads(file.execute("SELECT json FROM documents WHERE name = 'summary'").fetchone()[0])
         for table in summary["tables"]:
             names = tuple(table[side] and "{schema}.{name}".format(**table[side]) for side in "ab")
             rows[names] = [({1: "insert", 2: "update", 3: "delete"}[change], count, old.decode(), new.decode())
                            for change, count, old, new in file.execute(
                                "SELECT change, count, old_line, new_line FROM rows r, tables t "
                                "WHERE t.id = ? AND r.id >= first_row AND r.id < end_row ORDER BY r.id", [table["id"]])]
-    return Diff(summary, rows, job["output"])
+    return Diff(summary, rows, path)
 
 
 def read_tables(endpoint):

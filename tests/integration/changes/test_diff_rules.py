@@ -382,3 +382,14 @@ def test_a_million_changed_rows_need_bounded_memory(cluster):
         # The rows have 200 MB together. A process that needs more than 150 MB of memory fails.
         done = subprocess.run(["prlimit", f"--data={150 << 20}", BIN / "helium_diff"], input=job, capture_output=True, text=True)
         assert json.loads(done.stdout.splitlines()[-1])["result"]["tables"][0]["updated"] == 1_000_000
+
+
+def test_a_prepared_schema_change_is_not_part_of_a_state(states):
+    cluster = states.main.endpoint.cluster
+    cluster.branch("pending", lsn=states.fork.lsn)
+    pending = cluster.endpoint("pending", settings=SETTINGS)
+    run(pending, "UPDATE twins SET n = 1 WHERE id = 1", "BEGIN; ALTER TABLE twins ADD c int DEFAULT 1; PREPARE TRANSACTION 'ddl'")
+    state = static_state(pending, "prepared_ddl")
+    assert diff(states.fork, state).rows == {("public.twins",) * 2: [("update", 1, "1\t0", "1\t1")]}
+    for endpoint in (pending, state.endpoint):
+        endpoint.stop("immediate", destroy=True)

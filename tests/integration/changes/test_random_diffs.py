@@ -77,8 +77,9 @@ class Round:
             a, b = self.random.sample(pair, 2)
             self.log.append(f"-- comparing {a} with {b}")
             blocks = diff_program.changed_blocks(a, b)
-            full = diff_program.diff(a, b, blocks, full=True)
-            by_blocks = diff_program.diff(a, b, blocks)
+            by_blocks = diff_program.diff(a, b, blocks, full_output=str(self.cluster.dir / "full.sqlite"))
+            full = diff_program.read_diff(self.cluster.dir / "full.sqlite")
+            assert full.summary["is_full"] and full.summary["statistics"]["blocks_read"] == 0
             # A primary's sequences are behind those in its WAL.
             with_sequences = a.is_static and b.is_static
             assert by_blocks.content(with_sequences) == full.content(with_sequences)
