@@ -81,7 +81,8 @@ def in_database(branch, name, query):
 
 
 def schema_of(branch):
-    return branch.api("GET", f"{branch.path}/schema?db_name=neondb")["sql"]
+    """Returns the dump without the values of pg_attver, a column option in which PostgreSQL 19 stores an LSN."""
+    return re.sub(r"pg_attver=\d+", "pg_attver", branch.api("GET", f"{branch.path}/schema?db_name=neondb")["sql"])
 
 
 def make_shop(api, **options):
@@ -396,24 +397,25 @@ def test_extensions_tokens_encodings_and_an_earlier_time(api, small):
                  CREATE USER MAPPING FOR neondb_owner SERVER remote OPTIONS (password 'secret');
                  CREATE FOREIGN TABLE far (x int) SERVER remote;
                  CREATE TABLE large AS SELECT i, repeat(i::text, 200) AS filler FROM generate_series(1, 20000) i;
-                 CREATE EXTENSION hstore; CREATE TABLE settings (name text, is_custom bool);
+                 CREATE EXTENSION hstore; CREATE EXTENSION pg_stat_statements;
+                 CREATE TABLE settings (name text, is_custom bool);
                  INSERT INTO settings VALUES ('built in', false), ('mine', true); CREATE PUBLICATION some_rows FOR TABLE t""")
     # No extension that comes with PostgreSQL has a configuration table, so the test registers one.
     as_admin(small, "UPDATE pg_extension SET extconfig = ARRAY['settings'::regclass::oid], extcondition = '{WHERE is_custom}' "
                     "WHERE extname = 'hstore'")
-    small.sql("CREATE DATABASE latin TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'")
-    small.sql("CREATE TABLE \"tä\" AS SELECT 'ö' AS \"ü\", 'ß' AS kept", dbname="latin", client_encoding="utf8")
+    small.sql("CREATE DATABASE western TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'")
+    small.sql("CREATE TABLE \"tä\" AS SELECT 'ö' AS \"ü\", 'ß' AS kept", dbname="western", client_encoding="utf8")
     api("POST", f"{small.path}/data-api/neondb", {})
     small.sql("CREATE POLICY own ON t USING (word = auth.user_id())")
     store_rules(small, rule("t.word", "name"), rule("settings.name", "keep"), rule("large.i", "number"),
-                rule("tä.ü", "constant", "é", database="latin"))
+                rule("tä.ü", "constant", "é", database="western"))
     lsn = small.sql("SELECT pg_current_wal_flush_lsn()::text")
     small.sql("DELETE FROM t")
     copy = Copy(small, source_lsn=lsn)
     masked = copy.branch()
     assert masked.sql("SELECT count(*) FROM t") == 2 and masked.sql("SELECT array_agg(name) FROM settings") == ["mine"]
     assert masked.sql("SELECT ARRAY[count(DISTINCT i), count(DISTINCT filler)] FROM large") == [20000, 20000]  # several batches
-    assert masked.sql("SELECT \"ü\" || kept || current_setting('server_encoding') FROM \"tä\"", dbname="latin", client_encoding="utf8") == "éßLATIN1"
+    assert masked.sql("SELECT \"ü\" || kept || current_setting('server_encoding') FROM \"tä\"", dbname="western", client_encoding="utf8") == "éßLATIN1"
     assert masked.sql("SELECT count(*) FROM pg_user_mappings") == 0 and "user mappings" in " ".join(copy.get()["report"]["warnings"])
     assert masked.sql("SELECT proowner::regrole::text FROM pg_proc WHERE oid = 'auth.session'::regproc") == "cloud_admin"
     assert schema_of(masked) == re.sub(r"--\n-- Name: USER MAPPING .*?;\n\n\n", "", schema_of(small), flags=re.S)

@@ -59,13 +59,27 @@ constexpr const char* kSetExtensionOwner = R"(
   FROM changed, pg_database d WHERE datname = current_database())";
 
 // Repeats the grants that a compute adds to the scripts of extensions (compute/vfs/preload/postgres/
-// trusted_extensions.cc). A role also needs the wrapper's USAGE to become the owner of a foreign server.
+// trusted_extensions.cc).
 constexpr const char* kGrantExtensionObjects = R"(
-  SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO pg_database_owner, {0} WITH GRANT OPTION', fdwname)
+  SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO pg_database_owner WITH GRANT OPTION', fdwname)
   FROM pg_foreign_data_wrapper WHERE fdwname IN ('postgres_fdw', 'dblink_fdw')
   UNION ALL
   SELECT format('GRANT EXECUTE ON FUNCTION %s TO pg_database_owner', oid::regprocedure)
   FROM pg_proc WHERE proname = 'pg_stat_statements_reset')";
+
+// Records those grants as initial privileges, as a script does. pg_dump would list them otherwise.
+constexpr const char* kRecordInitialPrivileges = R"(
+  WITH granted (object, catalog, privileges) AS (
+    SELECT oid, tableoid, fdwacl FROM pg_foreign_data_wrapper WHERE fdwname IN ('postgres_fdw', 'dblink_fdw')
+    UNION ALL SELECT oid, tableoid, proacl FROM pg_proc WHERE proname = 'pg_stat_statements_reset'),
+  updated AS (
+    UPDATE pg_init_privs SET initprivs = privileges FROM granted WHERE objoid = object AND classoid = catalog
+    RETURNING object)
+  INSERT INTO pg_init_privs SELECT object, catalog, 0, 'e', privileges FROM granted WHERE object NOT IN (TABLE updated))";
+
+// A role needs a wrapper's USAGE to become the owner of a foreign server. {0} is kCreatorsRole.
+constexpr const char* kGrantWrappers =
+    "SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO {0}', fdwname) FROM pg_foreign_data_wrapper";
 
 }  // namespace
 
@@ -83,7 +97,9 @@ Status SchemaCopy::create_extensions(CopySession& source, CopySession& target) {
     HELIUM_ASSIGN(const std::vector<CopySession::Row> schemas, source.query(kListSchemasOfExtension, {name}));
     for (const CopySession::Row& schema : schemas) excluded_schemas_.push_back(quote_identifier(schema[0]));
   }
-  return target.run_all_from(target, fmt::format(fmt::runtime(kGrantExtensionObjects), kCreatorsRole));
+  HELIUM_TRY(target.run_all_from(target, kGrantExtensionObjects));
+  HELIUM_TRY(target.run(kRecordInitialPrivileges));
+  return target.run_all_from(target, fmt::format(fmt::runtime(kGrantWrappers), kCreatorsRole));
 }
 
 Status SchemaCopy::create_tables(CopySession& source, CopySession& target) {
