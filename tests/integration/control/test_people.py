@@ -24,7 +24,7 @@ ROLES = ["viewer", "member", "admin", "operator"]
 # The routes whose lowest role is not the usual one, which is viewer for GET and member for all other methods.
 LOWEST_ROLE = {
     "viewer": r"(POST|DELETE) /api_keys.*|POST /console/sign_out|(PATCH|POST) /users/me.*",
-    "member": r"GET .*/(reveal_password|connection_uri|schema|sessions|slow_queries)"
+    "member": r"GET .*/(reveal_password|connection_uri|schema|masking_rules|masking_columns|sessions|slow_queries)"
               r"|GET .*/(compare_schema|diffs/.*|row_histories/.*|merge_requests/.*)",
     "admin": r".*/webhooks.*|.*/approve"
              r"|(PATCH|DELETE) /projects/{project_id}|POST /projects/{project_id}/recover|.*/logs/(query|.*/values)|.*/enable"
@@ -97,7 +97,8 @@ def test_every_route_needs_its_role(api, main, team):
                 continue
             project = deleted if route == "DELETE /projects/{project_id}" else main
             path = re.sub("{.*?}", "missing", template.replace("{project_id}", project.project_id).replace("{org_id}", ORG_ID))
-            body = {"project": {"pg_version": 1}} if route == "POST /projects" else None
+            body = {"POST /projects": {"project": {"pg_version": 1}},
+                    "POST /projects/{project_id}/branch_anonymized": {"masking_rules": 1}}.get(route)
             lowest = next((role for role, routes in LOWEST_ROLE.items() if re.fullmatch(routes, route)),
                           "viewer" if method == "GET" else "member")
             refused = [role for role in ROLES if team[role].send(method, path, body)[0] in (401, 403)]
