@@ -133,13 +133,14 @@ Status unset_masking_rule(const BranchRules& branch, const MaskingArguments& arg
 Status keep_remaining_columns(const BranchRules& branch, const MaskingArguments&) {
   HELIUM_ASSIGN(const json listing, branch.columns());
   HELIUM_ASSIGN(json rules, branch.load());
-  std::string kept;
+  std::string labels;
   for (const json& column : listing.at("columns")) {
     if (column.at("needs_rule") != true) continue;
     rules.emplace_back(column_fields(column))["kind"] = "keep";
-    kept += "\n  " + column_label(column);
+    labels += "\n  " + column_label(column);
   }
-  return branch.store(rules, kept.empty() ? "All columns have a rule." : "These columns are copied unchanged:" + kept);
+  return branch.store(rules,
+                      labels.empty() ? "All columns have a rule." : "These columns are copied unchanged:" + labels);
 }
 
 Status export_masking_rules(const BranchRules& branch, const MaskingArguments&) {

@@ -233,15 +233,15 @@ class CopyJob {
     const auto warn_about = [&](const char* sentence, const std::vector<std::string>& names) {
       if (!names.empty()) warnings_.push_back(fmt::format("{}: {}.", sentence, list_for_note(names, 20)));
     };
-    const auto kept = labels_of([](const SourceColumn& column) { return column.origin == MaskOrigin::kDefault; });
-    warn_about("These columns have no rule, and were copied unchanged", kept);
+    const auto unlisted = labels_of([](const SourceColumn& column) { return column.origin == MaskOrigin::kDefault; });
+    warn_about("These columns have no rule, and were copied unchanged", unlisted);
     warn_about("These tables of extensions have no rules, so they have only their initial rows", extension_tables);
     warn_about("These masked columns are partition keys, and the bounds of their partitions were copied unchanged",
                labels_of([](const SourceColumn& column) { return column.is_partition_key && column.is_masked(); }));
     warnings_.push_back("Text inside the schema, such as defaults, comments, enum labels and function bodies, was "
                         "copied unchanged.");
-    return {{"databases", names_.size()}, {"tables", tables},          {"rows", rows_},
-            {"masked_columns", masked},   {"kept_without_rule", kept}, {"warnings", warnings_}};
+    return {{"databases", names_.size()},    {"tables", tables},     {"rows", rows_}, {"masked_columns", masked},
+            {"kept_without_rule", unlisted}, {"warnings", warnings_}};
   }
 
   const json& job_;
