@@ -147,7 +147,8 @@ void add_relations(std::vector<Branch>& all) {
                  .parent = "CASE relkind WHEN 'c' THEN 'pg_type:' || reltype ELSE 'pg_class:' || r.oid END",
                  .owner = "relowner",
                  .acl = "attacl",
-                 .options = "attoptions",
+                 // PostgreSQL 19 sets pg_attver itself, to a value that differs between branches.
+                 .options = "ARRAY(SELECT o FROM unnest(attoptions) o WHERE NOT starts_with(o, 'pg_attver='))",
                  .properties = R"(
          'type', format_type(atttypid, atttypmod), 'not null', attnotnull,
          'not null name', CASE WHEN coninhcount = 0 THEN conname END,
