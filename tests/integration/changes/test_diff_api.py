@@ -250,6 +250,7 @@ def test_compare_schema_gives_a_unified_diff(api, shop):
     assert compare(shop.dev).startswith("--- a/neondb\n+++ b/neondb\n@@ ") and '\n+CREATE TABLE public."Big' in compare(shop.dev)
     assert '\n-CREATE TABLE public."Big' in compare(shop, f"&base_branch_id={shop.dev.id}")
     assert compare(shop.dev, f"&lsn={shop.dev.get()['parent_lsn']}") == ""
+    assert compare(shop, f"&base_branch_id={shop.dev.id}&base_lsn={shop.dev.get()['parent_lsn']}") == ""
     assert "base_branch_id" in api.expect_error(400, "GET", shop.path + "/compare_schema?db_name=neondb")
 
 

@@ -179,10 +179,8 @@ std::string without_restrict_key(std::string dump) {
   return dump;
 }
 
-// Wakes the branch's primary, or a point-in-time endpoint, and returns its name. `prefix` is that of the query
-// parameters "lsn" and "timestamp".
-std::string wake_for_schema(Call& call, const std::string& branch_id, const std::string& prefix) {
-  const Input lsn = call.query[prefix + "lsn"], time = call.query[prefix + "timestamp"];
+// Wakes the branch's primary, or a point-in-time endpoint, and returns its name.
+std::string wake_for_schema(Call& call, const std::string& branch_id, const Input& lsn, const Input& time) {
   if (lsn && time) lsn.reject("cannot be combined with a timestamp");
   time.time();  // Rejects a value that is not RFC 3339.
   if (!lsn.text().empty() || time)
@@ -192,9 +190,9 @@ std::string wake_for_schema(Call& call, const std::string& branch_id, const std:
   return name;
 }
 
-std::string schema_of(Call& call, const std::string& branch_id, const std::string& prefix = "") {
+std::string schema_of(Call& call, const std::string& branch_id, const Input& lsn, const Input& time) {
   const std::string database = call.query["db_name"].required().text();
-  const std::string name = wake_for_schema(call, branch_id, prefix);
+  const std::string name = wake_for_schema(call, branch_id, lsn, time);
   const control::Endpoint endpoint = or_throw(control::find_endpoint(call.cluster, name));
   return without_restrict_key(or_throw(control::run_schema_dump(call.cluster, endpoint, database)));
 }
@@ -203,7 +201,7 @@ std::string schema_of(Call& call, const std::string& branch_id, const std::strin
 // secrets, for example in the bodies of functions.
 json dump_schema(Call& call) {
   call.query["format"].one_of({"sql"});
-  return {{"sql", schema_of(call, std::string(call.branch().branch.id))}};
+  return {{"sql", schema_of(call, std::string(call.branch().branch.id), call.query["lsn"], call.query["timestamp"])}};
 }
 
 // Returns the unified diff from the dump of a base branch, by default the parent, to that of the path's branch. A
@@ -215,7 +213,8 @@ json compare_schema(Call& call) {
   if (!named && parent == nullptr) named.reject("is required, because the branch has no parent");
   const std::string base_id = named ? named.text() : parent->branch.id;
   check_may_copy(call, call.branch(base_id), call.branch(base_id).start_lsn);
-  const std::string base = schema_of(call, base_id, "base_"), own = schema_of(call, branch_id);
+  const std::string base = schema_of(call, base_id, call.query["base_lsn"], call.query["base_timestamp"]);
+  const std::string own = schema_of(call, branch_id, call.query["lsn"], call.query["timestamp"]);
   return {{"diff", or_throw(control::diff_schema_dumps(base, own, call.query["db_name"].text()))}};
 }
 
