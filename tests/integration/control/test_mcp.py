@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from harness.agent_clients import mcp_client
-from harness.cluster import ROOT, wait_until
+from harness.cluster import PG_DISTRIB_DIR, ROOT, wait_until
 from harness.console import Console, operator_console
-from harness.control_plane import Api, as_admin
+from harness.control_plane import Api, ControlPlaneCluster, as_admin
 
 
 def connect(api, key, mode="auto", through_proxy=False):
@@ -172,3 +172,23 @@ def test_the_endpoint_needs_a_key_and_refuses_web_pages(api, agent_key):
     assert (response.status, response.getheader("WWW-Authenticate")) == (401, "Bearer")
     assert anonymous.fetch("POST", "/mcp", ping, key | {"Origin": f"http://localhost:{api.cluster.proxy_port}"})[0].status == 403
     assert anonymous.fetch("GET", "/mcp", None, key)[0].status == 405
+
+
+@pytest.mark.long
+def test_the_sql_of_the_tools_and_of_new_passwords_works_in_every_version(make_cluster_of):
+    versions = sorted(int(each.name[1:]) for each in PG_DISTRIB_DIR.glob("v[0-9][0-9]"))
+    if not versions:
+        pytest.skip("no PostgreSQL versions: see scripts/pg_versions")
+    api = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)]).api
+    for version in versions:
+        parent = api.project(pg_version=version)
+        parent.sql("CREATE TABLE inherited (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
+        api("POST", parent.endpoint + "/suspend")  # saves the statistics, which a child inherits
+        with connect(api, api.cluster.key("agent", "--project", parent.project_id, "--branches-of", "main").key) as tool:
+            tool("create_branch", name="work")
+            (table,) = tool("describe_schema", branch="work")["tables"]
+            assert table["constraints"] == ["inherited_pkey PRIMARY KEY (id)"], version
+            queries = " ".join(each["query"] for each in tool("list_slow_queries", branch="work", limit=100)["queries"])
+            assert "pg_get_partkeydef" in queries and "CREATE TABLE inherited" not in queries, version
+            assert "canceled" in tool.error("run_sql", branch="work", sql="SELECT pg_sleep(600)", timeout_seconds=1), version
+        api("DELETE", parent.project)

@@ -73,7 +73,7 @@ def world(api, main):
            "diff_id": api("POST", own.project + "/diffs?wait=10", {"to": {"branch_id": own.id}})["diff"]["id"],
            "row_history_id": api("POST", own.project + "/row_histories?wait=10", history)["row_history"]["id"],
            "merge_request_id": rehearse(api, own)["id"]}
-    return types.SimpleNamespace(key=key, parent=parent, own=own, rival=own_branch(other_key, parent),
+    return types.SimpleNamespace(key=key, parent=parent, own=own, of_other_key=own_branch(other_key, parent),
                                  sibling=parent.child(expires_at=in_hours(1)), ids=ids)
 
 
@@ -104,7 +104,7 @@ def test_no_route_reaches_the_objects_of_others(api, main, world):
         return [each["id"] for each in api("GET", main.project + "/operations")["operations"] if each["action"] != "delete_timeline"]
 
     before = operations()
-    foreign = [main, world.parent, world.sibling, world.rival]
+    foreign = [main, world.parent, world.sibling, world.of_other_key]
     for method, template in routes():
         route = f"{method} {template}"
         if route not in ALLOWED:
@@ -113,7 +113,7 @@ def test_no_route_reaches_the_objects_of_others(api, main, world):
             status, response = attempt(world, method, template, branch)
             if route in LISTS or (route == f"GET {B}" and branch is world.parent):
                 visible = json.dumps(response).replace(f'"parent_id": "{main.id}"', "")
-                assert status == 200 and not [each for each in (main, world.sibling, world.rival) if each.id in visible], route
+                assert status == 200 and not [each for each in (main, world.sibling, world.of_other_key) if each.id in visible], route
                 assert world.parent.endpoint_id not in visible and world.parent.response["operations"][0]["id"] not in visible
                 assert world.ids["merge_request_id"] not in visible
             else:
@@ -224,6 +224,7 @@ def test_a_key_has_a_limit_of_open_merge_requests(api, main):
     rehearse(key, branch)
 
 
+@pytest.mark.long
 def test_a_key_cannot_use_up_the_project(api, main):
     key = restricted_key(api, main)
     assert "2 endpoints" in key.expect_error(422, "POST", main.project + "/branches", {"endpoints": [{"type": "read_only"}] * 3})

@@ -216,6 +216,7 @@ def test_only_admins_manage_webhooks_and_only_for_allowed_addresses(api, main, r
         api("DELETE", f"{webhooks}/{id}")
 
 
+@pytest.mark.long
 def test_the_commands(api, main, receive):
     def webhook(*arguments):
         return api.cluster.helium("webhook", *arguments, "--project", main.project_id)
