@@ -35,7 +35,7 @@ nlohmann::json problem_json(const Problem& problem) {
 std::string constraint_hint(const std::string& sqlstate) {
   if (sqlstate == "23503" || sqlstate == "23001") {
     return "One branch refers to a row that the other branch deleted or changed. Restore that row or remove the "
-           "reference on either branch, and merge again. If you selected tables, select both tables of the foreign key.";
+           "reference on either branch, and merge again. If you selected tables, select both tables of the key.";
   }
   if (sqlstate == "23505" || sqlstate == "23P01") {
     return "Both branches use the same value in different rows, or the source moved a unique value from one row to "

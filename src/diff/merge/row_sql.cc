@@ -99,22 +99,28 @@ std::string RowSql::keys_match() const {
   return join_or(conditions, " AND ", "false");
 }
 
-std::string RowSql::select_diverged() const {
-  std::string target_row, converted;
+// The join reads only the columns that it compares, which keeps its hash table small. The rest of the target's row is
+// read afterwards, and only for the selected changes.
+std::string RowSql::select_diverged(const std::vector<bool>& is_updated, bool has_deletes) const {
+  std::string target_row, staged, converted;
   std::vector<std::string> in_delete, in_update;
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     const Column& column = table_.columns[i];
     target_row += ", " + target_value(column);
-    if (column.is_written() && !column.converted_from.empty()) converted += fmt::format(", s.old_{0}, s.new_{0}", i);
+    if (column.role == ColumnRole::kKey) staged += fmt::format(", s.new_{}", i);
     if (column.role != ColumnRole::kValue) continue;
-    in_delete.push_back(fmt::format("{} IS DISTINCT FROM s.old_{}", target_text(column), i));
-    in_update.push_back(fmt::format("(NOT {} AND {})", is_unchanged(i), in_delete.back()));
+    if (!column.converted_from.empty()) converted += fmt::format(", s.old_{0}, s.new_{0}", i);
+    const std::string differs = fmt::format("{} IS DISTINCT FROM s.old_{}", target_text(column), i);
+    if (has_deletes) in_delete.push_back(differs);
+    if (is_updated[i]) in_update.push_back(fmt::format("(NOT {} AND {})", is_unchanged(i), differs));
   }
   return fmt::format(
-      "SELECT s.ctid, s.id, t.ctid IS NOT NULL{}{} FROM {} s LEFT JOIN {} t ON {} "
-      "WHERE CASE WHEN t.ctid IS NULL THEN s.op <> 'i' WHEN s.op = 'u' THEN {} WHEN s.op = 'd' THEN {} ELSE true END "
-      "ORDER BY s.id",
-      target_row, converted, stage_, target(), keys_match(), join_or(in_update, " OR ", "false"),
+      "SELECT s.stage_tid, s.id, s.tid IS NOT NULL{0}{1} FROM ("
+      "SELECT s.ctid AS stage_tid, s.id, t.ctid AS tid{2}{1} FROM {3} s LEFT JOIN {4} t ON {5} "
+      "WHERE CASE WHEN t.ctid IS NULL THEN s.op <> 'i' WHEN s.op = 'u' THEN {6} WHEN s.op = 'd' THEN {7} ELSE true END "
+      "ORDER BY s.id OFFSET 0) s "
+      "LEFT JOIN LATERAL (SELECT t.* FROM {4} t WHERE t.ctid = s.tid AND {5} OFFSET 0) t ON true ORDER BY s.id",
+      target_row, converted, staged, stage_, target(), keys_match(), join_or(in_update, " OR ", "false"),
       join_or(in_delete, " OR ", "false"));
 }
 

@@ -46,15 +46,15 @@ class RowSql {
 
   // Selects the staged changes that cannot be applied as they are, because the target's row differs from the base.
   // The result has the stage's ctid, id, whether the target has the row, all columns of that row, and then old_i and
-  // new_i of each written column that is converted.
-  std::string select_diverged() const;
+  // new_i of each converted column. `is_updated` tells for each column whether any staged update changes it.
+  std::string select_diverged(const std::vector<bool>& is_updated, bool has_deletes) const;
 
   // For a table without a key: creates a second temporary table that has a row of the target for each row to delete.
   std::string find_rows_to_delete() const;
   // Returns one row: the number of rows that the statement above did not find, and the lowest id of those changes.
   std::string count_missing_rows() const;
 
-  // These return statements without RETURNING. `is_updated` has an entry for each column.
+  // These return statements without RETURNING.
   std::string delete_rows() const;
   std::string update_rows(const std::vector<bool>& is_updated) const;
   std::string insert_rows() const;

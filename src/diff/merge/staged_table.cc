@@ -147,7 +147,8 @@ Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
 
 // The cursor does not see the changes that this function makes to the stage.
 Status StagedTable::decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems) {
-  HELIUM_TRY(session_.execute("DECLARE diverged NO SCROLL CURSOR FOR " + sql_.select_diverged()));
+  HELIUM_TRY(session_.execute("DECLARE diverged NO SCROLL CURSOR FOR " +
+                              sql_.select_diverged(is_updated_, outcome_.writes.deleted > 0)));
   const size_t batch_rows = std::clamp<size_t>(kMaxBatchBytes / longest_line_bytes_, 1, kMaxBatchRows);
   for (uint64_t done = 0;; done += batch_rows) {
     std::vector<std::string> replaced, replacements;

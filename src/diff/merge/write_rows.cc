@@ -22,7 +22,8 @@ constexpr const char* kFindSuspensions = R"(
     UNION ALL
     SELECT ev_class, 'RULE', rulename, ev_enabled FROM pg_rewrite WHERE ev_class = $1::oid)
   SELECT format('ALTER TABLE ONLY %s DISABLE %s %I', relation::regclass, kind, name),
-         format('ALTER TABLE ONLY %s ENABLE %s %s %I', relation::regclass, CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
+         format('ALTER TABLE ONLY %s ENABLE %s %s %I', relation::regclass,
+                CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
   FROM hooks WHERE relation IN (TABLE tree) AND state IN ('O', 'A')
   UNION ALL
   SELECT format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', oid::regclass),
