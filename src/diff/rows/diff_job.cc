@@ -62,7 +62,8 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const StateFacts facts_a, read_state_facts(*a));
   HELIUM_ASSIGN(const StateFacts facts_b, read_state_facts(*b));
   // The two databases may only share their name, for example if one state has dropped it and created it again.
-  if (facts_a.database != facts_b.database) changes = {};
+  // Tests use copies that CREATE DATABASE has made, whose objects do have the same OIDs.
+  if (facts_a.database != facts_b.database && !job.value("databases_are_copies", false)) changes = {};
   if (job.value("full", false)) changes.all_blocks = true;
   std::optional<schema::Fork> fork;
   if (changes.fork) {

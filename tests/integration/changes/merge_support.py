@@ -1,0 +1,167 @@
+"""Runs the jobs of helium_diff against databases of one stock PostgreSQL server, which stand for branches."""
+
+import contextlib
+import itertools
+import json
+import os
+import pathlib
+import sqlite3
+import subprocess
+import tempfile
+
+import psycopg
+import pytest
+
+from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
+from harness.stock_server import StockServer
+
+ROLE = "app"  # an ordinary role, which owns the databases
+VERSIONS = [pytest.param(version, marks=[] if version == 17 else [pytest.mark.long]) for version in range(14, 20)
+            if (PG_DISTRIB_DIR / f"v{version}").exists()]
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def merge_server(request):
+    with tempfile.TemporaryDirectory(prefix="helium-test-") as path:
+        server = StockServer(pathlib.Path(path) / "data", free_port_block(), request.param, autovacuum="off")
+        with server.initdb():
+            server.sql(f"CREATE ROLE {ROLE} LOGIN CREATEDB")
+            yield server
+
+
+@pytest.fixture
+def fork(merge_server, tmp_path):
+    """Returns a function that creates a Fork from the SQL for its base."""
+    forks = []
+
+    def make(base):
+        forks.append(Fork(merge_server, tmp_path, base))
+        return forks[-1]
+
+    yield make
+    for each in forks:
+        each.drop()
+
+
+def start_job(job, env=None):
+    process = subprocess.Popen([BIN / "helium_diff"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                               env=os.environ | (env or {}))
+    process.stdin.write(json.dumps(job))
+    process.stdin.close()
+    return process
+
+
+def finish_job(process):
+    """Returns the job's last line, which has a result or an error, or None if the job was killed."""
+    with process:
+        lines = process.stdout.read().splitlines()
+    return None if process.returncode == -9 else json.loads(lines[-1])
+
+
+def run_job(job):
+    line = finish_job(start_job(job))
+    assert "result" in line, line
+    return line["result"]
+
+
+class Database:
+    def __init__(self, server, template=None):
+        self.server, self.name = server, f"db_{next(_numbers)}"
+        self.dsn = f"host=127.0.0.1 port={server.pg_port} user={ROLE} dbname={self.name}"
+        strategy = "STRATEGY FILE_COPY" if server.version >= 15 else ""
+        server.sql(f"CREATE DATABASE {self.name} OWNER {ROLE} TEMPLATE {template.name if template else 'template0'} {strategy}")
+
+    def connect(self, autocommit=True):
+        return psycopg.connect(self.dsn, autocommit=autocommit)
+
+    def sql(self, query):
+        """Runs statements and returns the rows of the first one, if it has any."""
+        with self.connect() as connection:
+            cursor = connection.execute(query)
+            return cursor.fetchall() if cursor.description else None
+
+    def value(self, query):
+        return self.sql(query)[0][0]
+
+    def dump(self):
+        """Returns the text of pg_dump, which has the schema, the rows, the sequences and helium.merges."""
+        text = subprocess.run([PG_DISTRIB_DIR / f"v{self.server.version}" / "bin" / "pg_dump", self.dsn], check=True,
+                              capture_output=True, text=True).stdout
+        return [line for line in text.splitlines() if not line.startswith(("\\restrict", "\\unrestrict"))]
+
+    def drop(self):
+        self.server.sql(f"DROP DATABASE {self.name} WITH (FORCE)")
+
+
+class Fork:
+    """A target and a source that began as copies. The target also serves as the base, so change it only after diff()."""
+
+    def __init__(self, server, directory, base):
+        self.directory = directory
+        self.target = Database(server)
+        self.target.sql(base)
+        self.source = Database(server, self.target)
+        self.diff_file = directory / f"{self.target.name}.diff"
+        self.report_file = directory / f"{self.target.name}.report"
+        with server.connect() as connection:
+            connection.execute("CREATE TEMPORARY TABLE marker ()")
+            next_oid, next_xid = connection.execute(
+                "SELECT 'marker'::regclass::oid::bigint, pg_current_xact_id()::text::bigint").fetchone()
+        self.blocks_file = directory / f"{self.target.name}.blocks"
+        self.blocks_file.write_text(json.dumps({
+            "fork": {"timeline_id": "0" * 32, "lsn": "0/0", "next_oid": next_oid, "next_xid": next_xid, "is_linear": False},
+            "floor_lsn": "0/0", "late_transactions": 0, "all_blocks": True, "files": []}))
+
+    def diff(self, a=None, b=None, **options):
+        return run_job({"job": "diff", "a": (a or self.target).dsn, "b": (b or self.source).dsn, "full": True,
+                        "databases_are_copies": True,
+                        "changed_blocks": str(self.blocks_file), "output": str(self.diff_file)} | options)
+
+    def change(self, source, target=None, **diff_options):
+        """Runs SQL in the source and in the target, and writes the diff from the base to the source."""
+        for statement in [source] if isinstance(source, str) else source:
+            self.source.sql(statement)
+        self.diff(**diff_options)
+        if target:
+            self.target.sql(target)
+        return self
+
+    def job(self, **options):
+        return {"job": "merge", "diff_file": str(self.diff_file), "report_file": str(self.report_file),
+                "target": self.target.dsn, "mode": "commit", "request_id": "mr-1",
+                "source": {"branch_id": "br-source", "timeline_id": "1" * 32, "lsn": "0/1000"}} | options
+
+    def merge(self, **options):
+        """Runs a merge that must succeed, and returns its result."""
+        result = run_job(self.job(**options))
+        assert result["outcome"] == ("ready" if options.get("mode") == "rehearse" else "merged"), result
+        return result
+
+    def blocked(self, kind, **options):
+        """Runs a merge that must be blocked and must change nothing. Returns its first problem."""
+        before = self.target.dump()
+        result = run_job(self.job(**options))
+        assert result["outcome"] == "blocked" and result["problems"][0]["kind"] == kind, result
+        assert self.target.dump() == before
+        return result["problems"][0]
+
+    def is_committed(self, request_id="mr-1"):
+        return run_job({"job": "merges", "target": self.target.dsn, "request_id": request_id})["committed"]
+
+    def report(self, entries="conflicts"):
+        with contextlib.closing(sqlite3.connect(self.report_file)) as connection:
+            return [json.loads(entry) for entry, in connection.execute(f"SELECT entry FROM {entries} ORDER BY number")]
+
+    def drop(self):
+        self.source.drop()
+        self.target.drop()
+
+
+def resolve(conflict, choice, **values):
+    return {"id": conflict["id"], "version": conflict["version"], "choice": choice, "values": values}
+
+
+def totals(result):
+    """Returns the counts of a merge that are not zero."""
+    return {name: count for name, count in result["totals"].items() if count}

@@ -1,0 +1,122 @@
+"""A merge happens exactly once or not at all, if it is killed and while other sessions write to the target."""
+
+import itertools
+import re
+import signal
+import subprocess
+
+import pytest
+
+from harness.cluster import PG_DISTRIB_DIR, wait_until
+from merge_support import finish_job, fork, merge_server, run_job, start_job, totals  # noqa: F401
+
+TWO_TABLES = """CREATE TABLE a (id int PRIMARY KEY, x int); CREATE TABLE b (id int PRIMARY KEY, x int);
+                INSERT INTO a VALUES (1, 0), (2, 0); INSERT INTO b VALUES (1, 0), (2, 0)"""
+CHANGE_BOTH = "UPDATE a SET x = 1 WHERE id = 1; UPDATE b SET x = 1 WHERE id = 1"
+
+
+def wait_for_waiter(database, condition="wait_event_type = 'Lock'"):
+    wait_until(lambda: database.value(f"SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND {condition}"),
+               what=f"a session with {condition}", interval=0.01)
+
+
+def pgbench(database, *options):
+    return [PG_DISTRIB_DIR / f"v{database.server.version}" / "bin" / "pgbench", *options, database.dsn]
+
+
+def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_all(fork):
+    f = fork("CREATE TABLE audit (id serial PRIMARY KEY)")
+    for database in (f.target, f.source):
+        subprocess.run(pgbench(database, "-i", "-I", "dtp"), check=True, capture_output=True)
+        database.sql("""INSERT INTO pgbench_branches VALUES (1, 0); INSERT INTO pgbench_tellers SELECT generate_series(1, 10), 1, 0;
+                        INSERT INTO pgbench_accounts SELECT generate_series(1, 1000), 1, 0""")
+    # The source changes the same rows as pgbench, but other columns. A second merge would duplicate the history row.
+    f.change("""UPDATE pgbench_accounts SET filler = 'merged'; UPDATE pgbench_tellers SET filler = 'merged';
+                UPDATE pgbench_branches SET filler = 'merged'; INSERT INTO pgbench_history (tid, delta) VALUES (-1, 0);
+                ALTER TABLE audit ADD note text; INSERT INTO audit (note) VALUES ('merged'); CREATE INDEX merged ON audit (note)""")
+    state = """SELECT (SELECT count(*) FROM pgbench_accounts WHERE filler = 'merged'),
+                      (SELECT count(*) FROM pgbench_tellers WHERE filler = 'merged'),
+                      (SELECT count(*) FROM pgbench_history WHERE tid = -1), (SELECT count(*) FROM audit),
+                      (SELECT is_called FROM audit_id_seq), to_regclass('merged') IS NOT NULL"""
+    unmerged, merged = [(0, 0, 0, 0, False, False)], [(1000, 10, 1, 1, True, True)]
+
+    # This is TPC-B for 1000 accounts. It writes the tables in another order than the one in which the merge locks them.
+    script = f.directory / "tpcb.sql"
+    script.write_text("""\\set aid random(1, 1000)\n\\set tid random(1, 10)\n\\set delta random(-5000, 5000)\nBEGIN;
+        UPDATE pgbench_tellers SET tbalance = tbalance + :delta WHERE tid = :tid;
+        UPDATE pgbench_branches SET bbalance = bbalance + :delta;
+        UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE aid = :aid;
+        INSERT INTO pgbench_history (tid, delta) VALUES (:tid, :delta);\nEND;\n""")
+    with subprocess.Popen(pgbench(f.target, "-n", "-c", "4", "-R", "400", "-T", "600", "-f", script), text=True,
+                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
+        try:
+            wait_until(lambda: f.target.value("SELECT count(*) FROM pgbench_history"), what="pgbench to start")
+            for step in itertools.count(1):
+                assert finish_job(start_job(f.job(), {"HELIUM_MERGE_DIES_AT_STEP": str(step)})) is None, step
+                is_committed = f.is_committed()
+                assert f.target.sql(state) == (merged if is_committed else unmerged), step
+                if is_committed:
+                    break
+            assert step > 10
+            assert run_job(f.job())["outcome"] == "already_merged" and f.target.sql(state) == merged
+            assert load.poll() is None
+        finally:
+            load.kill()
+    sums = f.target.sql("""SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers),
+                                  (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)""")
+    assert len(set(sums[0])) == 1
+    assert not re.search("deadlock detected", f.target.server.log.read_text())
+
+
+def test_the_outcome_is_not_decided_while_the_backend_of_a_killed_job_can_still_commit(fork):
+    f = fork(TWO_TABLES).change(CHANGE_BOTH)
+    # The first script arranges that COMMIT waits for a lock of this test.
+    hold = """CREATE FUNCTION pg_temp.wait() RETURNS int LANGUAGE sql AS
+              'SELECT pg_advisory_xact_lock(1); SELECT 1'; DECLARE held CURSOR WITH HOLD FOR SELECT pg_temp.wait()"""
+    with f.target.connect() as blocker:
+        blocker.execute("SELECT pg_advisory_lock(1)")
+        job = start_job(f.job(scripts={"before": hold}))
+        wait_for_waiter(f.target, "wait_event = 'advisory' AND query = 'COMMIT'")
+        line = finish_job(start_job({"job": "merges", "target": f.target.dsn, "request_id": "mr-1", "lock_timeout_ms": 1}))
+        assert line["error"]["code"] == "timeout"
+        job.kill()
+        finish_job(job)
+    assert f.is_committed() == (f.target.value("SELECT x FROM a WHERE id = 1") == 1)
+
+
+def test_the_merge_gives_way_to_a_transaction_that_locks_in_another_order_and_sees_its_rows(fork):
+    f = fork(TWO_TABLES).change(CHANGE_BOTH)
+    with f.target.connect(autocommit=False) as application:
+        application.execute("UPDATE b SET x = 5 WHERE id = 1")
+        job = start_job(f.job(default_choice="target"))
+        wait_for_waiter(f.target)
+        application.execute("UPDATE a SET x = 5 WHERE id = 2")
+    assert totals(finish_job(job)["result"]) == {"updated": 1, "conflicts": 1}
+    assert f.target.sql("SELECT a.x, b.x FROM a JOIN b USING (id) ORDER BY id") == [(1, 5), (5, 0)]
+
+
+def test_a_lock_timeout_and_a_cancel_change_nothing(fork):
+    f = fork(TWO_TABLES).change(CHANGE_BOTH)
+    with f.target.connect(autocommit=False) as application:
+        application.execute("SELECT FROM b WHERE id = 2 FOR SHARE")
+        error = finish_job(start_job(f.job(lock_timeout_ms=1)))["error"]
+        assert error["code"] == "timeout" and "public.b" in error["message"]
+        job = start_job(f.job())
+        wait_for_waiter(f.target)
+        job.send_signal(signal.SIGTERM)
+        assert finish_job(job)["error"]["code"] == "canceled"
+    assert not f.is_committed() and f.target.value("SELECT sum(x) FROM a") == 0
+
+
+@pytest.mark.long
+def test_the_merge_starts_again_after_a_deadlock_in_a_foreign_key_check(fork):
+    f = fork(TWO_TABLES + "; ALTER TABLE b ADD parent int REFERENCES a").change("UPDATE b SET parent = 1")
+    f.target.server.sql(f"ALTER DATABASE {f.target.name} SET deadlock_timeout = '1min'")
+    with f.target.connect(autocommit=False) as application:
+        f.target.server.sql(f"ALTER DATABASE {f.target.name} SET deadlock_timeout = '2s'")  # The merge notices it first.
+        application.execute("SELECT FROM a FOR UPDATE")
+        job = start_job(f.job())
+        wait_for_waiter(f.target)
+        application.execute("UPDATE b SET x = 7")
+    assert finish_job(job)["result"]["outcome"] == "merged"
+    assert f.target.sql("SELECT DISTINCT x, parent FROM b") == [(7, 1)]
