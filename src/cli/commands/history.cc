@@ -4,6 +4,7 @@
 #include "common/base/quantity.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/state/notice.h"
 #include "common/base/output.h"
 #include "control/clients/pageserver_call.h"
@@ -24,6 +25,7 @@ Status for_each_branch(const BranchSelector& selector,
   HELIUM_TRY(clients::check_pageserver(cluster.config, tenant->id));
   Status first_error;
   for (const state::TimelineConfig& timeline : tenant->timelines) {
+    if (control::is_hidden_snapshot(timeline.branch)) continue;
     if (selector.name.empty() ? !timeline.creation : timeline.branch_name == selector.name)
       keep_first_error(first_error, action(cluster.config, {tenant->id, timeline.id}, timeline));
   }

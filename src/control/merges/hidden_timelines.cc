@@ -94,9 +94,9 @@ Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeReq
       create_hidden_timeline(job, *cluster, [&](state::TenantConfig& tenant, control::Operation& operation) -> Status {
         HELIUM_TRY(control::plan_hidden_snapshot(tenant, operation, spec, control::kRehearsalPrefix,
                                                  request.target_branch_id, request.id));
-        // Even the copy of a protected branch keeps its passwords, because no client can reach it.
-        control::stage_catalog(*cluster, tenant.id, tenant.timelines.back(), catalog);
-        return {};
+        // The copy gets new passwords, because a script can read their verifiers.
+        return control::inherit_catalog(*cluster, tenant, tenant.timelines.back(), catalog, std::nullopt,
+                                        /*is_untrusted_copy=*/true);
       }));
 
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster->take_lock());

@@ -190,11 +190,10 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
   return {};
 }
 
-Status record_failure(MergeRequest& request, int64_t run, std::string error) {
+Status record_failure(MergeRequest& request, int64_t run, std::string error, bool needs_update) {
   HELIUM_TRY(check_run(request, run));
-  if (request.may_have_committed) return record_interruption(request, run, std::move(error));
   request.error = std::move(error);
-  end_run(request, kFailed);
+  if (!request.may_have_committed) end_run(request, request.status == kMerging && !needs_update ? kReady : kFailed);
   return {};
 }
 
@@ -215,12 +214,6 @@ Status record_merge_result(MergeRequest& request, int64_t run, json result, cons
     end_as_merged(request, now);
   else if (outcome == "blocked")
     end_as_blocked(request);
-  return {};
-}
-
-Status record_interruption(MergeRequest& request, int64_t run, std::string error) {
-  HELIUM_TRY(check_run(request, run));
-  request.error = std::move(error);
   return {};
 }
 

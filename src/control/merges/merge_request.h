@@ -136,14 +136,13 @@ Status request_close(MergeRequest& request);
 Status record_plan(MergeRequest& request, int64_t run, Plan plan);
 // `result` is that of helium_diff, in the job `job_id`.
 Status record_rehearsal(MergeRequest& request, int64_t run, json result, const std::string& job_id);
-// Records that the preparation has failed, or that the merge has failed before record_merge_start().
-Status record_failure(MergeRequest& request, int64_t run, std::string error);
+// Records that a job has failed. A merge that has not started is ready again, so that it keeps its approval, unless
+// `needs_update` says that repeating it cannot help.
+Status record_failure(MergeRequest& request, int64_t run, std::string error, bool needs_update = false);
 // Checks the approval and the target again. It must be stored before helium_diff starts.
 Status record_merge_start(MergeRequest& request, int64_t run, const state::TimelineConfig& target);
 Status record_merge_result(MergeRequest& request, int64_t run, json result, const std::string& job_id,
                            state::UnixMillis now);
-// Records why helium_diff gave no result. The request stays in the status merging.
-Status record_interruption(MergeRequest& request, int64_t run, std::string error);
 // Records what the target says about an interrupted merge. `has_committed` is nullopt if the target will never answer.
 Status record_verification(MergeRequest& request, int64_t run, std::optional<bool> has_committed,
                            state::UnixMillis now);

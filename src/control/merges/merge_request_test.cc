@@ -98,6 +98,8 @@ TEST_F(MergeRequests, TheStartOfAMergeChecksTheTargetAgain) {
   EXPECT_FALSE(record_merge_start(request_, request_.run, target_branch(true)));
   EXPECT_FALSE(record_merge_start(request_, request_.run, {.id = {{3}}}));
   EXPECT_FALSE(request_.may_have_committed);
+  ASSERT_TRUE(record_failure(request_, request_.run, "the target is protected"));
+  EXPECT_EQ(request_.status, kReady);
 }
 
 TEST_F(MergeRequests, TheOutcomeOfAnOvertakenJobIsIgnored) {

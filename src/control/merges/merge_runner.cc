@@ -76,7 +76,7 @@ Status work_and_record(jobs::Job& job, const MergeRequest& request) {
   const std::string error = report_job_error(request, done.error());
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   const Result<MergeRequest> recorded = change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
-    return record_failure(stored, request.run, error);
+    return record_failure(stored, request.run, error, done.error().code == control::kObjectConflict);
   });
   return recorded || recorded.error().code == ErrorCode::kCanceled ? Status() : fail(recorded.error());
 }

@@ -18,6 +18,7 @@
 #include "control/backup/state_upload.h"
 #include "control/clients/assignment.h"
 #include "control/clients/timelines.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
 #include "control/node/daemons.h"
 #include "control/restore/backup_check.h"
@@ -52,7 +53,7 @@ void add_branch_row(const state::ClusterConfig& config, const TenantId& tenant, 
                     const std::string& outcome, Rows& rows) {
   const state::TimelineConfig& timeline = *config.find_timeline({tenant, recovery.timeline});
   const state::Branch& branch = timeline.branch;
-  if (branch.is_history() || branch.is_purging) return;
+  if (branch.is_history() || branch.is_purging || control::is_hidden_snapshot(branch)) return;
   const std::string name = branch.is_listed() ? timeline.branch_name
                                               : fmt::format("{} ({})", branch.label.empty() ? branch.id : branch.label,
                                                             branch.deleted ? "deleted" : "snapshot");

@@ -134,6 +134,11 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     dev.sql(attack)  # An ordinary branch can do this.
     open_merge(dev, shop, scripts={"before": attack}).expect("conflicts", "cannot connect to another server").post("close")
     assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
+    verifier = "SELECT rolpassword FROM pg_authid WHERE rolname = 'neondb_owner'"
+    request = open_merge(dev, shop, scripts={"before": f"DO $$ BEGIN RAISE 'found %', ({verifier}); END $$"})
+    found = request.expect("conflicts")["result"]["problems"][0]["detail"]
+    assert "found SCRAM-SHA-256" in found and shop.sql(verifier) not in found
+    request.post("close")
     wait_for_clean_up(shop, snapshots=0)
 
 

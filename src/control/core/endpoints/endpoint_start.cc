@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "control/core/hidden_snapshots.h"
 #include "control/state/branch_records.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -81,7 +82,7 @@ Status set_autostart(const state::Cluster& cluster, Endpoint& endpoint, const Cl
     other.autostart = false;
     HELIUM_TRY(store_endpoint(cluster, other, storage));
   }
-  endpoint.autostart = true;
+  endpoint.autostart = !is_rehearsal_id(endpoint.branch_id);  // Only its own job has a use for a rehearsal.
   return store_endpoint(cluster, endpoint, storage);
 }
 
