@@ -314,3 +314,16 @@ def test_a_restricted_key_only_proposes_its_own_branches(api, shop):
                  {"kind": "revert_transaction", "target_branch_id": shop.id, "xid": 1000}):
         key.expect_error(403, "POST", path, body)
     request.post("merge", api).expect("merged")
+
+
+@pytest.mark.long
+def test_the_base_outlasts_the_restore_window(api, shop):
+    dev = shop.child(name="dev")
+    api("PATCH", shop.project, {"project": {"history_retention_seconds": 0}})
+    for product, kind in ((1, "fork"), (2, "merge")):
+        set_price(dev, product, 5)
+        set_price(shop, 3, product)
+        api.cluster.helium("tenant", "compact", "--images", "--tenant-id", shop.project_id)
+        api.cluster.helium("tenant", "gc", "--tenant-id", shop.project_id)
+        assert merge(dev, shop)["base"]["kind"] == kind
+    assert rows(shop, PRICES) == [(1, 5), (2, 5), (3, 2)]
