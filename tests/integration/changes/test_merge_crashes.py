@@ -1,9 +1,10 @@
 """Goal: whatever is killed, a merge happens exactly once or not at all, its request says which, and nothing leaks.
-Method: kill helium_control, helium_diff or PostgreSQL at each step, while pgbench writes to the target. The merged table
+Method: kill helium_control, helium_diff or its backend at each step, while pgbench writes to the target. The merged table
 has no key, so a second merge would double its rows.
 """
 
 import contextlib
+import json
 import os
 import pathlib
 import signal
@@ -33,6 +34,9 @@ def source(load):
         yield branch
     branch.api("DELETE", branch.path + "?hard_delete=true")
     wait_for_clean_up(load.branch, snapshots=0)
+    cluster = branch.api.cluster  # The purge of the branch must not reach the failpoint of the next test.
+    wait_until(lambda: len(json.loads(cluster.helium("timeline", "list", "--json", "--tenant-id", branch.project_id))) == 1,
+               120, "the purge of the source")
 
 
 @contextlib.contextmanager
@@ -95,7 +99,7 @@ def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
         if victim == "backend":
             target.sql(f"SELECT pg_terminate_backend(({waiting}))")
         elif victim == "helium_diff":
-            (program,) = [pid for pid in children_of(cluster.pid("control")) if os.readlink(f"/proc/{pid}/exe").endswith("helium_diff")]
+            (program,) = [pid for pid in children_of(cluster.pid("control")) if os.path.realpath(f"/proc/{pid}/exe").endswith("helium_diff")]
             os.kill(program, signal.SIGKILL)
         elif victim == "control":
             cluster.kill("control")
@@ -105,3 +109,20 @@ def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
                 pass
         request.wait().expect("ready", "nothing was changed")
     check_outcome(request, target, "ready")
+
+
+@LONG
+def test_the_target_is_restored_during_the_merge(api):
+    target = api.project()
+    target.sql("CREATE TABLE event (n int)")
+    source = target.child()
+    source.sql(f"INSERT INTO event SELECT generate_series(1, {ROWS})")
+    lsn = target.sql("SELECT pg_current_wal_flush_lsn()::text")
+    request = open_merge(source, target).expect("ready")
+    with contextlib.closing(target.connect()) as holder:
+        holder.execute("BEGIN; LOCK event")
+        request.post("merge", wait=False)
+        wait_until(lambda: target.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the merge to wait")
+        api("POST", target.path + "/restore", {"source_branch_id": target.id, "source_lsn": lsn, "preserve_under_name": "old"})
+    request.wait().expect("ready", "nothing was changed").post("merge").expect("failed", "was reset, restored")
+    check_outcome(request.post("update"), target, "ready")

@@ -79,10 +79,8 @@ void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& tim
 
 void submit_branch_creation(Call& call) {
   const Input input = call.body["branch"];
-  if (input["init_source"].one_of({"parent-data", "schema-only"}) == "schema-only") {
-    if (input["reserve_ids"]) input["reserve_ids"].reject("is not for a schema-only branch, which cannot be merged");
+  if (input["init_source"].one_of({"parent-data", "schema-only"}) == "schema-only")
     return submit_schema_only_branch(call);
-  }
   input["archived"].reject_if_set();
   const json annotation = call.body["annotation_value"].string_map();
   if (control::json_text(annotation).size() > 4096)
