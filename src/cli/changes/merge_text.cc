@@ -101,6 +101,7 @@ std::string format_rehearsal(const nlohmann::json& request) {
     lines.push_back(
         fmt::format("The {} wins each conflict that has no resolution.", escaped_field(request, "resolve_all")));
   for (const nlohmann::json& each : list("not_merged")) {
+    if (each.at("object") == "roles") continue;  // This is true of every merge, and the diff's summary says so.
     lines.push_back(paint(Colour::kYellow, "Not merged: ") + escaped_field(each, "object") + ": " +
                     escaped_field(each, "reason"));
   }

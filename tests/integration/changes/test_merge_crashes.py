@@ -11,7 +11,7 @@ import signal
 
 import pytest
 
-from harness.cluster import pid_alive, wait_until
+from harness.cluster import BIN, pid_alive, wait_until
 from request_support import Pgbench, open_merge, wait_for_clean_up
 
 ROWS = 100
@@ -82,8 +82,13 @@ def test_control_dies_during_the_merge(api, load, source, step, status):
     check_outcome(request, load.branch, status)
 
 
-def children_of(pid):
-    return [int(each) for task in pathlib.Path(f"/proc/{pid}/task").iterdir() for each in (task / "children").read_text().split()]
+def find_child(pid, program):
+    for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(OSError):  # Threads and other children come and go.
+            for child in (task / "children").read_text().split():
+                if os.path.exists(f"/proc/{child}/exe") and program.samefile(f"/proc/{child}/exe"):
+                    return int(child)
+    raise AssertionError(f"process {pid} has no child {program}")
 
 
 @LONG
@@ -99,8 +104,8 @@ def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
         if victim == "backend":
             target.sql(f"SELECT pg_terminate_backend(({waiting}))")
         elif victim == "helium_diff":
-            (program,) = [pid for pid in children_of(cluster.pid("control")) if os.path.realpath(f"/proc/{pid}/exe").endswith("helium_diff")]
-            os.kill(program, signal.SIGKILL)
+            cluster.expect_log("a merge request failed.*helium_diff exited with status 137")
+            os.kill(find_child(cluster.pid("control"), BIN / "helium_diff"), signal.SIGKILL)
         elif victim == "control":
             cluster.kill("control")
             cluster.start()
