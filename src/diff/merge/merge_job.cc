@@ -305,7 +305,7 @@ Status MergeAttempt::run_second_script() {
 }
 
 Status MergeAttempt::check_schema() {
-  if (outcome_.scripts == Scripts() && !schema_->has_changes()) return {};
+  if (outcome_.scripts == Scripts() && !schema_->needs_check()) return {};
   activity_ = "check the schema";
   report_progress("check", "checking the schema");
   HELIUM_ASSIGN(const schema::Catalog migrated, schema::read_catalog(session_));

@@ -70,7 +70,8 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     fork = {
         .next_oid = changes.fork->next_oid, .next_xid = changes.fork->next_xid, .is_linear = changes.fork->is_linear};
   }
-  HELIUM_ASSIGN(const schema::Comparison schemas, schema::compare_schemas(*a, *b, fork));
+  HELIUM_ASSIGN(schema::Comparison schemas, schema::compare_schemas(*a, *b, fork));
+  if (!job.value("schema_only", false)) HELIUM_TRY(schema::find_filled_columns(*b, schemas));
 
   PlanInput input{.a = facts_a,
                   .b = facts_b,

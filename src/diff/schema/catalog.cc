@@ -110,7 +110,8 @@ std::string Catalog::full_name(ObjectId id) const {
     case Kind::kTrigger:
     case Kind::kRule:
     case Kind::kPolicy: return identifier(object.name) + " on " + full_name(object.parent);
-    case Kind::kPublicationMember: return full_name(object.link) + " in " + full_name(object.parent);
+    case Kind::kPublicationMember:
+      return (object.link == kNone ? "?" : full_name(object.link)) + " in " + full_name(object.parent);
     case Kind::kDefaultPrivileges:
       return object.name + (object.parent == kNone ? "" : " in " + full_name(object.parent));
     case Kind::kOther: return inside(object.parent, object.name);  // PostgreSQL has quoted this name.
@@ -215,7 +216,7 @@ nlohmann::json to_json(const Catalog& catalog) {
                                object.name, object.properties, object.fingerprints, object.details, object.dependencies,
                                static_cast<int64_t>(object.link)}));
   for (const SkippedObjects& entry : catalog.skipped)
-    skipped.push_back(nlohmann::json::array({entry.kind, entry.reason}));
+    skipped.push_back(nlohmann::json::array({entry.kind, entry.reason, entry.fingerprint}));
   return {{"major_version", catalog.major_version}, {"objects", std::move(objects)}, {"skipped", std::move(skipped)}};
 }
 
@@ -238,7 +239,8 @@ Result<Catalog> parse_catalog(const nlohmann::json& json) {
                                  .link = static_cast<ObjectId>(fields.at(9).get<int64_t>())});
     }
     for (const auto& fields : json.at("skipped"))
-      catalog.skipped.push_back({fields.at(0).get<std::string>(), fields.at(1).get<std::string>()});
+      catalog.skipped.push_back(
+          {fields.at(0).get<std::string>(), fields.at(1).get<std::string>(), fields.at(2).get<std::string>()});
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kCorrupt, std::string("parse a stored catalog: ") + error.what());
   }

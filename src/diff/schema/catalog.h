@@ -83,6 +83,7 @@ struct Object {
 // Objects whose definitions an ordinary role cannot read, or that are not a part of the schema.
 struct SkippedObjects {
   std::string kind, reason;
+  std::string fingerprint = {};  // If two catalogs have the same one, and it is not empty, these objects do not differ.
   bool operator==(const SkippedObjects&) const = default;
 };
 

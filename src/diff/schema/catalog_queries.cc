@@ -237,7 +237,9 @@ void add_indexes(std::vector<Branch>& all) {
        .link = fmt::format("coalesce('pg_class:' || nullif(confrelid, 0), {})", link),
        .options = "CASE WHEN contype <> 'x' THEN c.reloptions END",
        .properties = R"('definition', regexp_replace(pg_get_constraintdef(x.oid), ' NOT VALID$', ''),
-                        'not valid', NOT convalidated AND pg_get_constraintdef(x.oid) LIKE '% NOT VALID', )" +
+                        'not valid', NOT convalidated AND pg_get_constraintdef(x.oid) LIKE '% NOT VALID',
+                        'index comment', (SELECT description FROM pg_description
+                                          WHERE objoid = c.oid AND classoid = c.tableoid AND objsubid = 0), )" +
                      properties,
        .fingerprints = "'definition', " + hash_of("to_jsonb(x) - '{conname,connamespace,convalidated,conislocal,"
                                                   "coninhcount,conparentid,conindid}'::text[], "
@@ -388,7 +390,9 @@ void add_other_objects(std::vector<Branch>& all) {
          'relowner', relowner, 'privileges', relacl, 'partition bound', pg_get_expr(relpartbound, x.oid),
          'options', (SELECT ftoptions FROM pg_foreign_table WHERE ftrelid = x.oid),
          'columns', ARRAY(SELECT concat_ws(' ', attname, format_type(atttypid, atttypmod), attfdwoptions,
-                                           CASE WHEN attnotnull THEN 'NOT NULL' END) FROM pg_attribute
+                                           CASE WHEN attnotnull THEN 'NOT NULL' END, attacl,
+                                           (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+                                            WHERE adrelid = attrelid AND adnum = attnum)) FROM pg_attribute
                           WHERE attrelid = x.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)))"},
   };
   std::vector<std::string> rows;
@@ -461,6 +465,18 @@ SELECT EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
        EXISTS (SELECT FROM pg_user_mappings), EXISTS (SELECT FROM pg_seclabel),
        EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
                WHERE nspname = 'helium' AND relname = 'reserved_ids' AND relkind = 'r' AND NOT relrowsecurity
-                 AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')))";
+                 AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')),
+       (SELECT hashtextextended(nullif(concat(datacl, shobj_description(d.oid, 'pg_database'),
+          (SELECT string_agg(concat(setrole::regrole, setconfig), '' ORDER BY setrole) FROM pg_db_role_setting
+           WHERE setdatabase = d.oid)), ''), 0) FROM pg_database d WHERE datname = current_database()),
+       (SELECT hashtextextended(string_agg(change, '' ORDER BY change), 0)
+        FROM pg_depend JOIN pg_extension e ON e.oid = refobjid, LATERAL (
+          SELECT xmin, concat(proname, proacl) FROM pg_proc WHERE tableoid = classid AND oid = objid
+          UNION ALL SELECT xmin, concat(relname, relacl, relnatts, relrowsecurity) FROM pg_class
+                    WHERE tableoid = classid AND oid = objid
+          UNION ALL SELECT xmin, pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid = objid
+          UNION ALL SELECT xmin, pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = objid AND NOT tgisinternal
+          UNION ALL SELECT xmin, concat(polname, polroles, polqual, polwithcheck) FROM pg_policy WHERE polrelid = objid
+        ) c(writer, change) WHERE objid >= 16384 AND deptype = 'e' AND writer <> e.xmin))";
 
 }  // namespace helium::diff::schema

@@ -17,7 +17,8 @@ std::string objects_query(int major_version);
 extern const char kDependenciesQuery[];
 
 // Returns one row that tells whether there are subscriptions, user mappings, security labels, and a readable table
-// helium.reserved_ids.
+// helium.reserved_ids. It also has two hashes, which can be NULL: one of the database's own settings and privileges,
+// and one of what was changed in the members of extensions after their installation.
 extern const char kPresenceQuery[];
 
 }  // namespace helium::diff::schema

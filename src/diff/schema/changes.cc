@@ -80,9 +80,11 @@ std::vector<SchemaChange> list_changes(const Comparison& comparison, const std::
     ObjectId whole = id;
     while (is_part(catalog[whole].kind)) whole = catalog[whole].parent;
     const bool is_of_column = catalog[id].kind == Kind::kColumn || catalog[id].kind == Kind::kDefault;
-    found.emplace_back(Position(catalog[whole].kind, catalog.full_name(whole), whole != id,
-                                is_of_column ? change.name : "~" + change.kind + change.name),
-                       std::move(change));
+    const ObjectId in_b = &catalog == &comparison.a ? comparison.matching.to_b[whole] : kNone;
+    found.emplace_back(
+        Position(catalog[whole].kind, in_b == kNone ? catalog.full_name(whole) : comparison.b.full_name(in_b),
+                 whole != id, is_of_column ? change.name : "~" + change.kind + change.name),
+        std::move(change));
   };
 
   for (ObjectId id = 0; id < a.size(); ++id) {

@@ -48,6 +48,8 @@ Migration Migrator::run() && {
 
   script_ = &result_.after;
   for (const ObjectId id : order)
+    if (b_[id].kind == Kind::kColumn) fill_column(id);
+  for (const ObjectId id : order)
     if (b_[id].kind == Kind::kColumn) set_not_null(id);
   for (const ObjectId id : order) ensure(id);
   set_properties();
@@ -72,10 +74,15 @@ void Migrator::decide() {
       remove(id);
     } else if (a_[id].kind == Kind::kColumn && (has_changed(id, "type") || has_changed(id, "collation"))) {
       retype(id);
-    } else if (a_[id].kind == Kind::kTable && is_reordered(original_, a_index_, id)) {
-      result_.notes.push_back(
-          fmt::format("The columns of {} stay in a different order.", b_.describe(matching_.to_b[id])));
     }
+  }
+  for (ObjectId id = 0; id < a_.size(); ++id) {
+    if (a_[id].kind != Kind::kTable || removed_[id]) continue;
+    const std::vector<ObjectId> columns = b_index_.parts_of(matching_.to_b[id], Kind::kColumn);
+    if (is_reordered(original_, a_index_, id) ||
+        !std::ranges::is_partitioned(columns, [&](ObjectId column) { return !is_new(column); }))
+      result_.notes.push_back(
+          fmt::format("The columns of {} end up in a different order.", b_.describe(matching_.to_b[id])));
   }
   // A column needs its old type until it has been converted, and a schema can hold objects that are moved out of it.
   for (ObjectId id = 0; id < a_.size(); ++id) {

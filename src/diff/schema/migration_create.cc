@@ -132,7 +132,14 @@ void Migrator::create(ObjectId id) {
   has_routines_ |= is_routine(object.kind);
   for (const ObjectId column : b_index_.parts_of(id, Kind::kColumn)) exists_[column] = true;
   if (object.has_detail("populated")) new_materialized_views_.push_back(id);
-  if (object.has("identity") && !is_new(b_[object.link].parent) && !object.get("increment").starts_with('-')) {
+  if (const ObjectId old = original_.matching.to_a[id]; object.kind == Kind::kSequence && keeps_value(old)) {
+    emit(
+        id,
+        fmt::format(
+            "SELECT pg_catalog.setval({}, split_part(saved, ',', 1)::bigint, split_part(saved, ',', 2)::boolean) FROM current_setting('helium.sequence_{}') saved",
+            quote_literal(b_.full_name(id)), old));
+  } else if (object.has("identity") && !options_.has_only_known_rows && !is_new(b_[object.link].parent) &&
+             !object.get("increment").starts_with('-')) {
     const std::string column = identifier(b_[object.link].name);
     emit(id, fmt::format("SELECT pg_catalog.setval({}, max({})) FROM {} WHERE {} BETWEEN {} AND {}",
                          quote_literal(b_.full_name(id)), column, b_.full_name(b_[object.link].parent), column,
@@ -213,6 +220,9 @@ void Migrator::alter(ObjectId id) {
       break;
     case Kind::kSequence:
       if (changed("identity")) emit(id, alter_column(b_, object.link) + " SET GENERATED " + object.get("identity"));
+      if (changed("minimum") && !options_.set_later.contains(id) && !object.get("increment").starts_with('-'))
+        emit(id, fmt::format("SELECT pg_catalog.setval({0}, {1}, false) FROM {2} WHERE last_value < {1}",
+                             quote_literal(b_.full_name(id)), object.get("minimum"), b_.full_name(id)));
       if (changed("type", "start", "increment", "minimum", "maximum", "cache", "cycle"))
         alter_object(fmt::format("AS {} {}{}", object.get("type"), sequence_options(object),
                                  options_.set_later.contains(id) ? " RESTART" : ""));
@@ -297,6 +307,17 @@ void Migrator::attach(ObjectId table) {
                            b_[table].get("partition bound")));
 }
 
+// Gives a new column's default to the rows that only the target of a merge has, if all rows of the source have a value.
+void Migrator::fill_column(ObjectId column) {
+  const Object& object = b_[column];
+  if (options_.has_only_known_rows || !is_new(column) || is_new(object.parent) || is_inherited(object)) return;
+  if (!object.has("not null") && !object.has_detail("filled")) return;
+  if (b_[object.parent].kind != Kind::kTable || b_index_.parts[column].empty() || b_index_.missing_value(column))
+    return;
+  emit(column, fmt::format("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NOT DISTINCT FROM NULL",
+                           b_.full_name(object.parent), identifier(object.name)));
+}
+
 void Migrator::set_not_null(ObjectId column) {
   const Object& object = b_[column];
   const ObjectId old = matching_.to_a[column];
@@ -310,10 +331,6 @@ void Migrator::set_not_null(ObjectId column) {
     return;  // The statement for the parent does this.
 
   const std::string table = b_.full_name(object.parent), name = identifier(object.name);
-  // Only the target of a merge has rows that have got no value for a new column.
-  if (old == kNone && !options_.has_only_known_rows && !is_new(object.parent) && !b_index_.parts[column].empty() &&
-      !b_index_.missing_value(column))
-    emit(column, fmt::format("UPDATE {} SET {} = DEFAULT WHERE {} IS NULL", table, name, name));
   if (!object.has_detail("not null name")) return emit(column, alter_column(b_, column) + " SET NOT NULL");
   emit(column, fmt::format("ALTER TABLE {} ADD CONSTRAINT {} NOT NULL {}{}", table,
                            identifier(object.detail("not null name")), name, object.get("not null options")));

@@ -21,18 +21,25 @@ ObjectId name_scope(const Object& object) {
 // Undoes the connections that would keep an object from being dropped, or would drop one that stays.
 void Migrator::release_objects() {
   for (ObjectId id = 0; id < a_.size(); ++id) {
-    const Object& object = a_[id];
-    if (object.kind == Kind::kTable && object.link != kNone) {
-      // A foreign key to a partitioned table depends on each partition that is attached.
-      bool is_referenced = false;
-      for (ObjectId above = object.link; above != kNone; above = a_[above].link)
-        is_referenced |= std::ranges::any_of(
-            a_index_.linked[above], [&](ObjectId other) { return is_foreign_key(a_[other]) && !removed_[other]; });
-      if (is_detached(id) || (removed_[id] && is_referenced)) detach(id);
+    if (a_[id].kind != Kind::kTable || (!removed_[id] && !is_detached(id))) continue;
+    // A foreign key to a partitioned table depends on each partition that is attached.
+    bool is_referenced = false;
+    for (ObjectId above = a_[id].link; above != kNone; above = a_[above].link) {
+      for (const ObjectId other : a_index_.linked[above]) {
+        if (!is_foreign_key(a_[other])) continue;
+        drop(other);  // This does nothing if the foreign key stays.
+        is_referenced |= !removed_[other];
+      }
     }
+    if (is_detached(id) || is_referenced) detach(id);
   }
   for (ObjectId id = 0; id < a_.size(); ++id) {
     Object& object = current_.objects[id];
+    if (object.kind == Kind::kSequence && keeps_value(id))
+      emit_for_old(
+          id, fmt::format(
+                  "SELECT pg_catalog.set_config('helium.sequence_{}', last_value || ',' || is_called, true) FROM {}",
+                  id, a_.full_name(id)));
     if (removed_[id]) continue;
     if (object.kind == Kind::kSequence && object.link != kNone && (has_changed(id, "link") || removed_[object.link])) {
       emit_for_old(id, "ALTER " + object_clause(a_, id) + " OWNED BY NONE");
@@ -45,6 +52,13 @@ void Migrator::release_objects() {
       object.properties.erase("default");
     }
   }
+}
+
+// Returns whether a sequence is replaced, and passes its value to the new one through a setting.
+bool Migrator::keeps_value(ObjectId sequence) const {
+  if (sequence == kNone || !removed_[sequence]) return false;
+  const ObjectId other = original_.matching.to_b[sequence];
+  return other != kNone && !options_.set_later.contains(other);
 }
 
 void Migrator::detach(ObjectId table) {

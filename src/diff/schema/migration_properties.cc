@@ -70,27 +70,26 @@ void Migrator::set_properties() {
   }
   for (const ObjectId id : new_materialized_views_) emit(id, "REFRESH " + object_clause(b_, id));
 
-  // A sequence must have the owner of its table.
-  for (const bool sequences : {false, true}) {
+  // A new owner needs privileges on the schema, and a sequence must have the owner of its table. Columns come after
+  // their tables. Default privileges come last, so that they do not apply to the new objects.
+  const auto pass_of = [](Kind kind) {
+    return kind == Kind::kSchema                              ? 0
+           : kind == Kind::kSequence || kind == Kind::kColumn ? 2
+           : kind == Kind::kDefaultPrivileges                 ? 3
+                                                              : 1;
+  };
+  for (const int pass : {0, 1, 2, 3}) {
     for (ObjectId id = 0; id < b_.size(); ++id) {
       const Object &object = b_[id], &old = old_of(id);
-      if ((object.kind == Kind::kSequence) != sequences || object.has("identity")) continue;
+      if (pass_of(object.kind) != pass) continue;
       if (is_new(id) && (object.kind == Kind::kOther || object.has_detail("of extension"))) continue;
-      if (object.get("owner") != old.get("owner"))
+      if (object.get("owner") != old.get("owner") && !object.has("identity"))
         emit(id, fmt::format("ALTER {} OWNER TO {}", object_clause(b_, id), object.get("owner")));
-      if (sequences && object.link != kNone && old.link == kNone)
+      if (object.kind == Kind::kSequence && !object.has("identity") && object.link != kNone && old.link == kNone)
         emit(id, fmt::format("ALTER {} OWNED BY {}", object_clause(b_, id), b_.full_name(object.link)));
-    }
-  }
-
-  // Columns come after their tables. Default privileges come last, so that they do not apply to the new objects.
-  for (const int pass : {0, 1, 2}) {
-    for (ObjectId id = 0; id < b_.size(); ++id) {
-      const Object& object = b_[id];
-      if (pass != (object.kind == Kind::kColumn ? 1 : object.kind == Kind::kDefaultPrivileges ? 2 : 0)) continue;
-      Properties old = old_of(id).properties;
-      for (const std::string& grantee : unknown_grantees(id)) old[grantee] = "?";
-      set_privileges(b_, id, old, object.properties);
+      Properties privileges = old.properties;
+      for (const std::string& grantee : unknown_grantees(id)) privileges[grantee] = "?";
+      set_privileges(b_, id, privileges, object.properties);
     }
   }
 }
@@ -227,11 +226,15 @@ void Migrator::set_index_property(ObjectId id, const std::string& property) {
   const Object& object = b_[id];
   const ObjectId schema = b_.schema_of(id);
   const std::string name = identifier(object.name), alter_table = "ALTER " + object_clause(b_, object.parent),
-                    alter_index = "ALTER INDEX " + (schema == kNone ? "" : b_.full_name(schema) + ".") + name;
+                    index = (schema == kNone ? "" : b_.full_name(schema) + ".") + name,
+                    alter_index = "ALTER INDEX " + index;
   if (property.starts_with(kOptionPrefix)) {
     emit(id, alter_index + " " + option_action(object, property));
   } else if (property == "tablespace") {
     emit(id, alter_index + " SET TABLESPACE " + (object.has(property) ? object.get(property) : "pg_default"));
+  } else if (property == "index comment") {
+    emit(id, fmt::format("COMMENT ON INDEX {} IS {}", index,
+                         object.has(property) ? quote_literal(object.get(property)) : "NULL"));
   } else if (property == "replica identity") {
     if (object.has(property)) emit(id, alter_table + " REPLICA IDENTITY USING INDEX " + name);
   } else if (property == "clustered") {

@@ -34,6 +34,7 @@ class Migrator {
 
   // migration_drop.cc drops and renames. The functions take objects of A.
   void release_objects();
+  bool keeps_value(ObjectId sequence) const;
   void detach(ObjectId table);
   void drop_objects(bool postponed);
   void drop(ObjectId id);
@@ -53,6 +54,7 @@ class Migrator {
   void alter(ObjectId id);
   void alter_column_type(ObjectId column);
   void attach(ObjectId table);
+  void fill_column(ObjectId column);
   void set_not_null(ObjectId column);
   bool is_added_by_parent(ObjectId column) const;
   bool is_new(ObjectId id) const { return matching_.to_a[id] == kNone; }

@@ -140,6 +140,8 @@ Result<Catalog> read_catalog(Session& session) {
     const ObjectId link = addresses.resolve(sources[id]->text(kLink));
     if (link != kNone && catalog[link].kind != Kind::kExtension && catalog[link].kind != Kind::kOther)
       catalog.objects[id].link = link;
+    // The identity column may be one of a foreign table, whose columns are not in the catalog.
+    if (catalog[id].link == kNone) catalog.objects[id].properties.erase("identity");
   }
   add_dependencies(dependencies, catalog, addresses);
   HELIUM_TRY(check_references(catalog));
@@ -148,6 +150,13 @@ Result<Catalog> read_catalog(Session& session) {
   if (present.boolean(0)) catalog.skipped.push_back({"subscriptions", has_passwords});
   if (present.boolean(1)) catalog.skipped.push_back({"user_mappings", has_passwords});
   if (present.boolean(2)) catalog.skipped.push_back({"security_labels", "The diff does not read security labels."});
+  if (!present.is_null(4))
+    catalog.skipped.push_back(
+        {"database_settings", "The settings, the privileges or the comment of the database differ.", present.text(4)});
+  if (!present.is_null(5))
+    catalog.skipped.push_back({"extension_members",
+                               "Tables or functions of an extension were changed after it was installed.",
+                               present.text(5)});
   if (present.boolean(3)) HELIUM_TRY(restore_sequence_limits(session, catalog, addresses));
   return catalog;
 }

@@ -40,6 +40,13 @@ std::set<std::string> files_of(const CatalogIndex& index, ObjectId table) {
 
 }  // namespace
 
+bool SchemaMerge::needs_check() const {
+  // The target may have a new column already, but with another value in its rows.
+  for (ObjectId id = 0; id < source_.b.size(); ++id)
+    if (source_.b[id].kind == Kind::kColumn && source_.matching.to_a[id] == kNone) return true;
+  return has_changes();
+}
+
 std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_view scripts) const {
   const Fork same_database{.is_linear = true};
   Comparison actual{.a = merged_.b, .b = migrated};
@@ -77,6 +84,10 @@ std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_vie
       for (const auto& [property, value] : merged_.a[old].properties) properties.insert(property);
     for (const std::string& property : properties) {
       if (property == "not null name" || !actual.differs(id, property)) continue;
+      // The type of a view's column follows the types of the columns that the view reads.
+      if (object.kind == Kind::kColumn && is_view(expected[object.parent].kind) &&
+          (property == "type" || property == "collation"))
+        continue;
       const bool has_names = object.fingerprints.contains(property);
       if (has_names && object.has_detail("stale")) continue;
       // PostgreSQL does not always print a definition in the form in which it has read it.

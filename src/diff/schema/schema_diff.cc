@@ -1,10 +1,15 @@
 #include "diff/schema/schema_diff.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <future>
+#include <map>
 #include <nlohmann/json.hpp>
 
 #include "diff/schema/changes.h"
 #include "diff/schema/read_catalog.h"
+#include "diff/schema/sql_text.h"
 
 namespace helium::diff::schema {
 
@@ -15,6 +20,29 @@ Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<F
   HELIUM_ASSIGN(comparison.b, other.get());
   comparison.matching = match(comparison.a, comparison.b, fork);
   return comparison;
+}
+
+Status find_filled_columns(Session& session, Comparison& comparison) {
+  auto& [a, b, matching] = comparison;
+  const CatalogIndex index(b);
+  const auto is_rewritten = [&](ObjectId table) {
+    const ObjectId old = comparison.matching.to_a[table];
+    return old != kNone && comparison.a[old].detail("file") != comparison.b[table].detail("file");
+  };
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    Object& column = b.objects[id];
+    if (column.kind != Kind::kColumn || matching.to_a[id] != kNone || index.parts[id].empty()) continue;
+    if (b[column.parent].kind != Kind::kTable || is_inherited(column) || column.has("not null")) continue;
+    if (index.missing_value(id) || std::ranges::none_of(index.partition_tree(column.parent), is_rewritten)) continue;
+    HELIUM_TRY(session.execute("SAVEPOINT filled_column"));
+    const Result<Row> row = session.query_one(fmt::format("SELECT NOT EXISTS (SELECT FROM {} WHERE num_nulls({}) = 1)",
+                                                          b.full_name(column.parent), identifier(column.name)));
+    // The comparison of the rows reports a table that cannot be read.
+    if (!row && row.error().code != ErrorCode::kInvalid) return fail(row.error());
+    if (row && row->boolean(0)) column.details["filled"] = "yes";
+    HELIUM_TRY(session.execute("ROLLBACK TO filled_column; RELEASE filled_column"));
+  }
+  return {};
 }
 
 std::vector<RelationPair> relation_pairs(const Comparison& comparison) {
@@ -43,8 +71,10 @@ Result<size_t> write_schema_diff(const Comparison& comparison, DiffWriter& write
   const std::vector<SchemaChange> changes = list_changes(comparison, summary.table_filters);
   HELIUM_TRY(writer.put_document("schema_changes", to_json(changes)));
   std::map<std::string, std::string> skipped;
-  for (const Catalog* catalog : {&a, &b})
-    for (const SkippedObjects& entry : catalog->skipped) skipped[entry.kind] = entry.reason;
+  for (const auto& [one, other] : {std::pair(&a, &b), std::pair(&b, &a)})
+    for (const SkippedObjects& entry : one->skipped)
+      if (entry.fingerprint.empty() || std::ranges::find(other->skipped, entry) == other->skipped.end())
+        skipped[entry.kind] = entry.reason;
   if (summary.table_filters.empty())
     for (const auto& [kind, reason] : skipped) summary.not_compared.push_back({.kind = kind, .reason = reason});
   return changes.size();

@@ -22,6 +22,11 @@ namespace helium::diff::schema {
 // Reads both catalogs at the same time, and matches them.
 Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork);
 
+// Finds the new columns that have a default and a value in every row, although they have no attmissingval. That happens
+// with a volatile default, or if the table was rewritten later. A merge gives the default to the target's own rows.
+// This reads only tables that were rewritten, which the diff reads completely anyway.
+Status find_filled_columns(Session& b, Comparison& comparison);
+
 // A table, a partition or a sequence that both states have.
 struct RelationPair {
   uint32_t a_oid = 0, b_oid = 0;

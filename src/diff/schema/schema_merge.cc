@@ -333,7 +333,10 @@ class SchemaMerge::Builder {
   }
 
   void find_duplicate_names() {
-    std::set<Key> names;
+    const auto is_as_in_target = [&](ObjectId id) {
+      return id < target_.size() && path_of(merged_, id) == path_of(target_, id);
+    };
+    std::map<Key, ObjectId> names;
     for (ObjectId id = 0; id < merged_.size(); ++id) {
       const Object& object = merged_[id];
       if (is_dropped(id)) continue;
@@ -343,7 +346,8 @@ class SchemaMerge::Builder {
           object.kind == Kind::kSequence || object.kind == Kind::kEnum || object.kind == Kind::kDomain ||
           object.kind == Kind::kComposite)
         key = {merged_.schema_of(id), Kind::kTable, name_key(object)};
-      if (!names.insert(key).second)
+      const auto [other, is_first] = names.emplace(key, id);
+      if (!is_first && !(is_as_in_target(id) && is_as_in_target(other->second)))
         conflict(merged_, id, "The name of {} belongs to another object on the other side.");
     }
   }
@@ -381,6 +385,9 @@ class SchemaMerge::Builder {
     for (ObjectId id = 0; id < target_.size(); ++id)
       if (position[id] != kNone) result.matching.add(id, position[id], true);
     result_.from_source_ = std::move(from_source_);
+    if (result_.conflicts_.empty() && !check_references(result.b))
+      result_.conflicts_.push_back(
+          {"partitions", "The two sides attached partitions in ways that cannot be combined."});
   }
 
   SchemaMerge& result_;

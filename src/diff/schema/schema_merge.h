@@ -39,6 +39,8 @@ class SchemaMerge {
   // catalog, as is the case for a member of an extension.
   std::optional<TargetRelation> target_relation(uint32_t source_oid) const;
 
+  // Returns whether check() can find a problem although no script has run.
+  bool needs_check() const;
   // Checks the target's catalog after the scripts. It must have every change of the source, and every object of the
   // target that the source did not drop. `scripts` is the text of all scripts that ran.
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;

@@ -75,6 +75,9 @@ class ScriptWriter {
     if (summary_.table_filters.empty()) return {};
     // The goal is A with the changes of the selected tables.
     const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true}, summary_.table_filters);
+    if (!check_references(merge.merged().b))
+      return fail(ErrorCode::kInvalid, "write the SQL for the selected tables: " + merge.conflicts().front().message,
+                  "Select the other table too.");
     for (auto& [oid, id] : b_relations_) id = merge.merged_object(id);
     comparison_ = merge.merged();
     problems_ = merge.conflicts();

@@ -1,0 +1,186 @@
+"""Pairs of scripts: the schema and rows at the fork, and the changes of one side."""
+
+CASES = {}
+
+CASES["every kind of object is created"] = ("CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)", r"""
+CREATE SCHEMA "My app"; COMMENT ON SCHEMA "My app" IS 'it''s a \ test'; GRANT USAGE ON SCHEMA "My app" TO reader;
+CREATE EXTENSION citext; CREATE EXTENSION btree_gist WITH SCHEMA "My app";
+CREATE TYPE mood AS ENUM ('sad', 'it''s ok'); REVOKE USAGE ON TYPE mood FROM PUBLIC;
+CREATE FUNCTION positive(int) RETURNS bool LANGUAGE sql IMMUTABLE RETURN $1 > 0;
+CREATE DOMAIN amount AS int DEFAULT 1 NOT NULL CONSTRAINT is_positive CHECK (positive(VALUE));
+COMMENT ON CONSTRAINT is_positive ON DOMAIN amount IS 'above zero';
+CREATE TYPE pair AS (a amount, b text COLLATE "C"); COMMENT ON COLUMN pair.b IS 'second';
+CREATE SEQUENCE "My app".down AS smallint INCREMENT -2 MINVALUE -100 MAXVALUE 7 CYCLE; SELECT nextval('"My app".down');
+CREATE TABLE "My app"."order" (id serial PRIMARY KEY WITH (fillfactor = 50), "User" citext UNIQUE, m mood DEFAULT 'sad',
+  n bigint GENERATED ALWAYS AS IDENTITY (START 10), p pair, amounts amount[], twice int GENERATED ALWAYS AS (id * 2) STORED,
+  old int REFERENCES old DEFERRABLE, during int4range, EXCLUDE USING gist (id WITH =, during WITH &&),
+  "line
+break" text CHECK ("line
+break" <> '')) WITH (fillfactor = 70, toast.autovacuum_enabled = false);
+INSERT INTO "My app"."order" ("User", p, amounts, old) VALUES ('Ann', (1, 'x'), '{1,2}', 1), (E'B\\o\n\\q', NULL, NULL, NULL);
+CREATE INDEX lowered ON "My app"."order" (lower("User"::text) DESC) INCLUDE (m) WHERE id > 1;
+ALTER INDEX "My app".lowered ALTER 1 SET STATISTICS 5; COMMENT ON INDEX "My app".lowered IS 'index';
+ALTER TABLE "My app"."order" CLUSTER ON order_pkey, REPLICA IDENTITY USING INDEX order_pkey, ALTER m SET STATISTICS 7,
+  ALTER p SET STORAGE EXTERNAL, ALTER m SET (n_distinct = 2), ALTER p SET COMPRESSION pglz,
+  ENABLE ROW LEVEL SECURITY;
+GRANT SELECT (m), INSERT ON "My app"."order" TO reader; GRANT UPDATE (m) ON "My app"."order" TO "Odd role" WITH GRANT OPTION;
+CREATE POLICY own ON "My app"."order" AS RESTRICTIVE FOR UPDATE TO reader, team USING (id IN (SELECT id FROM old)) WITH CHECK (id > 0);
+CREATE STATISTICS both_columns (ndistinct) ON id, m FROM "My app"."order"; ALTER STATISTICS both_columns SET STATISTICS 9;
+CREATE VIEW grouped WITH (security_barrier) AS SELECT id, m FROM "My app"."order" GROUP BY id;
+CREATE VIEW checked AS SELECT id FROM old WHERE id > 0 WITH CHECK OPTION; ALTER VIEW checked ALTER id SET DEFAULT 5;
+CREATE MATERIALIZED VIEW stored AS SELECT * FROM grouped; CREATE UNIQUE INDEX ON stored (id); GRANT SELECT ON stored TO PUBLIC;
+CREATE MATERIALIZED VIEW empty AS SELECT 1 AS one WITH NO DATA;
+CREATE FUNCTION all_grouped() RETURNS SETOF grouped LANGUAGE sql BEGIN ATOMIC SELECT * FROM grouped; END;
+CREATE FUNCTION early() RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = public AS 'SELECT count(*) FROM stored';
+REVOKE ALL ON FUNCTION early FROM PUBLIC; ALTER FUNCTION early OWNER TO team;
+CREATE PROCEDURE "Do it"(a int, OUT b mood, c text) LANGUAGE plpgsql AS $$ BEGIN b := 'sad'; END $$;
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'fired'; END $$;
+CREATE TRIGGER refuse BEFORE INSERT OR UPDATE OF m ON "My app"."order" FOR EACH ROW WHEN (NEW.id > 0) EXECUTE FUNCTION refuse('a');
+CREATE CONSTRAINT TRIGGER later AFTER DELETE ON old DEFERRABLE FOR EACH ROW EXECUTE FUNCTION refuse();
+ALTER TABLE old ENABLE ALWAYS TRIGGER later; COMMENT ON TRIGGER later ON old IS 'trigger';
+CREATE RULE nothing AS ON DELETE TO checked DO INSTEAD NOTHING;
+CREATE UNLOGGED TABLE scratch (); CREATE TABLE base (a int DEFAULT 1 CHECK (a > 0), b int NOT NULL DEFAULT 2);
+CREATE TABLE derived (c int) INHERITS (base); ALTER TABLE ONLY derived ALTER a DROP DEFAULT; INSERT INTO derived VALUES (1, 2, 3);
+ALTER TABLE base OWNER TO team;
+CREATE PUBLICATION everything FOR TABLE old WITH (publish = 'insert, delete');
+\if :v15
+CREATE PUBLICATION filtered FOR TABLE old (id) WHERE (id > 5);
+\endif
+\if :v18
+CREATE TABLE modern (a int CONSTRAINT named NOT NULL, b int GENERATED ALWAYS AS (a + 1), c int, CHECK (a > 5) NOT ENFORCED);
+INSERT INTO modern (a) VALUES (1); ALTER TABLE modern ADD CONSTRAINT unchecked NOT NULL c NOT VALID;
+\endif
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+ALTER DEFAULT PRIVILEGES IN SCHEMA "My app" GRANT USAGE ON SEQUENCES TO reader;
+""")
+
+CASES["objects are renamed, moved and swapped"] = ("""
+CREATE SCHEMA one; CREATE SCHEMA two; CREATE SCHEMA gone;
+CREATE TYPE one.color AS ENUM ('red', 'green'); CREATE TYPE pair AS (a int, b int); CREATE DOMAIN code AS text CHECK (VALUE <> '');
+CREATE TABLE t (id serial PRIMARY KEY, a int, b text, c one.color DEFAULT 'red', p pair, CONSTRAINT small CHECK (a < 100));
+CREATE TABLE u (id int GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY, t int REFERENCES t, k code);
+INSERT INTO t (a, b, p) VALUES (1, 'x', (1, 2)), (2, 'y', NULL); INSERT INTO u (t) VALUES (1);
+CREATE INDEX by_a ON t (a); CREATE VIEW v AS SELECT t.a, u.k FROM t JOIN u ON u.t = t.id WHERE c = 'green';
+CREATE FUNCTION f(one.color) RETURNS int LANGUAGE sql RETURN 1; CREATE TABLE gone.moves (id serial PRIMARY KEY);
+CREATE TABLE one.same (x int); CREATE TABLE two.same (y int); CREATE TABLE reused (x int); INSERT INTO reused VALUES (1);
+CREATE FUNCTION g() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION g(); CREATE POLICY p ON t USING (a > 0);
+CREATE RULE r AS ON DELETE TO v DO INSTEAD NOTHING; CREATE STATISTICS s ON a, b FROM t; CREATE PUBLICATION pub FOR TABLE t;
+""", """
+ALTER TABLE t RENAME a TO x; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME x TO b; ALTER TABLE t RENAME CONSTRAINT small TO tiny;
+ALTER TRIGGER g ON t RENAME TO h; ALTER POLICY p ON t RENAME TO q; ALTER RULE r ON v RENAME TO s; ALTER STATISTICS s RENAME TO z;
+ALTER TABLE t RENAME TO x; ALTER TABLE u RENAME TO t; ALTER TABLE x RENAME TO u; ALTER INDEX by_a RENAME TO by_b;
+ALTER INDEX t_pkey RENAME TO renamed_pkey; ALTER VIEW v RENAME k TO code; ALTER VIEW v SET SCHEMA two;
+ALTER TYPE one.color RENAME VALUE 'red' TO 'pink'; ALTER TYPE one.color RENAME TO paint; ALTER FUNCTION f RENAME TO f2;
+ALTER FUNCTION f2 SET SCHEMA one; ALTER FUNCTION g RENAME TO g2; ALTER TYPE pair RENAME ATTRIBUTE a TO c;
+ALTER DOMAIN code RENAME CONSTRAINT code_check TO filled; ALTER DOMAIN code RENAME TO key; ALTER SEQUENCE t_id_seq RENAME TO ids;
+CREATE SCHEMA fresh; ALTER TABLE gone.moves SET SCHEMA fresh; DROP SCHEMA gone; ALTER PUBLICATION pub RENAME TO pub2;
+ALTER TABLE one.same SET SCHEMA fresh; ALTER TABLE two.same SET SCHEMA one; ALTER TABLE fresh.same SET SCHEMA two;
+ALTER SCHEMA one RENAME TO gone; ALTER TABLE reused RENAME TO earlier; CREATE TABLE reused (y text); INSERT INTO reused VALUES ('a');
+UPDATE u SET a = 'changed' WHERE id = 2; DELETE FROM t;
+""")
+
+CASES["columns are added, dropped and converted"] = ("""
+CREATE TYPE status AS ENUM ('new', 'old', 'done'); CREATE DOMAIN five AS int DEFAULT 5;
+CREATE TABLE t (id int PRIMARY KEY, n int DEFAULT 1 CHECK (n > 0), s text, v varchar(5), st status DEFAULT 'new', gone int UNIQUE,
+  again int, optional int, required int NOT NULL, g int GENERATED ALWAYS AS (id + 1) STORED);
+INSERT INTO t VALUES (1, 1, '10', 'a', 'old', 1, 1, NULL, 1), (2, 2, 'no number', 'b', 'done', 2, 2, 2, 2), (3, 3, NULL, NULL, 'new', 3, 3, 3, 3);
+CREATE TABLE child (t int REFERENCES t); INSERT INTO child VALUES (1), (2); CREATE INDEX ON t (n); CREATE INDEX ON t (lower(v));
+CREATE VIEW v1 AS SELECT id, n FROM t; CREATE VIEW v2 AS SELECT n FROM v1; GRANT SELECT ON v2 TO reader; COMMENT ON COLUMN v2.n IS 'n';
+CREATE TABLE added (id int PRIMARY KEY); INSERT INTO added VALUES (1), (2), (3); CREATE TABLE ids (a serial, b int NOT NULL);
+INSERT INTO ids (b) VALUES (5); CREATE TYPE pair AS (a int); CREATE TABLE pairs (p pair); INSERT INTO pairs VALUES (ROW(1)), (ROW(NULL));
+CREATE TABLE base (a int, b int); CREATE TABLE derived (c int) INHERITS (base); INSERT INTO derived VALUES (1, 2, 3);
+""", """
+DROP VIEW v2, v1;
+ALTER TABLE t ALTER n TYPE bigint, ALTER s TYPE int USING CASE WHEN s = '10' THEN 10 END, ALTER v TYPE text COLLATE "C", DROP gone, DROP again,
+  ALTER g DROP EXPRESSION, ALTER required DROP NOT NULL, ALTER st DROP DEFAULT;
+ALTER TABLE t ADD again int; UPDATE t SET optional = 0 WHERE id = 1; ALTER TABLE t ALTER optional SET NOT NULL; UPDATE t SET required = NULL WHERE id = 3;
+CREATE VIEW v1 AS SELECT id, n FROM t; CREATE VIEW v2 AS SELECT n FROM v1; GRANT SELECT ON v2 TO reader; COMMENT ON COLUMN v2.n IS 'n';
+CREATE TYPE status_new AS ENUM ('new', 'done'); UPDATE t SET st = 'done' WHERE st = 'old';
+ALTER TABLE t ALTER st TYPE status_new USING st::text::status_new; DROP TYPE status; ALTER TYPE status_new RENAME TO status;
+ALTER TABLE t ALTER st SET DEFAULT 'new';
+ALTER TABLE added ADD first int DEFAULT 1 NOT NULL, ADD later int, ADD at timestamptz DEFAULT now(), ADD list text[] DEFAULT '{a,"b c"}',
+  ADD d five DEFAULT NULL, ADD flag bool DEFAULT false;
+ALTER TABLE added ALTER first SET DEFAULT 2, ALTER later SET DEFAULT 3; INSERT INTO added VALUES (4); UPDATE added SET first = 7 WHERE id = 1;
+ALTER TABLE ids ALTER a DROP DEFAULT; DROP SEQUENCE ids_a_seq; ALTER TABLE ids ALTER a ADD GENERATED ALWAYS AS IDENTITY (START 7),
+  ADD c int GENERATED BY DEFAULT AS IDENTITY, ADD r float8 DEFAULT random(), ADD twice int GENERATED ALWAYS AS (b * 2) STORED;
+ALTER TYPE pair ADD ATTRIBUTE b text;
+ALTER TABLE base ADD d int DEFAULT 4; ALTER TABLE base RENAME a TO z; ALTER TABLE base ALTER z TYPE bigint, DROP b;
+""")
+
+CASES["definitions and properties change"] = ("""
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader;
+CREATE TYPE size AS ENUM ('m'); CREATE DOMAIN d AS int; CREATE SEQUENCE s;
+CREATE FUNCTION f(a int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1'; CREATE FUNCTION g(a int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT a';
+CREATE TABLE t (id int PRIMARY KEY, a int DEFAULT g(1), b size, c d) WITH (fillfactor = 50); INSERT INTO t VALUES (1, -1, 'm', 1);
+ALTER TABLE t ADD CONSTRAINT positive CHECK (a > 0) NOT VALID, ADD CONSTRAINT small CHECK (a < 10) NOT VALID; CREATE INDEX by_g ON t (g(a));
+CREATE VIEW v AS SELECT f(a) FROM t; CREATE POLICY p ON t USING (true); GRANT UPDATE, SELECT (a) ON t TO "Odd role"; GRANT INSERT ON t TO team;
+COMMENT ON TABLE t IS 'old'; COMMENT ON COLUMN t.a IS 'old'; CREATE PUBLICATION pub WITH (publish = 'insert');
+CREATE TABLE recreated (id int PRIMARY KEY, x int); INSERT INTO recreated VALUES (1, 1), (2, 2);
+""", """
+ALTER TYPE size ADD VALUE 's' BEFORE 'm'; ALTER TYPE size ADD VALUE 'xs' BEFORE 's'; ALTER TYPE size ADD VALUE 'l';
+ALTER DOMAIN d SET DEFAULT 1; ALTER DOMAIN d SET NOT NULL; ALTER DOMAIN d ADD CHECK (VALUE > 0);
+ALTER SEQUENCE s AS int MINVALUE 100 START 100 RESTART CACHE 3 OWNED BY t.id;
+CREATE OR REPLACE FUNCTION f(a int) RETURNS int LANGUAGE sql STABLE AS 'SELECT 2';
+DROP FUNCTION g CASCADE; CREATE FUNCTION g(b int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT b'; CREATE INDEX by_g ON t (g(a));
+ALTER TABLE t ALTER a SET DEFAULT g(1); INSERT INTO t VALUES (2, 2, 'xs', 2); ALTER TABLE t VALIDATE CONSTRAINT small, RESET (fillfactor),
+  SET (autovacuum_enabled = off), REPLICA IDENTITY FULL; CREATE OR REPLACE VIEW v AS SELECT f(a), id FROM t;
+ALTER POLICY p ON t TO reader USING (a > 0); REVOKE UPDATE ON t FROM "Odd role"; REVOKE SELECT ON t FROM reader; ALTER TABLE t OWNER TO team;
+COMMENT ON TABLE t IS NULL; COMMENT ON COLUMN t.a IS 'new'; ALTER PUBLICATION pub ADD TABLE t; ALTER PUBLICATION pub SET (publish = 'truncate');
+CREATE TABLE private (x int); REVOKE ALL ON private FROM reader; REVOKE TRUNCATE ON private FROM app;
+DROP TABLE recreated; CREATE TABLE recreated (id int PRIMARY KEY, x int, y int); INSERT INTO recreated VALUES (1, 1, NULL), (3, 3, 3);
+ALTER DEFAULT PRIVILEGES GRANT INSERT ON TABLES TO reader;
+""")
+
+CASES["partitions change"] = ("""
+CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1), (2);
+CREATE TABLE p (id int PRIMARY KEY, kind int REFERENCES kinds, v text DEFAULT 'v' CHECK (v <> ''), gone int) PARTITION BY RANGE (id);
+CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (10); CREATE TABLE p2 PARTITION OF p FOR VALUES FROM (10) TO (20);
+CREATE TABLE p3 PARTITION OF p FOR VALUES FROM (20) TO (30); CREATE TABLE p4 PARTITION OF p FOR VALUES FROM (30) TO (40);
+CREATE TABLE rest PARTITION OF p DEFAULT; CREATE INDEX by_v ON p (v); CREATE INDEX old_index ON p (kind);
+INSERT INTO p SELECT n, 1, 'row', n FROM unnest('{1,2,11,21,22,31,41,55}'::int[]) n;
+CREATE TABLE joins (LIKE p INCLUDING ALL); INSERT INTO joins VALUES (100, 2, 'joined');
+CREATE TABLE refers (p int REFERENCES p); INSERT INTO refers VALUES (1);
+CREATE TABLE logs (at int, line text) PARTITION BY LIST (at); CREATE TABLE logs1 PARTITION OF logs FOR VALUES IN (1);
+CREATE TABLE logs2 PARTITION OF logs FOR VALUES IN (2); INSERT INTO logs VALUES (1, 'a'), (1, 'a'), (2, 'a'), (2, 'b');
+""", """
+ALTER TABLE p ATTACH PARTITION joins FOR VALUES FROM (100) TO (110); ALTER TABLE p DETACH PARTITION p2;
+ALTER TABLE p DETACH PARTITION p3; DROP TABLE p3; INSERT INTO p VALUES (21, 1, 'row', 21);
+ALTER TABLE p DETACH PARTITION p4; ALTER TABLE p ATTACH PARTITION p4 FOR VALUES FROM (30) TO (35);
+DELETE FROM p WHERE id = 41; CREATE TABLE p5 PARTITION OF p FOR VALUES FROM (40) TO (50) PARTITION BY HASH (id);
+CREATE TABLE p5a PARTITION OF p5 FOR VALUES WITH (MODULUS 1, REMAINDER 0); INSERT INTO p VALUES (41, 1, 'row', 41);
+ALTER TABLE p ADD extra int DEFAULT 5 NOT NULL, DROP gone, ALTER v TYPE varchar(20), ALTER kind SET NOT NULL; ALTER TABLE p RENAME kind TO sort;
+DROP INDEX old_index; CREATE UNIQUE INDEX new_index ON p (sort, id); ALTER INDEX p1_pkey RENAME TO own_name; UPDATE p SET v = 'new' WHERE id = 2;
+CREATE INDEX only_here ON p1 (extra); ALTER TABLE p1 ALTER v SET DEFAULT 'own';
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'fired'; END $$;
+CREATE TRIGGER refuse BEFORE INSERT OR DELETE ON p FOR EACH ROW EXECUTE FUNCTION refuse();
+UPDATE logs SET at = 2 WHERE ctid = '(0,1)' AND at = 1;
+CREATE TABLE q (a int PRIMARY KEY, b int CHECK (b > 0)) PARTITION BY LIST (a); CREATE TABLE q1 PARTITION OF q DEFAULT; INSERT INTO q VALUES (1, 1);
+""")
+
+CASES["rows change under constraints and triggers"] = ("""
+CREATE TABLE a (id int PRIMARY KEY, b int); CREATE TABLE b (id int PRIMARY KEY, a int NOT NULL REFERENCES a ON DELETE CASCADE);
+ALTER TABLE a ADD FOREIGN KEY (b) REFERENCES b; CREATE TABLE tree (id int PRIMARY KEY, up int REFERENCES tree ON DELETE RESTRICT);
+INSERT INTO a VALUES (1, NULL), (2, NULL); INSERT INTO b VALUES (1, 1), (2, 2); INSERT INTO tree VALUES (1, NULL), (2, 1), (3, 2);
+CREATE TABLE people (id int PRIMARY KEY, email text UNIQUE, n int GENERATED ALWAYS AS IDENTITY, size int GENERATED ALWAYS AS (length(email)) STORED);
+CREATE TABLE mails (id serial PRIMARY KEY, email text REFERENCES people (email) ON UPDATE CASCADE ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED);
+INSERT INTO people VALUES (1, 'a'), (2, 'bb'), (3, 'c'); INSERT INTO mails (email) VALUES ('a'), ('bb'), ('c');
+CREATE TYPE pair AS (a int, b int); CREATE TABLE keyless (t text, j json, f float8, p point, c pair, b bool, i interval, x bytea, n numeric, s char(3));
+INSERT INTO keyless SELECT E'a\\tb\\\\', '{"a":  1}', 0.1, '(1,2)', '(,)', true, '-1 day +2:00', '\\x00ff', 1.50, 'a' FROM generate_series(1, 4);
+INSERT INTO keyless (n) VALUES (1.0), (1.00), (NULL); INSERT INTO keyless (c) VALUES ((NULL, NULL)); CREATE TABLE nothing (); INSERT INTO nothing SELECT;
+CREATE TABLE composite_key (k pair PRIMARY KEY, v int); INSERT INTO composite_key VALUES ((1, 2), 1), ((3, 4), 1);
+CREATE TABLE audit (line text); CREATE TABLE watched (id int PRIMARY KEY, v int); INSERT INTO watched VALUES (1, 1), (2, 2);
+CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO public.audit VALUES (TG_OP); RETURN NULL; END $$;
+CREATE TRIGGER note AFTER INSERT OR UPDATE OR DELETE ON watched FOR EACH ROW EXECUTE FUNCTION note();
+CREATE TRIGGER always AFTER UPDATE ON watched EXECUTE FUNCTION note(); ALTER TABLE watched ENABLE ALWAYS TRIGGER always;
+CREATE RULE also AS ON DELETE TO watched DO ALSO INSERT INTO audit VALUES ('rule');
+CREATE TABLE base (id int PRIMARY KEY, v int); CREATE TABLE derived () INHERITS (base); INSERT INTO base VALUES (1, 1); INSERT INTO derived VALUES (1, 1);
+""", """
+WITH new_a AS (INSERT INTO a VALUES (3, 3)) INSERT INTO b VALUES (3, 3); UPDATE b SET a = 3 WHERE id = 2; DELETE FROM a WHERE id = 2;
+INSERT INTO tree VALUES (9, NULL), (5, 9); UPDATE tree SET up = 5 WHERE id = 3; DELETE FROM tree WHERE id = 2;
+UPDATE people SET email = 'x' WHERE id = 1; UPDATE people SET email = 'a' WHERE id = 2; UPDATE people SET email = 'bb' WHERE id = 1;
+UPDATE people SET n = DEFAULT WHERE id = 3; INSERT INTO people VALUES (4, 'd'); INSERT INTO mails (email) VALUES ('d');
+DELETE FROM keyless WHERE ctid IN ('(0,1)', '(0,2)', '(0,6)', '(0,8)'); INSERT INTO keyless (f, n) SELECT 'NaN', -1 FROM generate_series(1, 1500);
+INSERT INTO nothing SELECT FROM generate_series(1, 2); UPDATE composite_key SET v = 2 WHERE (k).a = 1; DELETE FROM composite_key WHERE v = 1;
+INSERT INTO watched VALUES (3, 3); UPDATE watched SET v = -5 WHERE id = 1; DELETE FROM watched WHERE id = 2; UPDATE ONLY base SET v = 2;
+""")
