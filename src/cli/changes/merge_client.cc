@@ -21,7 +21,7 @@ constexpr uint64_t kReviewedRowsPerTable = 10;
 constexpr int64_t kReviewedConflictsMax = 20;
 
 // Returns nullopt at the end of the input.
-std::optional<std::string> read_answer(const std::string& prompt) {
+std::optional<std::string> read_input_line(const std::string& prompt) {
   fmt::print(stderr, "{} ", prompt);
   std::string line;
   return std::getline(std::cin, line) ? std::optional(line) : std::nullopt;
@@ -45,19 +45,19 @@ Result<nlohmann::json> parse_resolution(const std::string& text) {
   return nlohmann::json{{"choice", "edit"}, {"values", values}};
 }
 
-Result<nlohmann::json> ask_for_values(const nlohmann::json& conflict) {
+Result<nlohmann::json> prompt_for_values(const nlohmann::json& conflict) {
   nlohmann::json values = nlohmann::json::object();
   for (const nlohmann::json& column : conflict.at("conflicting_columns")) {
     const std::string name = column.get<std::string>();
-    const std::optional<std::string> answer = read_answer(fmt::format("  {} (\\N for NULL) =", terminal_text(name)));
-    if (!answer) return fail(merge_canceled());
-    values[name] = *answer == "\\N" ? nlohmann::json() : nlohmann::json(*answer);
+    const std::optional<std::string> typed = read_input_line(fmt::format("  {} (\\N for NULL) =", terminal_text(name)));
+    if (!typed) return fail(merge_canceled());
+    values[name] = *typed == "\\N" ? nlohmann::json() : nlohmann::json(*typed);
   }
   return nlohmann::json{{"choice", "edit"}, {"values", values}};
 }
 
 // Sets `for_all` if the user chooses one side for all remaining conflicts.
-Result<nlohmann::json> ask_for_resolution(const nlohmann::json& conflict, std::string& for_all) {
+Result<nlohmann::json> prompt_for_resolution(const nlohmann::json& conflict, std::string& for_all) {
   const auto choices = conflict.value("choices", std::vector<std::string>{"source", "target", "edit"});
   const auto allows = [&](const char* choice) { return std::ranges::count(choices, choice) > 0; };
   const bool can_edit = allows("edit") && !conflict.at("conflicting_columns").empty();
@@ -66,13 +66,13 @@ Result<nlohmann::json> ask_for_resolution(const nlohmann::json& conflict, std::s
                                          allows("target") ? "[t]arget, " : "", can_edit ? "[e]dit, " : "",
                                          has_both ? "[S] or [T] for all remaining, " : "");
   while (true) {
-    const std::string answer = read_answer(prompt).value_or("q");
-    if (answer == "q") return fail(merge_canceled());
-    if (answer == "e" && can_edit) return ask_for_values(conflict);
-    if (has_both && (answer == "S" || answer == "T")) for_all = answer == "S" ? "source" : "target";
+    const std::string typed = read_input_line(prompt).value_or("q");
+    if (typed == "q") return fail(merge_canceled());
+    if (typed == "e" && can_edit) return prompt_for_values(conflict);
+    if (has_both && (typed == "S" || typed == "T")) for_all = typed == "S" ? "source" : "target";
     if (!for_all.empty()) return nlohmann::json{{"choice", for_all}};
-    if (answer == "s" && allows("source")) return nlohmann::json{{"choice", "source"}};
-    if (answer == "t" && allows("target")) return nlohmann::json{{"choice", "target"}};
+    if (typed == "s" && allows("source")) return nlohmann::json{{"choice", "source"}};
+    if (typed == "t" && allows("target")) return nlohmann::json{{"choice", "target"}};
   }
 }
 
@@ -86,8 +86,8 @@ nlohmann::json resolution_of(const nlohmann::json& conflict, nlohmann::json choi
 bool is_interactive() { return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0; }
 
 bool confirm(const std::string& question) {
-  const std::string answer = read_answer(question + " [y/N]").value_or("");
-  return answer == "y" || answer == "Y" || answer == "yes";
+  const std::string typed = read_input_line(question + " [y/N]").value_or("");
+  return typed == "y" || typed == "Y" || typed == "yes";
 }
 
 Result<MergeClient> MergeClient::create(const ProjectClient& project, const nlohmann::json& body) {
@@ -190,7 +190,7 @@ Status MergeClient::resolve_interactively() {
   std::string for_all;
   HELIUM_TRY(for_each_conflict(true, [&](const nlohmann::json& conflict) -> Result<bool> {
     print_progress("\n{}", format_conflict(request_, conflict));
-    HELIUM_ASSIGN(const nlohmann::json choice, ask_for_resolution(conflict, for_all));
+    HELIUM_ASSIGN(const nlohmann::json choice, prompt_for_resolution(conflict, for_all));
     body["resolutions"].push_back(resolution_of(conflict, choice));
     return for_all.empty();
   }));

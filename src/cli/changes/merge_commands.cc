@@ -63,8 +63,8 @@ Status report_open_request(const MergeClient& client) {
 // Takes a prepared request to the status ready, as far as the options and the user's answers allow.
 Status resolve_and_review(MergeClient& client) {
   const MergeArguments& arguments = merge_arguments;
-  const bool may_ask = !arguments.is_confirmed && !arguments.is_dry_run && !arguments.leaves_request;
-  while (may_ask && client.status() == "conflicts" && client.request().at("conflict_count") != 0)
+  const bool may_prompt = !arguments.is_confirmed && !arguments.is_dry_run && !arguments.leaves_request;
+  while (may_prompt && client.status() == "conflicts" && client.request().at("conflict_count") != 0)
     HELIUM_TRY(client.resolve_interactively());
   HELIUM_TRY(client.print_review());
   if (client.status() == "ready" || (arguments.leaves_request && client.status() == "conflicts")) return {};

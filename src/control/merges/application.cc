@@ -7,7 +7,7 @@
 namespace helium::merges {
 namespace {
 
-Result<bool> ask_target(jobs::Job& job, const MergeRequest& request) {
+Result<bool> query_target(jobs::Job& job, const MergeRequest& request) {
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
   HELIUM_ASSIGN(const json row, find_committed_merge(job, target.connection, request.id));
@@ -45,7 +45,7 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
 
 Status verify_request(jobs::Job& job, const MergeRequest& request) {
   job.set_progress({"verify", "checking whether the interrupted merge has committed"});
-  const Result<bool> has_committed = ask_target(job, request);
+  const Result<bool> has_committed = query_target(job, request);
   hit_merge_failpoint("after verification");
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   if (!has_committed) {
@@ -56,9 +56,9 @@ Status verify_request(jobs::Job& job, const MergeRequest& request) {
                               !control::is_retryable(has_committed.error()));
     if (!is_hopeless) return fail(has_committed.error());
   }
-  const std::optional<bool> answer = has_committed ? std::optional(*has_committed) : std::nullopt;
+  const std::optional<bool> outcome = has_committed ? std::optional(*has_committed) : std::nullopt;
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
-    return record_verification(stored, request.run, answer, state::unix_millis());
+    return record_verification(stored, request.run, outcome, state::unix_millis());
   }));
   return {};
 }

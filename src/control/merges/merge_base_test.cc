@@ -65,7 +65,7 @@ TEST_F(MergeBases, AForgedRowHasNoEffect) {
   EXPECT_EQ(base(dev_, {"a", "unknown"}, main_, {"a", "unknown"}), "@100");
 }
 
-TEST_F(MergeBases, OnlyTheNewestSnapshotsOfExistingBranchesAreKept) {
+TEST_F(MergeBases, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   for (uint64_t i = 0; i <= kSnapshotsPerPair; ++i) merge(std::to_string(i), dev_, 200 + i, main_);
   const Retention retention = plan_retention(tenant_, records_);
   EXPECT_EQ(retention.snapshots.size(), kSnapshotsPerPair);

@@ -110,7 +110,7 @@ TEST_F(MergeRequests, TheOutcomeOfAnOvertakenJobIsIgnored) {
   EXPECT_EQ(request_.status, kPreparing);
 }
 
-TEST_F(MergeRequests, AMergeThatMayHaveCommittedEndsOnlyWithTheTargetsAnswer) {
+TEST_F(MergeRequests, AMergeThatMayHaveCommittedEndsOnlyWithTheTargetsResponse) {
   prepare();
   start_merge();
   ASSERT_TRUE(request_close(request_));
@@ -140,7 +140,7 @@ TEST_F(MergeRequests, ARequestIsStoredWithAllItsFields) {
 }
 
 // Interleaves the requests of users with a job that can crash between any two of its steps.
-TEST(MergeRequestModel, AMergeCommitsAtMostOnceOnlyAsApprovedAndTheRequestSaysSo) {
+TEST(MergeRequestModel, AMergeCommitsAtMostOnceOnlyAsApprovedAndTheStatusShowsIt) {
   int merged = 0;
   for (unsigned seed = 0; seed < 300; ++seed) {
     SCOPED_TRACE(seed);

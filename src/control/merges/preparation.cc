@@ -51,10 +51,10 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   for (const MergeRecord& each : records) plan.generation = std::max(plan.generation, each.generation);
   ++plan.generation;
 
-  const state::TimelineConfig* kept =
+  const state::TimelineConfig* existing =
       request.plan ? cluster.config.find_timeline({request.tenant, request.plan->snapshot}) : nullptr;
-  if (kept != nullptr && !kept->branch.is_purging && request.plan->source == plan.source) {
-    plan.snapshot = kept->id;
+  if (existing != nullptr && !existing->branch.is_purging && request.plan->source == plan.source) {
+    plan.snapshot = existing->id;
     return {};
   }
   HELIUM_ASSIGN(plan.snapshot, create_merge_snapshot(job, request, plan.source));

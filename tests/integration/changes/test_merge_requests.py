@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 
-from harness.cluster import wait_until
+from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.console import operator_console
-from harness.control_plane import Api, Branch
+from harness.control_plane import Api, Branch, ControlPlaneCluster
 from request_support import Pgbench, Request, hidden_timelines, merge, open_merge, rows, run, wait_for_clean_up
 
 PRICES = "SELECT id, price FROM product ORDER BY id"
@@ -327,3 +327,19 @@ def test_the_base_outlasts_the_restore_window(api, shop):
         api.cluster.helium("tenant", "gc", "--tenant-id", shop.project_id)
         assert merge(dev, shop)["base"]["kind"] == kind
     assert rows(shop, PRICES) == [(1, 5), (2, 5), (3, 2)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("version", [14, 16, 17, 18, 19])
+def test_each_version_of_postgresql(make_cluster_of, version):
+    if not (PG_DISTRIB_DIR / f"v{version}").exists():
+        pytest.skip(f"no PostgreSQL {version}: see scripts/pg_versions")
+    main = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)]).api.project(pg_version=version)
+    main.sql("CREATE TABLE sale (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY)")
+    dev = main.child(reserve_ids=10)
+    dev.sql("ALTER TABLE sale ADD COLUMN note text; INSERT INTO sale (note) VALUES ('dev')")
+    main.sql("INSERT INTO sale DEFAULT VALUES")
+    request = merge(dev, main)
+    assert rows(main, "SELECT note FROM sale ORDER BY id") == [("dev",), (None,)]
+    run(main, "undo", "merge", request["id"], "--yes")
+    assert [len(row) for row in rows(main, "SELECT * FROM sale")] == [1]
