@@ -130,7 +130,7 @@ class Fork:
     def job(self, **options):
         return {"job": "merge", "diff_file": str(self.diff_file), "report_file": str(self.report_file),
                 "target": self.target.dsn, "mode": "commit", "request_id": "mr-1",
-                "source": {"branch_id": "br-source", "timeline_id": "1" * 32, "lsn": "0/1000"}} | options
+                "source": {"branch_id": "br-source", "timeline_id": "1" * 32, "lsn": "0/10001000"}} | options
 
     def merge(self, **options):
         """Runs a merge that must succeed, and returns its result."""

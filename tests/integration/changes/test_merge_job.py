@@ -34,7 +34,7 @@ def test_columns_are_combined_equal_changes_count_once_and_a_request_is_applied_
 
     assert run_job(f.job())["outcome"] == "already_merged" and f.is_committed()
     [record] = run_job({"job": "merges", "target": f.target.dsn, "source_branch_id": "br-source"})["merges"]
-    assert (record["request_id"], record["source"]["lsn"], record["xid"]) == ("mr-1", "0/1000", result["xid"])
+    assert (record["request_id"], record["source"]["lsn"], record["xid"]) == ("mr-1", "0/10001000", result["xid"])
     assert f.target.value("SELECT xmin::text::bigint FROM helium.merges") == result["xid"]
     f.blocked("base_changed", request_id="mr-2", expected_previous=None)
     f.merge(request_id="mr-2", expected_previous="mr-1")
