@@ -129,6 +129,10 @@ void Migrator::create(ObjectId id) {
     return;
 
   emit(id, create_statement(b_index_, id));
+  // A new domain copies the default of the domain that it is based on.
+  if (object.kind == Kind::kDomain && !object.has("default") &&
+      std::ranges::any_of(object.dependencies, [&](ObjectId type) { return b_[type].has("default"); }))
+    emit(id, "ALTER " + object_clause(b_, id) + " DROP DEFAULT");
   has_routines_ |= is_routine(object.kind);
   for (const ObjectId column : b_index_.parts_of(id, Kind::kColumn)) exists_[column] = true;
   if (object.has_detail("populated")) new_materialized_views_.push_back(id);
