@@ -148,8 +148,8 @@ await runSteps(browser, {
 
     await admin.click('Slow queries');
     await admin.click('Turn them on');
-    await submit('Restart the endpoint');
-    await psql(uri, 'SELECT x AS measured FROM t');
+    await admin.role('button', 'Turn them on').waitFor({ state: 'detached' });
+    await psql(uri, 'SELECT -x AS measured FROM t');
     await admin.see('AS measured');
   },
 
