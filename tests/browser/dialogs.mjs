@@ -105,7 +105,7 @@ await runSteps(browser, {
       await admin.click(client);
       const [environment, code] = await page.getByRole('dialog').locator('pre').allInnerTexts();
       fs.writeFileSync(`${scratch}/client.mjs`, `${code}\nconsole.log(JSON.stringify(${query}));\nprocess.exit();`);
-      assert.equal(await run('sh', '-c', `${environment}\nnode ${scratch}/client.mjs`), '[{"x":1}]', client);
+      assert.equal(await run('sh', '-c', `cd ${scratch}\n${environment}\nnode client.mjs`), '[{"x":1}]', client);
     }
     await admin.click('Close');
   },
