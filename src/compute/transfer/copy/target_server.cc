@@ -2,9 +2,14 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <csignal>
+#include <cstddef>
 #include <thread>
 #include <utility>
 
@@ -38,6 +43,22 @@ constexpr const char* kSelectInitdbOptions = R"(
                            WHEN current_setting('server_version_num')::int >= 180000 THEN '--no-data-checksums'
                            ELSE '--no-sync' END])
   FROM pg_database WHERE datname = current_database())";
+
+// Makes connect() fail in this process and its descendants. Runs between fork and exec.
+//
+// The server runs the tenant's functions, and lacks the hooks with which a compute restricts dblink and postgres_fdw.
+// They could otherwise fetch unmasked rows, or log in as the superuser on a Unix socket that needs no password.
+bool forbid_outgoing_connections() {
+  sock_filter instructions[] = {
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_connect, 0, 1),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EACCES),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+  };
+  const sock_fprog program{static_cast<unsigned short>(std::size(instructions)), instructions};
+  return ::prctl(PR_SET_NO_NEW_PRIVS, 1L, 0L, 0L, 0L) == 0 &&
+         ::prctl(PR_SET_SECCOMP, long{SECCOMP_MODE_FILTER}, &program) == 0;
+}
 
 bool exits_successfully(pid_t child) {
   int status = -1;
@@ -74,7 +95,8 @@ Result<pid_t> TargetServer::launch(const std::string& name, std::vector<std::str
                          .stderr_fd = log.get(),
                          .inherited_fds = std::move(inherited),
                          .new_session = true,
-                         .die_with_parent = true});
+                         .die_with_parent = true,
+                         .before_exec = name == "postgres" ? forbid_outgoing_connections : nullptr});
 }
 
 Result<bool> TargetServer::run_tool(const std::string& name, std::vector<std::string> arguments, int other_fd) const {

@@ -1,5 +1,6 @@
 // TargetServer is the temporary stock PostgreSQL in which a copy is built. It has no TCP port, and its socket is in a
-// directory that only this user can enter. Nothing is synced, because an interrupted copy is discarded.
+// directory that only this user can enter. It cannot open connections itself. Nothing is synced, because an interrupted
+// copy is discarded.
 //
 // The server is killed when the thread that started it exits. The process must not run as root. Not thread safe.
 
