@@ -331,6 +331,27 @@ def test_code_of_the_tenant_never_runs_as_a_superuser(api, small, temp_dir):
     assert target.exists()
 
 
+def test_a_copy_of_a_protected_branch_gives_no_way_to_its_values(api, small):
+    source = f"host=127.0.0.1 port={small.open_port()} dbname=neondb user=neondb_owner password={small.password}"
+    small.sql("CREATE EXTENSION dblink")
+    small.sql(f"CREATE MATERIALIZED VIEW remote AS SELECT * FROM dblink('{source}', 'SELECT word FROM t') AS t (word text)")
+    rules = [rule("t.id", "keep"), rule("t.word", "expression", "md5(word || 'salt')")]
+    api("PATCH", small.path, {"branch": {"protected": True}})
+    api("PATCH", small.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    developer = api.cluster.key("developer", "--project", small.project_id)
+
+    masked = Copy(small, masking_rules=rules).branch()
+    assert masked.sql("SELECT ispopulated FROM pg_matviews") is False
+    assert [each["kind"] for each in developer("GET", f"{masked.path}/masking_rules")["masking_rules"]] == ["keep"]
+
+    # The first run of this branch will read the source with the branch's rules.
+    empty = api("POST", f"{small.project}/branch_anonymized", {"masking_rules": rules})["branch"]["id"]
+    path = f"{small.project}/branches/{empty}/masking_rules"
+    developer.expect_error(403, "GET", path)
+    developer.expect_error(403, "PATCH", path, {"masking_rules": []})
+    assert len(api("GET", path)["masking_rules"]) == 2
+
+
 def test_rights_and_bad_requests(api, shop, outside):
     path, body = f"{outside.project}/branch_copies", {"kind": "schema_only", "source_project_id": shop.project_id}
     api.cluster.key("outsider", "--project", outside.project_id).expect_error(404, "POST", path, body)

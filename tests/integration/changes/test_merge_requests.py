@@ -125,6 +125,12 @@ def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
     assert "Undid the changes" in run(shop, "merge-request", "apply", undo["id"], "--yes").stdout
     assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30)]
 
+    # The base of these two branches is a past state of the protected branches.
+    protect(dev)
+    cousins = {"source_branch_id": dev.child(endpoint=False).id, "target_branch_id": shop.child(endpoint=False).id}
+    assert "cannot copy" in member.expect_error(403, "POST", f"{shop.project}/merge_requests", cousins)
+    api("PATCH", dev.path, {"branch": {"protected": False}})  # The fixture deletes the project.
+
 
 def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     shop.sql("CREATE EXTENSION dblink")

@@ -36,7 +36,23 @@ MaskingRules read_masking_rules(const Input& list) {
   return rules;
 }
 
+// An anonymized branch that awaited its rows has them once another run than its creation has finished.
+bool still_awaits_rows(const control::CopyRecord& record) {
+  return record.awaits_rows && (record.started_at == record.created_at || record.outcome != "finished");
+}
+
+// The rules of a branch that awaits its rows decide which of the source's values it gets. So reading and changing them
+// needs the right to copy the source.
+void check_may_use_rules(Call& call) {
+  const control::CopyRecord record =
+      or_throw(control::load_copy(call.cluster, call.project().id, call.branch().branch.id));
+  if (!still_awaits_rows(record)) return;
+  if (const state::TimelineConfig* source = control::find_branch_by_id(call.project(), record.source_branch_id))
+    check_may_copy(call, *source, source->start_lsn);
+}
+
 MaskingRules stored_masking_rules(Call& call) {
+  check_may_use_rules(call);
   return or_throw(control::load_masking_rules(call.cluster, call.branch().branch.id));
 }
 
@@ -45,6 +61,7 @@ json get_masking_rules(Call& call) { return {{"masking_rules", stored_masking_ru
 void replace_masking_rules(Call& call) {
   const MaskingRules rules = read_masking_rules(call.body["masking_rules"].required());
   call.submit([&](control::Operation& operation, state::Instant) {
+    check_may_use_rules(call);
     operation.shares = {operation.branch_id = call.branch().branch.id};
     or_throw(control::stage_copy_cleanup(call.cluster, call.project()));
     control::stage_masking_rules(call.cluster, operation.tenant, operation.branch_id, rules);
@@ -57,6 +74,14 @@ json get_masking_columns(Call& call) {
   or_throw(control::wake_endpoint(call.cluster, name));
   return or_throw(
       control::list_masking_columns(call.cluster, or_throw(control::find_endpoint(call.cluster, name)), rules));
+}
+
+// Returns the rules that a copy stores after it has its rows. An expression can contain a secret, such as a salt, with
+// which the users of the copy could guess the values of a protected source.
+MaskingRules rules_of_filled_copy(MaskingRules rules, const state::TimelineConfig& source) {
+  if (source.branch.is_protected)
+    std::erase_if(rules, [](const control::MaskingRule& rule) { return rule.kind == "expression"; });
+  return rules;
 }
 
 // Stages the roles and databases of a copy. Its PostgreSQL has no passwords, so its first primary sets them. Unless
@@ -137,7 +162,10 @@ void submit_copy(Call& call, const CopyRequest& request) {
     if (!annotation.empty()) timeline.branch.annotation = control::json_text(annotation);
     stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
     // An expression can contain a secret, such as a salt, so the rules do not go to another project.
-    if (is_same_project) control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id, rules);
+    if (is_same_project) {
+      control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id,
+                                   request.awaits_rows ? rules : rules_of_filled_copy(rules, from));
+    }
     stage_run(call, operation,
               {.branch_id = timeline.branch.id,
                .branch_name = timeline.branch_name,
@@ -204,11 +232,6 @@ control::CopyRecord find_copy(Call& call, const std::string& branch_id) {
   if (record.branch_id.empty())
     reject_request(control::kObjectNotFound, "this branch is not a schema-only or anonymized copy");
   return record;
-}
-
-// An anonymized branch that awaited its rows has them once another run than its creation has finished.
-bool still_awaits_rows(const control::CopyRecord& record) {
-  return record.awaits_rows && (record.started_at == record.created_at || record.outcome != "finished");
 }
 
 // A run counts as running until its operation has ended, because the branch cannot be used before.

@@ -88,11 +88,13 @@ void read_merge_branches(Call& call, MergeRequest& request) {
   const auto end_of = [&](const state::TimelineConfig& branch) {
     return jobs::State{request.tenant, branch.id, Lsn::max()};
   };
-  if (!jobs::find_fork(call.project(), end_of(source), end_of(target))) {
+  const std::optional<jobs::State> fork = jobs::find_fork(call.project(), end_of(source), end_of(target));
+  if (!fork) {
     reject_request(control::kNotAllowed,
                    fmt::format("branches '{}' and '{}' have no common history", source.branch_name, target.branch_name),
                    "A schema-only, anonymized, upgraded or promoted branch cannot be merged with its origin.");
   }
+  check_may_read(call, *fork);  // Conflicts show the base's values, and the fork may be a state of a third branch.
   request.source_branch_id = source.branch.id;
   request.target_branch_id = target.branch.id;
 }
