@@ -34,7 +34,7 @@ Timeout time_until(ChannelClock::time_point deadline) {
 // Iterates over the bytes of several parts.
 class PartsReader {
  public:
-  explicit PartsReader(std::initializer_list<ByteView> parts) : next_(parts.begin()) {
+  explicit PartsReader(std::span<const ByteView> parts) : next_(parts.data()) {
     for (const ByteView part : parts) remaining_ += part.size();
   }
   size_t remaining() const { return remaining_; }
