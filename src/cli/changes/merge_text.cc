@@ -52,6 +52,7 @@ std::string explain_conflict_kind(const std::string& kind) {
   if (kind == "deleted_in_source") return "the source deleted the row, and the target changed it";
   if (kind == "missing_rows") return "the source deleted rows that the target does not have";
   if (kind == "table_dropped_in_source") return "the source dropped the table, and the target changed its rows";
+  if (kind == "column_dropped_in_source") return "the source dropped a column, and the target changed its values";
   if (kind == "table_dropped_in_target") return "the source changed rows of a table that the target dropped";
   return terminal_text(kind);
 }
@@ -119,6 +120,7 @@ std::string format_conflict(const nlohmann::json& request, const nlohmann::json&
                   escaped_field(conflict, "schema"), escaped_field(conflict, "table"),
                   is_of_row ? " (" + format_named_values(conflict.at("key"), all_columns) + ")" : "",
                   explain_conflict_kind(field_text(conflict, "kind")));
+  if (!is_of_row && !conflicting.empty()) text += "\n  column: " + terminal_text(conflicting[0].get<std::string>());
   const bool is_merge = request.at("kind") == "merge";
   const std::pair<const char*, std::string> sides[] = {
       {"base", ""},

@@ -77,6 +77,7 @@ Result<json> compare_states(Job& job, DiffRequest request) {
                           {"full", request.is_full},
                           {"tables", request.tables},
                           {"schema_only", request.is_schema_only},
+                          {"for_merge", request.is_for_merge},
                           {"max_file_bytes", kJobFileBytesMax}},
                          {&from, &to}));
   ::unlink((job.dir() / kChangedBlocksFileName).c_str());

@@ -30,6 +30,7 @@ struct DiffRequest {
   std::vector<std::string> tables{};  // Empty for all tables.
   bool is_full = false, is_schema_only = false;
   bool is_from_merge_base = false;  // Only shown to the user.
+  bool is_for_merge = false;        // The diff also records checksums of the dropped columns.
   int64_t key_id = 0;               // JobRecord::key_id
   // If this is set, the job calls it first, and uses its result instead of `from`.
   std::function<Result<NamedState>(Job&)> find_from{};

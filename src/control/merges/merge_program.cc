@@ -67,6 +67,7 @@ Result<std::string> provide_diff(jobs::Job& job, const MergeRequest& request, co
                          .login = {request.database, request.role},
                          .tables = request.tables,
                          .is_from_merge_base = request.kind == RequestKind::kMerge,
+                         .is_for_merge = true,
                          .key_id = request.creator_key_id};
   {
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());

@@ -80,8 +80,14 @@ Result<std::optional<Resolution>> ConflictLog::add_conflict(const TableLayout& t
   entry["count"] = conflict.count;
   entry["choices"] = conflict.only_choice ? nlohmann::json::array({to_string(*conflict.only_choice)})
                                           : nlohmann::json::array({"source", "target"});
-  return resolve(std::move(entry), hash_values({std::string(conflict.kind), table.display_name()}, 32),
-                 hash_values({std::to_string(conflict.count), conflict.fingerprint}, 16), true, counts);
+  Values identity = {std::string(conflict.kind), table.display_name()};
+  if (!conflict.column.empty()) {
+    entry["conflicting_columns"].push_back(conflict.column);
+    identity.emplace_back(conflict.column);
+  }
+  const std::string count = conflict.column.empty() ? std::to_string(conflict.count) : "";
+  return resolve(std::move(entry), hash_values(identity, 32), hash_values({count, conflict.fingerprint}, 16), true,
+                 counts);
 }
 
 Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, const std::string& id,

@@ -27,6 +27,8 @@ struct TableConflict {
   std::string fingerprint;            // It changes when those rows change.
   std::optional<Choice> only_choice;  // Any other choice leaves the conflict unresolved.
   RowVersion example;                 // one of the rows in the base
+  // The column, if the conflict concerns only one. The count is then not a part of the conflict's version.
+  std::string column;
 };
 
 class ConflictLog {

@@ -6,11 +6,13 @@
 #include <algorithm>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <utility>
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
 #include "diff/merge/row_sql.h"
+#include "diff/schema/schema_diff.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -64,22 +66,23 @@ Result<Row> count_new_rows(Session& session, const Relation& table, const DiffTa
 Status add_table_conflict(const Relation& table, const TableConflict& conflict, ConflictLog& log, Outcome& outcome) {
   TableOutcome counts{.schema = table.schema, .name = table.name};
   HELIUM_TRY(log.add_conflict({.schema = table.schema, .name = table.name}, conflict, counts));
-  outcome.tables.push_back(std::move(counts));
+  add_table_outcome(outcome, counts);
   return {};
 }
 
 }  // namespace
 
 Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, const schema::Comparison& comparison,
-                                      const std::vector<std::string>& altered_tables, ConflictLog& log,
-                                      Outcome& outcome) {
+                                      const schema::SchemaMerge& merge, const std::vector<std::string>& altered_tables,
+                                      ConflictLog& log, Outcome& outcome) {
   // The diff file has the rows of a partition under its root.
-  const schema::Catalog& base = comparison.a;
+  const schema::Catalog &base = comparison.a, &target = merge.target().b;
   std::map<uint32_t, std::vector<Relation>> dropped_by_root;
   for (schema::ObjectId id = 0; id < base.size(); ++id) {
     if (base[id].kind != schema::Kind::kTable || comparison.matching.to_b[id] != schema::kNone) continue;
-    if (base.schema_of(id) == schema::kNone) continue;
-    Relation table{.schema = base[base.schema_of(id)].name, .name = base[id].name};
+    const schema::ObjectId in_target = merge.target().matching.to_b[id];
+    if (in_target == schema::kNone || target.schema_of(in_target) == schema::kNone) continue;
+    Relation table{.schema = target[target.schema_of(in_target)].name, .name = target[in_target].name};
     HELIUM_ASSIGN(
         const std::vector<Row> found,
         session.query(kFindAlteredTable, {quote_qualified(table.schema, table.name), array_text(altered_tables)}));
@@ -107,6 +110,39 @@ Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, 
       HELIUM_TRY(add_table_conflict(table, conflict, log, outcome));
     }
     if (changes) HELIUM_TRY(session.execute("DROP TABLE pg_temp.helium_merge_base"));
+  }
+  return {};
+}
+
+Status check_columns_dropped_in_source(Session& session, const schema::Comparison& comparison,
+                                       const schema::SchemaMerge& merge, ConflictLog& log, Outcome& outcome) {
+  const schema::Catalog &base = comparison.a, &target = merge.target().b;
+  const std::vector<schema::ObjectId>& in_target = merge.target().matching.to_b;
+  const schema::CatalogIndex base_index(base);
+  for (const schema::ObjectId id : schema::dropped_columns(comparison)) {
+    // The target may have dropped the column too, and a partial merge may keep it.
+    const schema::ObjectId column = in_target[id];
+    if (column == schema::kNone || merge.merged().matching.to_b[column] != schema::kNone) continue;
+    const schema::ObjectId table = target[column].parent;
+    if (target.schema_of(table) == schema::kNone) continue;
+    const Relation relation{.schema = target[target.schema_of(table)].name, .name = target[table].name};
+    report_progress("decide", "checking a column of " + relation.display_name() + " that the source dropped");
+
+    std::vector<schema::ObjectId> key;
+    const std::string numbers = " " + base[id].detail("checksum key");
+    for (const schema::ObjectId other : base_index.parts_of(base[id].parent, schema::Kind::kColumn)) {
+      if (numbers.contains(fmt::format(" {} ", base[other].number)) && in_target[other] != schema::kNone)
+        key.push_back(in_target[other]);
+    }
+    HELIUM_ASSIGN(const std::optional<schema::ColumnChecksum> checksum,
+                  schema::read_column_checksum(session, target, column, key));
+    if (checksum && (checksum->count == 0 || checksum->sum == base[id].detail("checksum"))) continue;
+    // The conflict has no fingerprint. A default may fill the column until the merge, and no resolution would last.
+    const TableConflict conflict{.kind = "column_dropped_in_source",
+                                 .count = checksum ? checksum->count : 0,
+                                 .only_choice = Choice::kSource,
+                                 .column = target[column].name};
+    HELIUM_TRY(add_table_conflict(relation, conflict, log, outcome));
   }
   return {};
 }

@@ -65,6 +65,7 @@ class MergeAttempt {
   Status record();
 
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
+  Status warn_of_plain_casts(const DiffTable& changes, const StagedTable& table);
   Status run_script(const std::string& script, std::string_view name);
   std::optional<schema::TargetRelation> target_names(const Relation& source,
                                                      const std::vector<DiffColumn>& columns) const;
@@ -97,7 +98,7 @@ Result<Outcome> MergeAttempt::run() {
     if (!problem) return fail(status.error());
     outcome_.problems.push_back(std::move(*problem));
   }
-  for (const StagedTable& table : tables_) outcome_.tables.push_back(table.outcome());
+  for (const StagedTable& table : tables_) add_table_outcome(outcome_, table.outcome());
   if (std::optional<Problem> problem = log_.problem()) outcome_.problems.insert(outcome_.problems.begin(), *problem);
   HELIUM_TRY(log_.finish());
 
@@ -215,8 +216,10 @@ Status MergeAttempt::run_first_script() {
   locks.insert(locks.end(), sequence_locks.begin(), sequence_locks.end());
   HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
 
-  activity_ = "check the tables that the source dropped";
-  HELIUM_TRY(check_tables_dropped_in_source(session_, diff_, comparison_, migration_.altered_tables, log_, outcome_));
+  activity_ = "check the tables and columns that the source dropped";
+  HELIUM_TRY(check_tables_dropped_in_source(session_, diff_, comparison_, *schema_, migration_.altered_tables, log_,
+                                            outcome_));
+  HELIUM_TRY(check_columns_dropped_in_source(session_, comparison_, *schema_, log_, outcome_));
   HELIUM_ASSIGN(columns_before_script_, read_column_counts(session_));
   return run_script(outcome_.scripts.before, "first");
 }
@@ -254,6 +257,26 @@ Status MergeAttempt::stage_table(const DiffTable& changes, const schema::TargetR
   for (const std::string& column : table.lost_columns()) {
     outcome_.not_merged.push_back(
         {name + "." + column, "The source changed values, but the target has no such column."});
+  }
+  return warn_of_plain_casts(changes, table);
+}
+
+// If a plain cast does not give the source's values, the source may have converted them with a USING clause. The diff
+// then corrects the rows of the base, but not those that the target has added.
+Status MergeAttempt::warn_of_plain_casts(const DiffTable& changes, const StagedTable& table) {
+  if (!outcome_.are_scripts_proposed) return {};
+  for (size_t i = 0; i < table.layout().columns.size(); ++i) {
+    const Column& column = table.layout().columns[i];
+    if (column.converted_from.empty()) continue;
+    const DiffColumn& source = changes.columns[column.position];
+    if (source.old_type.empty() || source.old_type == source.type) continue;
+    if (!outcome_.scripts.before.contains(" TYPE " + source.type)) continue;
+    HELIUM_ASSIGN(const std::vector<Row> updates, session_.query(table.sql().find_update_of(i)));
+    if (updates.empty()) continue;
+    outcome_.not_merged.push_back(
+        {table.layout().display_name() + "." + column.name,
+         "The source changed both the type and values of this column. If it converted them with a USING clause, add that "
+         "clause to the first script. The rows that only the target has get a plain cast otherwise."});
   }
   return {};
 }

@@ -87,6 +87,20 @@ std::string_view cut_text(std::string_view text, size_t max_bytes) {
   return text.substr(0, max_bytes);
 }
 
+void add_table_outcome(Outcome& outcome, const TableOutcome& counts) {
+  for (TableOutcome& table : outcome.tables) {
+    if (table.name != counts.name || table.schema != counts.schema) continue;
+    table.writes.inserted += counts.writes.inserted;
+    table.writes.updated += counts.writes.updated;
+    table.writes.deleted += counts.writes.deleted;
+    table.equal += counts.equal;
+    table.conflicts += counts.conflicts;
+    table.unresolved += counts.unresolved;
+    return;
+  }
+  outcome.tables.push_back(counts);
+}
+
 bool is_lock_error(const SqlError& error) {
   return error.sqlstate == "55P03" || error.sqlstate == "40P01" || error.sqlstate == "40001";
 }

@@ -56,6 +56,9 @@ struct Outcome {
   std::vector<NotMerged> not_merged;
 };
 
+// Adds counts to the table's entry in Outcome::tables, or appends them.
+void add_table_outcome(Outcome& outcome, const TableOutcome& counts);
+
 inline constexpr size_t kMaxListEntries = 1000;  // for each list in the result. The totals count all tables.
 
 nlohmann::json to_json(const Outcome& outcome);

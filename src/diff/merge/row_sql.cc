@@ -82,6 +82,34 @@ std::string RowSql::delete_empty_updates() const {
   return fmt::format("DELETE FROM {} s WHERE op = 'u'{}", stage_, conditions);
 }
 
+std::string RowSql::key_texts(const std::string& alias) const {
+  std::vector<std::string> texts;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (table_.columns[i].role == ColumnRole::kKey) texts.push_back(output_text(fmt::format("{}.new_{}", alias, i)));
+  }
+  return join_or(texts, ", ", "''::text");
+}
+
+std::string RowSql::find_repeated_key() const {
+  return fmt::format("SELECT FROM {} s GROUP BY {} HAVING count(*) > 1 LIMIT 1", stage_, key_texts("s"));
+}
+
+std::string RowSql::delete_empty_pairs() const {
+  std::string conditions;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (!table_.columns[i].is_written()) continue;
+    conditions += fmt::format(" AND d.old_{} IS NOT DISTINCT FROM {}", i, output_text(fmt::format("i.new_{}", i)));
+  }
+  return fmt::format("WITH removed AS (DELETE FROM {0} WHERE id IN (SELECT unnest(ARRAY[d.id, i.id]) FROM {0} d, {0} i "
+                     "WHERE d.op = 'd' AND i.op = 'i' AND ({1}) = ({2}){3}) RETURNING op) "
+                     "SELECT count(*) FILTER (WHERE op = 'd'), count(*) FILTER (WHERE op = 'i') FROM removed",
+                     stage_, key_texts("d"), key_texts("i"), conditions);
+}
+
+std::string RowSql::find_update_of(size_t i) const {
+  return fmt::format("SELECT FROM {} s WHERE op = 'u' AND NOT {} LIMIT 1", stage_, is_unchanged(i));
+}
+
 // The index's operator lets PostgreSQL use the index. The diff pairs rows by the text of their keys, so if the operator
 // ignores some differences, as those of citext and numeric do, the text must be equal too.
 std::string RowSql::keys_match() const {

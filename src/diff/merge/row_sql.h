@@ -44,6 +44,14 @@ class RowSql {
   std::string clear_unchanged(size_t column) const;
   std::string delete_empty_updates() const;
 
+  // If the type of a key changes its text, the diff has a delete and an insert for a row, and both get the same key in
+  // the stage. The first statement returns a row if two changes have the same key. The second one removes each such
+  // pair that changes no value, and returns the numbers of removed deletes and inserts.
+  std::string find_repeated_key() const;
+  std::string delete_empty_pairs() const;
+  // Returns a row if a staged update changes the column.
+  std::string find_update_of(size_t column) const;
+
   // Selects the staged changes that cannot be applied as they are, because the target's row differs from the base.
   // The result has the stage's ctid, id, whether the target has the row, all columns of that row, and then old_i and
   // new_i of each converted column. `is_updated` tells for each column whether any staged update changes it.
@@ -61,6 +69,7 @@ class RowSql {
 
  private:
   std::string keys_match() const;
+  std::string key_texts(const std::string& alias) const;
 
   const TableLayout& table_;
   std::string stage_;

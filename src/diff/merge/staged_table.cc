@@ -70,6 +70,20 @@ Status StagedTable::stage() {
     outcome_.writes.updated -= static_cast<int64_t>(unchanged);
   }
   HELIUM_TRY(session_.execute(sql_.analyze_stage()));
+  return remove_empty_pairs();
+}
+
+// Each change is decided alone. With a delete and an insert of one key, the insert would find its row in the target and
+// write nothing, and the delete would then remove that row.
+Status StagedTable::remove_empty_pairs() {
+  if (!layout_.has_key || changes_.inserted == 0 || changes_.deleted == 0) return {};
+  HELIUM_ASSIGN(const std::vector<Row> repeated, session_.query(sql_.find_repeated_key()));
+  if (repeated.empty()) return {};
+  HELIUM_ASSIGN(const Row removed, session_.query_one(sql_.delete_empty_pairs()));
+  outcome_.writes.deleted -= removed.number(0);
+  outcome_.writes.inserted -= removed.number(1);
+  HELIUM_ASSIGN(const std::vector<Row> remaining, session_.query(sql_.find_repeated_key()));
+  has_repeated_key_ = !remaining.empty();
   return {};
 }
 
@@ -130,6 +144,16 @@ Status StagedTable::convert_column(size_t column) {
 Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
   report_progress("decide", "comparing with " + layout_.display_name() + " in the target");
   if (!layout_.has_key) return decide_rows_without_key(log);
+  if (has_repeated_key_) {
+    problems.push_back({.kind = "key_changed",
+                        .message = fmt::format("the key of table {} has another type now, so the rows that the source "
+                                               "changed cannot be paired with those of the base",
+                                               layout_.display_name()),
+                        .hint = "Merge the change of the type by itself, from a branch that changes no rows of this "
+                                "table. Then change the rows on a new branch.",
+                        .object = layout_.display_name()});
+    return {};
+  }
   if (!layout_.has_unique_index) {
     // An empty table cannot have a key twice. A script may create the index after the rows are written.
     HELIUM_ASSIGN(const std::vector<Row> rows, session_.query(fmt::format("SELECT FROM {} LIMIT 1", sql_.target())));

@@ -47,6 +47,7 @@ class StagedTable {
  private:
   Status stage_change(const RowChange& change, std::string& line);
   Status convert_column(size_t column);
+  Status remove_empty_pairs();
   Status decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems);
   Status decide_rows_without_key(ConflictLog& log);
   Result<RowVersions> read_change(int64_t id) const;
@@ -64,6 +65,7 @@ class StagedTable {
   std::vector<size_t> dropped_positions_;  // in DiffTable::columns
   std::set<std::string> lost_columns_;
   size_t longest_line_bytes_ = 1;
+  bool has_repeated_key_ = false;
 };
 
 }  // namespace helium::diff::merge

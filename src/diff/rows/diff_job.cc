@@ -72,6 +72,13 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   }
   HELIUM_ASSIGN(schema::Comparison schemas, schema::compare_schemas(*a, *b, fork));
   if (!job.value("schema_only", false)) HELIUM_TRY(schema::find_filled_columns(*b, schemas));
+  if (!job.value("schema_only", false) && job.value("for_merge", true)) {
+    HELIUM_TRY(schema::record_dropped_columns(*a, schemas, [&](uint32_t oid) {
+      const auto table = facts_a.relations.find(oid);
+      const bool has_key = table != facts_a.relations.end() && !table->second.keys.empty();
+      return has_key ? table->second.keys[0].columns : std::vector<int>();
+    }));
+  }
 
   PlanInput input{.a = facts_a,
                   .b = facts_b,

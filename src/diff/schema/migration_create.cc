@@ -275,7 +275,14 @@ void Migrator::alter_column_type(ObjectId column) {
   if (!object.has("generated") && (has_user_type || !converts_by_assignment(a_[old].get("type"), object.get("type")))) {
     // An explicit cast to a string type would cut a value that is too long, where an assignment reports it.
     statement += " USING " + identifier(object.name) + "::text";
-    if (object.detail("category") != "S") statement += "::" + object.get("type");
+    const std::string& type = object.get("type");
+    const std::string brackets = type.ends_with("[]") ? "[]" : "";
+    if (type.starts_with("bit(") || type.starts_with("bit varying(")) {
+      statement += "::bit varying" + brackets;
+    } else if (object.detail("category") != "S") {
+      const bool has_length = type.starts_with("character(") || type.starts_with("character varying(");
+      statement += "::" + (has_length ? "text" + brackets : type);
+    }
   }
   emit(column, statement);
 }

@@ -45,6 +45,55 @@ Status find_filled_columns(Session& session, Comparison& comparison) {
   return {};
 }
 
+Result<std::optional<ColumnChecksum>> read_column_checksum(Session& session, const Catalog& catalog, ObjectId column,
+                                                           const std::vector<ObjectId>& key) {
+  const ObjectId table = catalog[column].parent;
+  const std::string name = identifier(catalog[column].name);
+  std::string fields = name;
+  for (const ObjectId id : key) fields += ", " + identifier(catalog[id].name);
+  HELIUM_TRY(session.execute("SAVEPOINT checksum"));
+  const Result<Row> row = session.query_one(
+      fmt::format("SELECT count(*), coalesce(sum(hashtextextended(concat(ROW({})) COLLATE \"C\", 0)), 0) FROM {}{} "
+                  "WHERE num_nulls({}) = 0",
+                  fields, catalog[table].has("partition key") ? "" : "ONLY ", catalog.full_name(table), name));
+  if (!row && row.error().code != ErrorCode::kInvalid) return fail(row.error());
+  HELIUM_TRY(session.execute("ROLLBACK TO checksum; RELEASE checksum"));
+  if (!row) return std::optional<ColumnChecksum>();
+  return std::make_optional(ColumnChecksum{.count = row->number(0), .sum = row->text(1)});
+}
+
+std::vector<ObjectId> dropped_columns(const Comparison& comparison) {
+  const auto& [a, b, matching] = comparison;
+  std::vector<ObjectId> columns;
+  for (ObjectId id = 0; id < a.size(); ++id) {
+    if (a[id].kind != Kind::kColumn || matching.to_b[id] != kNone || a[id].has("generated")) continue;
+    const ObjectId table = a[id].parent;
+    if (a[table].kind == Kind::kTable && a[table].link == kNone && matching.to_b[table] != kNone) columns.push_back(id);
+  }
+  return columns;
+}
+
+Status record_dropped_columns(Session& session, Comparison& comparison,
+                              const std::function<std::vector<int>(uint32_t)>& key_of) {
+  Catalog& a = comparison.a;
+  const CatalogIndex index(a);
+  for (const ObjectId id : dropped_columns(comparison)) {
+    const std::vector<int> numbers = key_of(a[a[id].parent].oid);
+    std::vector<ObjectId> key;
+    std::string key_text;
+    for (const ObjectId column : index.parts_of(a[id].parent, Kind::kColumn)) {
+      if (std::ranges::find(numbers, a[column].number) == numbers.end()) continue;
+      key.push_back(column);
+      key_text += fmt::format("{} ", a[column].number);
+    }
+    HELIUM_ASSIGN(const std::optional<ColumnChecksum> checksum, read_column_checksum(session, a, id, key));
+    if (!checksum) continue;
+    a.objects[id].details["checksum"] = checksum->sum;
+    a.objects[id].details["checksum key"] = key_text;
+  }
+  return {};
+}
+
 std::vector<RelationPair> relation_pairs(const Comparison& comparison) {
   const auto& [a, b, matching] = comparison;
   const CatalogIndex index(a);

@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -26,6 +27,24 @@ Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<F
 // with a volatile default, or if the table was rewritten later. A merge gives the default to the target's own rows.
 // This reads only tables that were rewritten, which the diff reads completely anyway.
 Status find_filled_columns(Session& b, Comparison& comparison);
+
+struct ColumnChecksum {
+  int64_t count = 0;  // of the values that are not NULL
+  std::string sum;    // It covers those values and the keys of their rows.
+};
+
+// Reads a column of a table and of its partitions. `key` has other columns of that table. The session must be in a
+// transaction. Returns nothing if the table cannot be read.
+Result<std::optional<ColumnChecksum>> read_column_checksum(Session& session, const Catalog& catalog, ObjectId column,
+                                                           const std::vector<ObjectId>& key);
+
+// Returns the columns of A that hold data and that B has dropped from a table. A partition's columns are left out.
+std::vector<ObjectId> dropped_columns(const Comparison& comparison);
+
+// Gives each of those columns the details "checksum" and "checksum key", which is a list of attnums. They let a merge
+// find out whether the target has changed the column. `key_of` returns the attnums of the key of a table with that OID.
+Status record_dropped_columns(Session& a, Comparison& comparison,
+                              const std::function<std::vector<int>(uint32_t)>& key_of);
 
 // A table, a partition or a sequence that both states have.
 struct RelationPair {

@@ -45,6 +45,8 @@ class SchemaMerge {
   // target that the source did not drop. `scripts` is the text of all scripts that ran.
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
 
+  // Compares the base with the target.
+  const Comparison& target() const { return target_; }
   // Compares the target with the merged schema.
   const Comparison& merged() const { return merged_; }
   // Returns the object of merged().b for an object of the source, or kNone.

@@ -308,3 +308,51 @@ def test_a_role_without_privileges_is_told_so(fork):
     f = fork(PRODUCTS).change("DELETE FROM product")
     f.target.server.sql("DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN IN ROLE pg_read_all_data")
     f.blocked("permission", target=f.target.dsn + " user=reader")
+
+
+def test_rows_are_kept_when_a_new_type_changes_the_text_of_their_key(fork):
+    base = """CREATE TABLE t (at timestamp PRIMARY KEY, x int);
+              INSERT INTO t VALUES ('2020-01-01', 1), ('2020-01-02', 2), ('2020-01-03', 3)"""
+    retype = "ALTER TABLE t ALTER at TYPE timestamptz USING at AT TIME ZONE 'UTC';"
+    f = fork(base).change(retype + "DELETE FROM t WHERE x = 3; INSERT INTO t VALUES ('2020-02-01', 4)", "UPDATE t SET x = 0 WHERE x = 1")
+    result = f.merge()
+    assert f.target.sql("SELECT x FROM t ORDER BY at") == [(0,), (2,), (4,)]
+    assert totals(result) == {"inserted": 1, "deleted": 1}
+    fork(base).change(retype + "UPDATE t SET x = 5 WHERE x = 2").blocked("key_changed", default_choice="target")
+
+
+def test_a_shorter_type_does_not_cut_the_values_of_the_target(fork):
+    f = fork(PRODUCTS + "CREATE DOMAIN code AS varchar(3); ALTER TABLE product ADD tags text[], ADD code text").change(
+        "ALTER TABLE product ALTER name TYPE varchar(3), ALTER tags TYPE varchar(3)[], ALTER code TYPE code")
+    for values in ["'long', NULL, NULL", "NULL, '{long}', NULL", "NULL, NULL, 'long'"]:
+        f.target.sql(f"UPDATE product SET (name, tags, code) = ({values}) WHERE id = 1")
+        assert "too long" in str(f.blocked("script"))
+    f.target.sql("UPDATE product SET code = 'ok' WHERE id = 1")
+    f.merge()
+
+
+def test_a_dropped_table_is_checked_under_its_name_in_the_target(fork):
+    f = fork("CREATE SCHEMA s; CREATE TABLE s.t (x int); INSERT INTO s.t VALUES (1)")
+    f.change("DROP TABLE s.t", "ALTER SCHEMA s RENAME TO renamed; INSERT INTO renamed.t VALUES (2)").blocked("conflicts")
+    assert [(each["schema"], each["kind"], each["count"]) for each in f.report()] == [("renamed", "table_dropped_in_source", 1)]
+
+
+def test_dropping_a_column_whose_values_the_target_changed_is_a_conflict(fork):
+    f = fork(PRODUCTS + """CREATE TABLE p (id int, x int) PARTITION BY RANGE (id); CREATE TABLE p1 PARTITION OF p DEFAULT""")
+    f.change("ALTER TABLE product DROP name, DROP price, DROP stock; ALTER TABLE p DROP x",
+             "ALTER TABLE product RENAME id TO number; INSERT INTO product VALUES (7); INSERT INTO p VALUES (1)")
+    f.merge(mode="rehearse")
+    f.target.sql("UPDATE product SET price = 3 - price WHERE number < 3; INSERT INTO p VALUES (2, 2)")
+    f.blocked("conflicts", default_choice="target")
+    conflicts = f.report()
+    assert sorted((each["kind"], each["table"], each["conflicting_columns"], each["count"]) for each in conflicts) == [
+        ("column_dropped_in_source", "p", ["x"], 1), ("column_dropped_in_source", "product", ["price"], 6)]
+    f.target.sql("INSERT INTO p VALUES (3, 3)")  # A resolution stays valid on a busy target.
+    f.merge(resolutions=[resolve(each, "source") for each in conflicts])
+    assert rows(f.target, "p") == [(1,), (2,), (3,)]
+
+
+def test_the_review_warns_that_rows_of_the_target_get_a_plain_cast(fork):
+    f = fork(PRODUCTS).change("ALTER TABLE product ALTER price TYPE bigint USING price * 100, ALTER stock TYPE numeric(5, 1)",
+                              "INSERT INTO product VALUES (7, 'p7', 9.9, 1)")
+    assert [each["object"] for each in f.merge(mode="rehearse")["not_merged"] if "USING" in each["reason"]] == ["public.product.price"]

@@ -114,6 +114,7 @@ const EXPLANATIONS: Record<string, string> = {
   deleted_in_source: 'One side deleted this row, and the other changed it.',
   missing_rows: 'These rows are to be deleted, but they no longer exist. Either choice accepts that.',
   table_dropped_in_source: 'The merge drops this table, and with it the rows that the target has changed.',
+  column_dropped_in_source: 'The merge drops this column, and with it the values that the target has changed.',
   table_dropped_in_target: 'The target has dropped this table, so the changes to its rows cannot be merged.',
 };
 
@@ -127,7 +128,8 @@ function ConflictCard(props: {
   const { version, conflicting_columns: conflicting, truncated = [] } = conflict;
   const names = sideNames(request);
   const choice = draft?.choice ?? conflict.resolution;
-  const title = `${quoteTable({ schema: conflict.schema, name: conflict.table })} ${conflict.count ? `(${plural(conflict.count, 'row')})` : describeKey(conflict.key)}`;
+  const dropped = conflict.kind === 'column_dropped_in_source' ? `.${conflicting[0]}` : '';
+  const title = `${quoteTable({ schema: conflict.schema, name: conflict.table })}${dropped} ${conflict.count ? `(${plural(conflict.count, 'row')})` : describeKey(conflict.key)}`;
   // A value that arrived cut off must not be written back.
   const editable = conflicting.filter(
     (column) => !truncated.includes(column) && !Object.hasOwn(conflict.key ?? {}, column),
