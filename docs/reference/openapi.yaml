@@ -4289,7 +4289,7 @@ components:
         conflict_id: {type: string, description: The conflict's id.}
         version: {type: string, description: 'The version that you have seen. If the conflict has another one, the status is 409.'}
         choice: {type: string, nullable: true, enum: [source, target, edit], description: The choice. Null removes the resolution.}
-        values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'For `edit`, the new values as text. A conflicting column that you omit keeps the value of the target.'}
+        values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'For `edit`, the new values as text. A conflicting column that you omit follows `resolve_all`. Without that, and in a `serial_key` conflict, it keeps the value of the target.'}
     RowHistory:
       type: object
       properties:

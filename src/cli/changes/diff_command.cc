@@ -149,7 +149,14 @@ Status print_chosen_form(const ProjectClient& project, const nlohmann::json& dif
 
 Status run_diff_command(const ProjectClient& project, const DiffArguments& arguments) {
   HELIUM_ASSIGN(const nlohmann::json body, diff_request(project, arguments));
-  HELIUM_ASSIGN(const nlohmann::json diff, run_job(project.api, project.path + "/diffs", "diff", body));
+  Result<nlohmann::json> finished = run_job(project.api, project.path + "/diffs", "diff", body);
+  if (!finished && finished.error().message.contains("has no parent") && body.at("to").size() > 1) {
+    const std::string& first = arguments.first;  // It has the form BRANCH@TIME.
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' needs a second state to be compared with", first),
+                fmt::format("To see what has changed since then, run: helium diff '{}' '{}'", first,
+                            first.substr(0, first.rfind('@'))));
+  }
+  HELIUM_ASSIGN(const nlohmann::json diff, std::move(finished));
   HELIUM_TRY(print_chosen_form(project, diff, arguments));
   if (arguments.sets_exit_status && has_differences(diff)) std::_Exit(kDifferentExitStatus);
   return {};

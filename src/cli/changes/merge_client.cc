@@ -203,15 +203,24 @@ Status MergeClient::print_changes() const {
   const Result<nlohmann::json> response = project_.api.get(project_.path + "/diffs/" + field_text(request_, "diff_id"));
   if (response || response.error().code != ErrorCode::kNotFound) {
     HELIUM_TRY(response);
-    return print_diff(project_, response->at("diff"), kReviewedRowsPerTable);
+    nlohmann::json diff = response->at("diff");
+    const bool hides_sequences = request_.at("kind") != "merge" && !diff.at("sequences").empty();
+    if (hides_sequences) diff["sequences"].clear();
+    HELIUM_TRY(print_diff(project_, diff, kReviewedRowsPerTable));
+    if (hides_sequences) print_line("Sequences are not set back.");
+    if (request_.at("kind") != "revert_merge") return {};
+    const Result<MergeClient> reverted = open(project_, field_text(request_, "reverted_merge_request_id"));
+    if (reverted && !reverted->request().value("/result/enum_values"_json_pointer, nlohmann::json::array()).empty())
+      print_line("The enum values that the merge added are not removed.");
+    return {};
   }
   print_line("The diff of this merge request is no longer stored.");
   return {};
 }
 
-Status MergeClient::print_review() const {
+Status MergeClient::print_review(bool precedes_error) const {
   if (api_options().as_json) return {};
-  if (const std::string text = format_rehearsal(request_); !text.empty()) print_line("\n{}", text);
+  if (const std::string text = format_rehearsal(request_, precedes_error); !text.empty()) print_line("\n{}", text);
   if (status() != "conflicts" && status() != "ready") return {};
   int64_t count = 0;
   return for_each_conflict(request_.at("conflict_count") != 0, [&](const nlohmann::json& conflict) {
@@ -223,10 +232,26 @@ Status MergeClient::print_review() const {
   });
 }
 
+bool MergeClient::has_serial_key_conflict() const {
+  bool is_found = false;
+  int64_t count = 0;
+  (void)for_each_conflict(true, [&](const nlohmann::json& conflict) {
+    is_found = conflict.at("kind") == "serial_key";
+    return !is_found && ++count < kReviewedConflictsMax;
+  });
+  return is_found;
+}
+
 Error MergeClient::explain_status() const {
   const std::string reason = request_.contains("error") ? terminal_text(field_text(request_["error"], "message"))
                                                         : fmt::format("the merge request is {}", status());
-  return {.code = ErrorCode::kInvalid, .message = status() == "conflicts" ? "nothing was changed: " + reason : reason};
+  if (status() != "conflicts") return {.code = ErrorCode::kInvalid, .message = reason};
+  const nlohmann::json problem = request_.value("/result/problems/0"_json_pointer, nlohmann::json::object());
+  std::string detail = field_text(problem, "detail");
+  if (!detail.empty()) detail += detail.ends_with('.') ? " " : ". ";
+  return {.code = ErrorCode::kInvalid,
+          .message = "nothing was changed: " + reason,
+          .hint = terminal_text(detail + field_text(problem, "hint"))};
 }
 
 }  // namespace helium::cli

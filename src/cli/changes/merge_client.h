@@ -34,7 +34,12 @@ class MergeClient {
 
   // These functions print nothing with --json.
   Status print_changes() const;  // The diff from the base to the source.
-  Status print_review() const;   // The outcome of the rehearsal, and the first conflicts.
+  // The outcome of the rehearsal, and the first conflicts. With `precedes_error`, it leaves the first problem to
+  // explain_status().
+  Status print_review(bool precedes_error = false) const;
+
+  // Returns true if one of the first unresolved conflicts is a collision of serial keys.
+  bool has_serial_key_conflict() const;
 
   // Returns the error that explains why the request is not ready or was not merged.
   Error explain_status() const;

@@ -37,9 +37,24 @@ Status print_merge_outcome(const MergeClient& client, const std::string& text) {
   return {};
 }
 
+// Takes a request that is ready or merged.
+bool is_undo_without_effect(const nlohmann::json& request) {
+  if (request.at("kind") == "merge") return false;
+  const nlohmann::json &result = request.at("result"), &totals = result.at("totals"), &scripts = request.at("scripts");
+  if (field_text(result, "outcome") == "already_merged") return false;  // Such a result has no counts.
+  return totals.at("inserted") == 0 && totals.at("updated") == 0 && totals.at("deleted") == 0 &&
+         field_text(scripts, "before").empty() && field_text(scripts, "after").empty() &&
+         result.value("enum_values", nlohmann::json()).empty() && result.value("sequences", nlohmann::json()).empty();
+}
+
+Status report_nothing_to_undo(const MergeClient& client) {
+  return print_merge_outcome(client, "There is nothing to undo, so nothing was changed.");
+}
+
 Status report_merge(const MergeClient& client) {
   const nlohmann::json& request = client.request();
   if (client.status() != "merged") return fail(client.explain_status());
+  if (is_undo_without_effect(request)) return report_nothing_to_undo(client);
   const std::string target = terminal_text(field_text(request, "target_branch_name"));
   const std::string what =
       request.at("kind") == "merge"
@@ -66,10 +81,10 @@ Status resolve_and_review(MergeClient& client) {
   const bool may_prompt = !arguments.is_confirmed && !arguments.is_dry_run && !arguments.leaves_request;
   while (may_prompt && client.status() == "conflicts" && client.request().at("conflict_count") != 0)
     HELIUM_TRY(client.resolve_interactively());
-  HELIUM_TRY(client.print_review());
+  HELIUM_TRY(client.print_review(client.status() == "conflicts" && !arguments.leaves_request));
   if (client.status() == "ready" || (arguments.leaves_request && client.status() == "conflicts")) return {};
   Error error = client.explain_status();
-  if (client.request().at("conflict_count") != 0)
+  if (client.request().at("conflict_count") != 0 && !client.has_serial_key_conflict())
     error.hint = "Choose with --resolve ID=source|target or --on-conflict source|target, or run the command on a "
                  "terminal without --yes.";
   return fail(std::move(error));
@@ -84,6 +99,10 @@ Status follow_new_request(MergeClient& client, bool& stays_open) {
   if (!arguments.resolutions.empty()) HELIUM_TRY(client.resolve(arguments.resolutions));
   do {  // The real merge can find conflicts that are newer than the rehearsal.
     HELIUM_TRY(resolve_and_review(client));
+    if (!arguments.leaves_request && is_undo_without_effect(client.request())) {
+      HELIUM_TRY(client.send("close"));
+      return report_nothing_to_undo(client);
+    }
     if (arguments.is_dry_run) return print_merge_outcome(client, "\nThe rehearsal passed. Nothing was changed.");
     if ((stays_open = arguments.leaves_request)) return report_open_request(client);
     if (!arguments.is_confirmed &&
@@ -227,7 +246,7 @@ Status approve_request(MergeClient& client) {
 Status apply_request(MergeClient& client) {
   HELIUM_TRY(check_reviewed(client, "apply"));
   HELIUM_TRY(client.send("merge"));
-  if (client.status() == "conflicts") HELIUM_TRY(client.print_review());
+  if (client.status() == "conflicts") HELIUM_TRY(client.print_review(true));
   return report_merge(client);
 }
 

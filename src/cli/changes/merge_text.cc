@@ -57,6 +57,32 @@ std::string explain_conflict_kind(const std::string& kind) {
   return terminal_text(kind);
 }
 
+// In an undo, the source is the earlier state, and the target has the later changes.
+std::string explain_undo_conflict_kind(const std::string& kind) {
+  if (kind == "both_updated") return "the row was changed again later";
+  if (kind == "both_inserted") return "the undo would bring the row back, but another row has its key now";
+  if (kind == "deleted_in_target") return "the undo would change the row, but it was deleted later";
+  if (kind == "deleted_in_source") return "the undo would delete the row, but it was changed later";
+  if (kind == "missing_rows") return "the undo would delete rows that were changed or deleted later";
+  if (kind == "table_dropped_in_source") return "the undo would drop the table, but its rows were changed later";
+  if (kind == "column_dropped_in_source") return "the undo would drop a column, but its values were changed later";
+  if (kind == "table_dropped_in_target") return "the undo would change rows of a table that was dropped later";
+  return explain_conflict_kind(kind);
+}
+
+// Returns a line that says which side decides the conflicting columns that an edit omits, if there are any.
+std::string format_omitted_columns(const nlohmann::json& request, const nlohmann::json& conflict) {
+  if (conflict.at("source").is_null() || conflict.at("target").is_null()) return "";
+  std::vector<std::string> omitted;
+  for (const std::string& name : conflict.at("conflicting_columns").get<std::vector<std::string>>()) {
+    if (!conflict.at("resolved_values").contains(name)) omitted.push_back(terminal_text(name));
+  }
+  if (omitted.empty()) return "";
+  const bool is_source = field_text(request, "resolve_all") == "source" && conflict.at("kind") != "serial_key";
+  return fmt::format("\n  The edit omits {}, so the {} wins there.", fmt::join(omitted, ", "),
+                     is_source ? "source" : "target");
+}
+
 }  // namespace
 
 std::string describe_merge_request(const nlohmann::json& request) {
@@ -79,7 +105,7 @@ std::string format_written_rows(const nlohmann::json& counts) {
                      escaped_field(counts, "updated"), escaped_field(counts, "deleted"));
 }
 
-std::string format_rehearsal(const nlohmann::json& request) {
+std::string format_rehearsal(const nlohmann::json& request, bool omits_first_problem) {
   std::vector<std::string> lines;
   const nlohmann::json result = request.value("result", nlohmann::json::object());
   const auto list = [&](const char* field) { return result.value(field, nlohmann::json::array()); };
@@ -106,7 +132,8 @@ std::string format_rehearsal(const nlohmann::json& request) {
     lines.push_back(paint(Colour::kYellow, "Not merged: ") + escaped_field(each, "object") + ": " +
                     escaped_field(each, "reason"));
   }
-  for (const nlohmann::json& each : list("problems")) add_problem_lines(each, lines);
+  const nlohmann::json problems = list("problems");
+  for (size_t i = omits_first_problem ? 1 : 0; i < problems.size(); ++i) add_problem_lines(problems[i], lines);
   return fmt::format("{}", fmt::join(lines, "\n"));
 }
 
@@ -119,7 +146,8 @@ std::string format_conflict(const nlohmann::json& request, const nlohmann::json&
                   paint(Colour::kYellow, "Conflict " + escaped_field(conflict, "id").substr(0, kShortConflictIdLength)),
                   escaped_field(conflict, "schema"), escaped_field(conflict, "table"),
                   is_of_row ? " (" + format_named_values(conflict.at("key"), all_columns) + ")" : "",
-                  explain_conflict_kind(field_text(conflict, "kind")));
+                  request.at("kind") == "merge" ? explain_conflict_kind(field_text(conflict, "kind"))
+                                                : explain_undo_conflict_kind(field_text(conflict, "kind")));
   if (!is_of_row && !conflicting.empty()) text += "\n  column: " + terminal_text(conflicting[0].get<std::string>());
   const bool is_merge = request.at("kind") == "merge";
   const std::pair<const char*, std::string> sides[] = {
@@ -134,7 +162,8 @@ std::string format_conflict(const nlohmann::json& request, const nlohmann::json&
   if (const std::string choice = escaped_field(conflict, "resolution"); !choice.empty())
     text += "\n  resolved: " + choice;
   if (conflict.contains("resolved_values"))
-    text += " (" + format_named_values(conflict["resolved_values"], all_columns) + ")";
+    text += " (" + format_named_values(conflict["resolved_values"], all_columns) + ")" +
+            format_omitted_columns(request, conflict);
   if (conflict.value("stale", false)) text += "\n  The row has changed since this conflict was resolved.";
   return text;
 }

@@ -20,8 +20,10 @@ Result<nlohmann::json> parse_moment(const std::string& text) {
   // "now" is not sent as a time, because the clock of this machine may differ from the server's.
   if (text == "now") return nlohmann::json::object();
   if (parse_lsn(text)) return nlohmann::json{{"lsn", text}};
-  HELIUM_ASSIGN(const Timestamp time, parse_time(text, current_time()));
-  return nlohmann::json{{"timestamp", format_rfc3339(time)}};
+  const Result<Timestamp> time = parse_time(text, current_time());
+  if (time) return nlohmann::json{{"timestamp", format_rfc3339(*time)}};
+  return fail(ErrorCode::kInvalid, time.error().message,
+              "Write it like '10 minutes ago', or with a time zone, like '2026-11-22 06:00:00+00', or give an LSN.");
 }
 
 Result<nlohmann::json> parse_state(const ProjectClient& project, const std::string& text) {

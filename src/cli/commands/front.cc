@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 
 #include "common/auth/certificates.h"
@@ -73,6 +74,9 @@ Result<std::string> find_key_parent(const state::TenantConfig& tenant, const std
 Status create_key_command(control::ApiKey key, const KeyExpiry& expiry) {
   HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  // A restricted key always has a project. For other keys, no --project means all projects.
+  if (const char* variable = std::getenv("HELIUM_PROJECT"); key.is_restricted() && key.project.empty() && variable)
+    key.project = variable;
   if (!key.project.empty() || key.is_restricted()) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, key.project));
     key.project = to_string(tenant->id);

@@ -103,6 +103,17 @@ Status show_masking_columns(const BranchRules& branch, const MaskingArguments& a
   return print_rows(response, {"COLUMN", "TYPE", "RULE"}, rows);
 }
 
+std::string explain_unfit_rule(const std::string& kind, const json& column) {
+  const std::vector<std::string> known = {"keep", "null", "constant", "expression", "email", "name", "number", "uuid"};
+  if (std::ranges::count(known, kind) == 0) return fmt::format("there is no rule '{}'", kind);
+  const std::string reason = column.at("origin") == "generated"                 ? "it is generated"
+                             : kind == "null" && column.at("nullable") == false ? "it is NOT NULL"
+                             : kind == "constant" && column.at("unique") == true
+                                 ? "its values must be unique"
+                                 : "its type is " + field_text(column, "type");
+  return fmt::format("the rule '{}' does not fit {}, because {}", kind, column_label(column), reason);
+}
+
 Status set_masking_rule(const BranchRules& branch, const MaskingArguments& arguments) {
   if (arguments.value.has_value() != (arguments.kind == "constant" || arguments.kind == "expression"))
     return fail(ErrorCode::kInvalid, "the kinds constant and expression need a value, and the others take none");
@@ -110,9 +121,7 @@ Status set_masking_rule(const BranchRules& branch, const MaskingArguments& argum
   HELIUM_ASSIGN(const json column, pick_column(listing.at("columns"), arguments.column, "column"));
   const auto kinds = column.at("kinds").get<std::vector<std::string>>();
   if (std::ranges::count(kinds, arguments.kind) == 0) {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("the rule '{}' does not fit {} ({})", arguments.kind, column_label(column),
-                            field_text(column, "type")),
+    return fail(ErrorCode::kInvalid, explain_unfit_rule(arguments.kind, column),
                 fmt::format("Use one of: {}.", fmt::join(kinds, ", ")));
   }
   json rule = column_fields(column);

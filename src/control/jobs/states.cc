@@ -74,8 +74,15 @@ Result<State> resolve_state(const state::Cluster& cluster, const TenantId& tenan
   if (branch->branch.is_snapshot() && !(moment.lsn.empty() && moment.time.empty()))
     return fail(control::kInvalidRequest, "a snapshot has only one state", "Leave out the time or LSN.");
   Result<State> state = resolve_on(cluster, tenant, *branch, moment);
-  if (!state) return fail(control::branch_point_error(cluster.config, tenant, state.error()));
-  return state;
+  if (state) return state;
+  Error error = control::branch_point_error(cluster.config, tenant, state.error());
+  // The pageserver knows only the id of the timeline.
+  const std::string_view prefix = "history of timeline ";
+  if (const size_t at = error.message.find(prefix); at != std::string::npos) {
+    error.message.replace(at, prefix.size() + to_string(branch->id).size(),
+                          fmt::format("history of branch '{}'", branch->branch_name));
+  }
+  return fail(std::move(error));
 }
 
 Result<State> lease_state(const state::Cluster& cluster, const State& state) {

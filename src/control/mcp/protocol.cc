@@ -86,7 +86,13 @@ json initialize(const json& params) {
 // A tool's failure is a result and not an error of the protocol, so that the agent reads it and can correct itself.
 json call_tool(const json& params, const std::vector<Tool>& tools, Backend& backend) {
   const auto tool = std::ranges::find_if(tools, [&](const Tool& each) { return member(params, "name") == each.name; });
-  if (tool == tools.end()) throw RpcError{200, kInvalidParams, "unknown tool"};
+  if (tool == tools.end()) {
+    std::string names;
+    for (const Tool& each : tools) names += fmt::format("{}{}", names.empty() ? "" : ", ", each.name);
+    // The name is escaped to ASCII, so that it can be cut anywhere.
+    const std::string name = member(params, "name").dump(-1, ' ', true).substr(0, 100);
+    throw RpcError{200, kInvalidParams, fmt::format("unknown tool {}. The tools are: {}.", name, names)};
+  }
   json output;
   try {
     output = tool->run(backend, check_arguments(*tool, member(params, "arguments")));

@@ -98,6 +98,7 @@ Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, con
   if (const auto given = input_->resolutions.find(id); given != input_->resolutions.end()) {
     is_stale = given->second.version != version;
     if (!is_stale) resolution = given->second;
+    if (resolution && input_->default_choice && allows_default) resolution->for_omitted = *input_->default_choice;
   } else if (input_->default_choice && allows_default) {
     resolution = Resolution{.choice = *input_->default_choice};
     if (reviewed_) {
@@ -136,9 +137,10 @@ std::optional<Problem> ConflictLog::problem() const {
       .message = fmt::format("{} {} no resolution", unresolved_, unresolved_ == 1 ? "conflict has" : "conflicts have"),
       .hint = "Choose the source's or the target's version for each conflict."};
   if (has_serial_keys_) {
-    problem.hint +=
-        " Both branches inserted rows with the same key from a sequence. Give the source's rows other keys, or resolve "
-        "each of those conflicts separately. To avoid this, create branches with --reserve-ids.";
+    problem.hint =
+        "Both branches inserted rows with the same key from a sequence. To keep both, use UPDATE on the source branch "
+        "to give its row an unused key, and merge again. To discard one, resolve that conflict by its id. To avoid "
+        "this, create branches with --reserve-ids.";
   }
   return problem;
 }

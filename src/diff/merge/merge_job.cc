@@ -21,6 +21,7 @@
 #include "diff/merge/merge_log.h"
 #include "diff/merge/outcome.h"
 #include "diff/merge/sequences.h"
+#include "diff/merge/serial_keys.h"
 #include "diff/merge/staged_table.h"
 #include "diff/merge/target_table.h"
 #include "diff/merge/write_rows.h"
@@ -100,6 +101,7 @@ Result<Outcome> MergeAttempt::run() {
   }
   for (const StagedTable& table : tables_) add_table_outcome(outcome_, table.outcome());
   if (std::optional<Problem> problem = log_.problem()) outcome_.problems.insert(outcome_.problems.begin(), *problem);
+  if (input_.is_undo) std::ranges::for_each(outcome_.problems, reword_for_undo);
   HELIUM_TRY(log_.finish());
 
   const bool commits = !history_.committed_xid && outcome_.problems.empty() && !input_.is_rehearsal;
@@ -298,8 +300,13 @@ Status MergeAttempt::lock_tables() {
 
 Status MergeAttempt::decide() {
   for (StagedTable& table : tables_) {
-    activity_ = "compare the rows of table " + table.layout().display_name();
+    activity_ = "disable the triggers of table " + table.layout().display_name();
     HELIUM_TRY(suspensions_.suspend_triggers_and_policies(table.layout()));
+  }
+  activity_ = "find the rows that refer to colliding keys";
+  HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
+  for (StagedTable& table : tables_) {
+    activity_ = "compare the rows of table " + table.layout().display_name();
     HELIUM_TRY(table.decide(log_, outcome_.problems));
   }
   return {};

@@ -143,4 +143,22 @@ std::optional<Problem> explain_error(const SqlError& error, std::string_view act
   return problem;
 }
 
+void reword_for_undo(Problem& problem) {
+  if (problem.kind == "conflicts") {
+    problem.hint = "Choose the earlier version (source) or the current one (target) for each conflict.";
+  } else if (problem.hint == constraint_hint("23503") || (problem.kind == "cascade" && !problem.constraint.empty())) {
+    problem.hint =
+        "The undo would leave rows that refer to a missing row. If you named tables, name both tables of the foreign "
+        "key. Otherwise change or delete the referring rows first.";
+  } else if (problem.kind == "constraint") {
+    problem.hint =
+        "The earlier values violate a constraint, given the rows and constraints that exist now. Change the current "
+        "row or the constraint, and try again.";
+  } else if (problem.kind == "schema_conflict") {
+    problem.hint = "The object was changed again later. Revert that change first.";
+  } else if (problem.kind == "key_changed") {
+    problem.hint = "Give the table the primary key that it had before, and try again.";
+  }
+}
+
 }  // namespace helium::diff::merge

@@ -73,4 +73,7 @@ bool is_lock_error(const SqlError& error);
 // merge's content did not cause the error, as with a full disk or a shutdown.
 std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, bool is_in_script);
 
+// Replaces a hint that speaks of two branches, because an undo has only one.
+void reword_for_undo(Problem& problem);
+
 }  // namespace helium::diff::merge

@@ -106,7 +106,8 @@ Result<RowVersion> merge_row(const TableLayout& table, const RowVersions& row, c
   if (row.source && row.target) {
     // Two inserted rows are alternatives, so the target's row does not get the other row's values in new columns.
     const bool is_replaced = row.base || choice != Choice::kTarget;
-    const std::vector<size_t> except = choice == Choice::kSource ? std::vector<size_t>() : verdict.conflicting_columns;
+    const Choice side = choice == Choice::kEdit ? resolution->for_omitted : choice;
+    const std::vector<size_t> except = side == Choice::kSource ? std::vector<size_t>() : verdict.conflicting_columns;
     merged = is_replaced ? combine(table, row, except) : *row.target;
   } else if (choice == Choice::kEdit) {
     merged = row.source ? row.source : row.target;

@@ -21,6 +21,8 @@ struct Resolution {
   Choice choice = Choice::kTarget;
   std::map<std::string, Value> values;  // for kEdit, by column name
   std::string version;                  // It applies only to the conflict that has this version.
+  // For kEdit, the side that decides the conflicting columns that `values` omits.
+  Choice for_omitted = Choice::kTarget;
 };
 
 // Says what both sides did to a row.

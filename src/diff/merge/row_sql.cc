@@ -152,6 +152,10 @@ std::string RowSql::select_diverged(const std::vector<bool>& is_updated, bool ha
       join_or(in_delete, " OR ", "false"));
 }
 
+std::string RowSql::select_inserts_of_existing_keys() const {
+  return fmt::format("SELECT s.id FROM {} s JOIN {} t ON {} WHERE s.op = 'i'", stage_, target(), keys_match());
+}
+
 // Two staged rows can be equal in the columns that the target has, so they are grouped first.
 std::string RowSql::find_rows_to_delete() const {
   std::vector<std::string> staged, present;

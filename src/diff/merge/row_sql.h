@@ -57,6 +57,9 @@ class RowSql {
   // new_i of each converted column. `is_updated` tells for each column whether any staged update changes it.
   std::string select_diverged(const std::vector<bool>& is_updated, bool has_deletes) const;
 
+  // Selects the id of each staged insert whose key the target has too.
+  std::string select_inserts_of_existing_keys() const;
+
   // For a table without a key: creates a second temporary table that has a row of the target for each row to delete.
   std::string find_rows_to_delete() const;
   // Returns one row: the number of rows that the statement above did not find, and the lowest id of those changes.

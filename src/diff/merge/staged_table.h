@@ -37,6 +37,10 @@ class StagedTable {
   // A resolution that is not valid is added to `problems`.
   Status decide(ConflictLog& log, std::vector<Problem>& problems);
 
+  // Returns the base's and the source's row of a staged change. It does not use the session.
+  Result<RowVersions> read_change(int64_t id) const;
+
+  const DiffTable& changes() const { return changes_; }
   const TableLayout& layout() const { return layout_; }
   const RowSql& sql() const { return sql_; }
   const TableOutcome& outcome() const { return outcome_; }
@@ -50,7 +54,6 @@ class StagedTable {
   Status remove_empty_pairs();
   Status decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems);
   Status decide_rows_without_key(ConflictLog& log);
-  Result<RowVersions> read_change(int64_t id) const;
   Result<RowVersions> read_diverged(const Row& diverged) const;
   Result<RowVersion> decide_row(const RowVersions& row, ConflictLog& log, std::vector<Problem>& problems);
   std::string replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged);

@@ -246,6 +246,11 @@ def test_a_failure_names_the_column_and_no_value(small, size):
     assert find_markers([*others, *cluster.repo.glob("control.db*")], [SECRET]) == {SECRET: []}
 
 
+def test_the_command_says_why_it_refuses_a_rule(api, small):
+    for column, kind, reason in (("t.word", "mail", "there is no rule 'mail'"), ("t.id", "null", "it is NOT NULL")):
+        assert reason in api.cluster.expect_error("masking", "set", column, kind, "--project", small.project_id)
+
+
 def start_endless_copy(source):
     copy = Copy(source, masking_rules=[rule("t.id", "keep"), rule("t.word", "expression", "pg_sleep(3600)::text")])
     wait_until(lambda: copy.get().get("progress", {}).get("message") == "Copying neondb: public.t", 120, "the copy of the rows", 0.2)

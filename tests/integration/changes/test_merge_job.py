@@ -209,6 +209,31 @@ def test_equal_rows_with_a_serial_key_collide_unless_an_earlier_merge_copied_the
     assert totals(f.merge(expected_previous=None)) == {"inserted": 1, "equal": 1}
 
 
+def test_a_resolution_cannot_attach_rows_to_an_unrelated_row_with_the_same_serial_key(fork):
+    tickets = "CREATE TABLE ticket (id serial PRIMARY KEY, title text, parent int REFERENCES ticket);"
+    notes = "CREATE TABLE note (id int PRIMARY KEY, ticket_id int REFERENCES ticket);"
+    ours, theirs = (f"INSERT INTO ticket (title) VALUES ('{side}');" for side in ("source", "target"))
+    note = "INSERT INTO note VALUES (5, 1)"
+    for base, source, target, refused, allowed in (
+            (notes, note, "", "target", "source"), (notes, "", note, "source", "target"), ("", notes + note, "", "target", "source"),
+            ("INSERT INTO ticket VALUES (9)", "UPDATE ticket SET parent = 1 WHERE id = 9", "", "target", "source")):
+        f = fork(tickets + base).change(ours + source, theirs + target)
+        f.blocked("conflicts")
+        [conflict] = f.report()
+        assert "UPDATE" in f.blocked("serial_key", resolutions=[resolve(conflict, refused)])["hint"]
+        f.blocked("serial_key", resolutions=[resolve(conflict, "edit", title="both")])
+        f.merge(resolutions=[resolve(conflict, allowed)])
+        assert f.target.value("SELECT title FROM ticket WHERE id = 1") == allowed
+
+
+def test_the_default_choice_decides_the_columns_that_an_edit_omits(fork):
+    for options, expected in (({}, 2), ({"default_choice": "source"}, 1)):
+        f = fork("CREATE TABLE t (id int PRIMARY KEY, x int, y int); INSERT INTO t VALUES (1, 0, 0)")
+        f.change("UPDATE t SET x = 1, y = 1", "UPDATE t SET x = 2, y = 2").blocked("conflicts")
+        f.merge(resolutions=[resolve(f.report()[0], "edit", x="6")], **options)
+        assert rows(f.target, "t") == [(1, 6, expected)]
+
+
 def test_reserved_ids_do_not_collide_and_a_merge_in_either_direction_keeps_the_ranges(fork):
     f = fork("""CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY); INSERT INTO t DEFAULT VALUES;
                 CREATE SEQUENCE down INCREMENT -2; CREATE SEQUENCE small MAXVALUE 2""")

@@ -162,6 +162,36 @@ def test_undo_while_pgbench_writes(shop):
     assert json.loads(run(shop, "merge-request", "list", "--json").stdout) == []
 
 
+def test_commands_explain_why_they_change_nothing(api, shop):
+    def refused(*arguments):
+        result = run(shop, *arguments, check=False)
+        assert result.returncode == 1
+        return result.stdout + result.stderr
+
+    shop.sql("CREATE TABLE ticket (id serial PRIMARY KEY, x int, y int); CREATE TABLE note (ticket_id int REFERENCES ticket)")
+    dev = shop.child(name="dev")
+    before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")
+    dev.sql("INSERT INTO ticket (x, y) VALUES (1, 1)")
+    shop.sql("INSERT INTO ticket (x, y) VALUES (2, 2); INSERT INTO note VALUES (1)")
+    output = refused("merge", "dev", "--yes")
+    assert output.count("has no resolution") == 1 and "UPDATE on the source" in output and "--on-conflict" not in output
+    conflict = output.split("Conflict ")[1].split()[0]
+    output = refused("merge", "dev", "--yes", "--resolve", conflict + '={"x": 6}')
+    assert output.count("an unrelated row") == 1 and "The edit omits y, so the target wins" in output
+
+    output = refused("undo", "table", "ticket", "--to", before, "--yes")
+    assert "name both tables" in output and "Sequences are not set back" in output and "~ sequence" not in output
+    output = run(shop, "undo", "table", "product", "--to", before, "--yes").stdout
+    assert "nothing to undo" in output and "undo merge" not in output
+    assert json.loads(run(shop, "merge-request", "list", "--json").stdout) == []
+
+    assert "history of branch 'main'" in refused("undo", "table", "product", "--to", "2001-01-01T00:00:00Z", "--yes")
+    assert "in 2 days" not in refused("undo", "table", "product", "--to", "then", "--yes")
+    assert f"helium diff 'main@{before}' 'main'" in refused("diff", f"main@{before}")
+    api.cluster.helium("api-key", "create", "from-variable", "--branches-of", "main", env={"HELIUM_PROJECT": shop.project_id})
+    assert f"branches of {shop.id}" in api.cluster.helium("api-key", "list")
+
+
 def test_bad_requests_are_refused(api, shop):
     path, dev = f"{shop.project}/merge_requests", shop.child(endpoint=False)
     undo = {"kind": "restore_table", "target_branch_id": shop.id, "tables": ["product"]}

@@ -94,6 +94,7 @@ def test_the_earlier_protocol_and_the_reference_page(api, agent, agent_key):
         assert tool.connection["version"] == "2025-11-25" and tool.connection["tools"] == agent.connection["tools"]
         assert tool("list_projects") == agent("list_projects")
         assert tool.send("merge")["code"] == agent.send("merge")["code"] == -32602
+        assert 'unknown tool "merge". The tools are: ' in agent.send("merge")["message"]
     lines = (ROOT / "docs/reference/mcp.md").read_text().splitlines()
     for each in agent.connection["tools"]:
         (line,) = [line for line in lines if line.startswith(f"| `{each['name']}` |")]
