@@ -86,6 +86,7 @@ foreach(component
     diff
     control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp
+    control/nodes control/node_agent
     control/api
     cli)
   add_subdirectory(src/${component})

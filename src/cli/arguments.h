@@ -134,6 +134,7 @@ void add_lifecycle_commands(CommandLine& line);
 void add_layer_commands(CommandLine& line);
 void add_connect_commands(CommandLine& line);
 void add_backup_commands(CommandLine& line);
+void add_node_commands(CommandLine& line);
 void add_logs_command(CommandLine& line);
 void add_doctor_command(CommandLine& line);
 void add_service_commands(CommandLine& line);

@@ -134,6 +134,7 @@ int run(int argc, char** argv) {
   add_history_commands(line);
   add_lifecycle_commands(line);
   add_backup_commands(line);
+  add_node_commands(line);
   add_endpoint_commands(line);
   add_safekeeper_commands(line);
   add_pageserver_commands(line);

@@ -136,7 +136,8 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
                 // Ignore an unreachable store here, because the periodic maintenance logs that error.
                 open_store(arguments.object_store, [](const Error&) {}));
   if (arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
-    const Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
+    Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
+    marker.node = auth::own_claims().value_or(auth::Claims()).node;
     options.check_marker = std::bind_front(&Marker::check, std::make_shared<Marker>(options.object_store, marker));
   }
   return {};

@@ -113,6 +113,7 @@ Status run(const Arguments& arguments) {
   WalBackup::Options backup{.interval = std::chrono::seconds(arguments.wal_upload_interval)};
   if (environment.store && arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
     Marker::Options options = Marker::options_for(arguments.cluster, arguments.object_store);
+    options.node = auth::own_claims().value_or(auth::Claims()).node;
     options.interval = std::min(options.interval, backup.interval);
     backup.marker = std::make_shared<Marker>(environment.store, options);
     environment.store = fenced_store(environment.store, backup.marker);

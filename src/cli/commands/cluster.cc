@@ -130,6 +130,16 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
   return move(config.broker_http_port, defaults.broker_http_port, "the storage broker's HTTP");
 }
 
+// Starts the daemons of this node. The control plane decides which endpoints run on it.
+Status start_node(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
+  HELIUM_TRY(make_dirs(cluster.dir() / "run" / "routes"));
+  if (cluster.config.runs_role(state::NodeRole::kControl)) HELIUM_TRY(state::publish_trust(cluster));
+  state::select_all_postgres(cluster);
+  return node::start_daemons(node::all_daemons(cluster));
+}
+
 }  // namespace
 
 Status init_cluster(InitOptions options) {
@@ -199,6 +209,7 @@ Status print_next_steps() {
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(backup::check_restore_is_finished(cluster));
+  if (!cluster.config.nodes.empty()) return start_node(cluster);
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
   Status first_error;
@@ -246,6 +257,8 @@ Status start_cluster(bool with_endpoints) {
 
 Status stop_cluster(node::StopMode mode) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  // The node agent would start the other daemons again.
+  if (!cluster.config.nodes.empty()) HELIUM_TRY(node::stop_daemons({node::node_agent_daemon(cluster)}, mode));
   // Stop the control plane and the proxy first, because they would wake endpoints.
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });
@@ -270,7 +283,7 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(std::move(computes));
   // Signal all daemons together, but signal and wait for the broker last.
   std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
-  std::rotate(daemons.begin(), daemons.begin() + 1, daemons.end());
+  std::ranges::stable_partition(daemons, [](const node::Daemon& each) { return each.id != "broker"; });
   HELIUM_TRY(node::stop_daemons(daemons, mode));
   warn_of_incomplete_uploads(cluster);
   return mode == node::StopMode::kFast ? control::check_stopped_cleanly(cluster, running) : Status();

@@ -163,10 +163,9 @@ Status export_timeline(const ExportOptions& options) {
   const state::PageserverConfig pageserver = config.pageserver_of(tenant->id);
   return state::exec_sibling_program(
       kTransferProgram,
-      {"export", options.to, to_string(HostPort{config.host, pageserver.port}),
-       to_string(HostPort{config.host, pageserver.http_port}), to_string(tenant->id), to_string(point.timeline),
-       std::to_string(branch->pg_version), to_string(point.lsn), to_string(point.renewal_lsn),
-       state::credentials_file(cluster, auth::kControlCredentialsName).string()});
+      {"export", options.to, to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
+       to_string(tenant->id), to_string(point.timeline), std::to_string(branch->pg_version), to_string(point.lsn),
+       to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string()});
 }
 
 }  // namespace helium::cli

@@ -12,7 +12,8 @@
 namespace helium::auth {
 namespace {
 
-constexpr std::string_view kCredentialsKind = "helium-credentials", kKeyringKind = "helium-keyring";
+constexpr std::string_view kCredentialsKind = "helium-credentials", kKeyringKind = "helium-keyring",
+                           kNodeKind = "helium-node";
 
 using NamedLines = std::multimap<std::string_view, std::string_view>;
 using RawKey = std::array<uint8_t, 32>;
@@ -30,6 +31,7 @@ std::string encode_lines(std::string_view kind, const Trust& trust, std::string_
     for (const PublicKey& key : node.keys) text += " " + key_text(key.bytes);
     text += "\n";
   }
+  for (const auto& [id, host] : trust.safekeeper_hosts) text += fmt::format("safekeeper-host {} {}\n", id, host);
   return text + checksum_line(text);
 }
 
@@ -64,11 +66,17 @@ Result<RawKey> decode_key(std::string_view text) {
   return load<RawKey>(bytes->data());
 }
 
+// Returns 0 if the text is not a number.
+uint64_t decode_id(std::string_view text) {
+  uint64_t id = 0;
+  std::from_chars(text.data(), text.data() + text.size(), id);
+  return id;
+}
+
 Status decode_node(std::string_view line, Trust& trust) {
   const auto [id_text, after_id] = split_at(line, ' ');
   auto [host, keys] = split_at(after_id, ' ');
-  NodeId id = 0;
-  std::from_chars(id_text.data(), id_text.data() + id_text.size(), id);
+  const NodeId id = decode_id(id_text);
   if (id == 0 || host.empty()) return fail(ErrorCode::kCorrupt, "the line of a node is malformed");
   TrustedNode& node = trust.nodes[id] = {std::string(host), {}};
   for (std::string_view text; !keys.empty();) {
@@ -84,6 +92,7 @@ Result<Trust> decode_trust(const NamedLines& lines) {
   for (const auto& [name, value] : lines) {
     if (name == "replica") trust.replicas.emplace(split_at(value, ' '));
     if (name == "safekeeper") trust.safekeepers.emplace(value);
+    if (name == "safekeeper-host") trust.safekeeper_hosts.emplace(decode_id(value), split_at(value, ' ').second);
     if (name == "node") HELIUM_TRY(decode_node(value, trust));
     if (name != "key") continue;
     HELIUM_ASSIGN(const RawKey key, decode_key(value));
@@ -129,6 +138,16 @@ Result<Credentials> decode_credentials(std::string_view text) {
     HELIUM_ASSIGN(credentials.node_key.emplace().bytes, decode_key(value_of(lines, "node-key")));
   }
   return credentials;
+}
+
+std::string encode_node_identity(const NodeIdentity& identity) {
+  return encode_lines(kNodeKind, {}, fmt::format("id {}\nnode-key {}\n", identity.id, key_text(identity.key.bytes)));
+}
+
+Result<NodeIdentity> decode_node_identity(std::string_view text) {
+  HELIUM_ASSIGN(const NamedLines lines, decode_lines(kNodeKind, text));
+  HELIUM_ASSIGN(const RawKey key, decode_key(value_of(lines, "node-key")));
+  return NodeIdentity{decode_id(value_of(lines, "id")), {key}};
 }
 
 std::string encode_keyring(const KeyringState& state) {

@@ -32,6 +32,8 @@ struct Trust {
   // The safekeepers' addresses ("host:port"). A compute can make a daemon connect only to these.
   std::set<std::string> safekeepers;
   std::map<NodeId, TrustedNode> nodes{};  // Empty unless the cluster can have several machines.
+  // The host of each safekeeper by its id, if there are nodes. It overrides the host that a membership has recorded.
+  std::map<uint64_t, std::string> safekeeper_hosts{};
   friend bool operator==(const Trust&, const Trust&) = default;
 };
 
@@ -56,6 +58,13 @@ struct Credentials {
 };
 std::string encode_credentials(const Credentials& credentials);
 Result<Credentials> decode_credentials(std::string_view text);
+
+struct NodeIdentity {
+  NodeId id = 0;  // 0 until the node has joined.
+  SecretKey key;
+};
+std::string encode_node_identity(const NodeIdentity& identity);
+Result<NodeIdentity> decode_node_identity(std::string_view text);
 
 struct KeyringState {
   Trust trust;

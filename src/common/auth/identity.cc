@@ -185,6 +185,12 @@ std::optional<NodeId> node_at(const std::string& host, const PublicKey& key) {
   return std::nullopt;
 }
 
+std::string safekeeper_host(uint64_t id, const std::string& recorded) {
+  const auto snapshot = credentials_file().current();
+  if (!snapshot || !snapshot->credentials.trust.safekeeper_hosts.contains(id)) return recorded;
+  return snapshot->credentials.trust.safekeeper_hosts.at(id);
+}
+
 NodeTls own_node_tls() {
   const auto snapshot = credentials_file().current();
   return snapshot ? snapshot->node_tls() : make_node_tls(std::nullopt);

@@ -38,6 +38,8 @@ std::string own_admin_verifier();
 bool has_nodes();
 // Returns the id of the node that has this host and this key.
 std::optional<NodeId> node_at(const std::string& host, const PublicKey& key);
+// Returns the current host of a safekeeper. `recorded` is its host in a membership, which may be older than the nodes.
+std::string safekeeper_host(uint64_t id, const std::string& recorded);
 // Returns the TLS configuration with this process's node key, if it has one.
 NodeTls own_node_tls();
 

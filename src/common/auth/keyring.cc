@@ -9,6 +9,7 @@
 #include <charconv>
 #include <thread>
 
+#include "common/auth/node_identity.h"
 #include "common/auth/random.h"
 #include "common/auth/scram.h"
 #include "common/io/durable_file.h"
@@ -80,17 +81,36 @@ Status Keyring::store() const {
   return restrict_permissions(dir_ / "keyring", 0600);
 }
 
-Result<fs::path> Keyring::issue(const std::string& process_name, const Claims& claims) const {
+Status write_credentials(const fs::path& dir, const std::string& process_name, const Credentials& credentials,
+                         Durability durability) {
+  const fs::path path = Keyring::credentials_path(dir, process_name);
+  HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
+  if (durability == Durability::kSynced) fdatasync_or_die(file, "credentials");
+  return {};
+}
+
+Credentials Keyring::credentials_for(const Claims& claims) const {
   Credentials credentials{state_.trust, sign_token(state_.signer, claims), ""};
   if (claims.role == Role::kCompute) credentials.admin_verifier = state_.admin_verifier;
   if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
-  fs::path path = credentials_path(dir_, process_name);
-  HELIUM_ASSIGN(const Fd file, write_in_place(path, encode_credentials(credentials)));
+  return credentials;
+}
+
+Result<fs::path> Keyring::issue(const std::string& process_name, const Claims& claims) const {
+  std::optional<NodeIdentity> node;
+  if (!state_.trust.nodes.empty()) {
+    HELIUM_ASSIGN(node, read_node_identity(dir_));
+  }
+  Claims local_claims = claims;
+  local_claims.node = node ? node->id : 0;
+  Credentials credentials = credentials_for(local_claims);
+  if (node && !claims.is_endpoint()) credentials.node_key = node->key;
   // Only the control plane's credentials must be synced. Those of other processes are rewritten each time the process
   // is started.
-  if (claims.role == Role::kControl) fdatasync_or_die(file, "credentials");
+  HELIUM_TRY(write_credentials(dir_, process_name, credentials,
+                               claims.role == Role::kControl ? Durability::kSynced : Durability::kNotSynced));
   after_write();
-  return path;
+  return credentials_path(dir_, process_name);
 }
 
 Status Keyring::reissue_all_credentials() const {
@@ -121,13 +141,21 @@ Result<uint64_t> Keyring::next_start_number(uint64_t highest_known) const {
   return next;
 }
 
-// set_safekeepers(), add_replica() and remove_replica() rewrite the credentials files first and the keyring file last.
-// Everything that the keyring records is therefore in effect, and an interrupted change is redone when the caller
-// repeats it.
+// set_safekeepers(), set_nodes(), add_replica() and remove_replica() rewrite the credentials files first and the
+// keyring file last. Everything that the keyring records is therefore in effect, and an interrupted change is redone
+// when the caller repeats it.
 
 Status Keyring::set_safekeepers(std::set<std::string> addresses) {
   if (state_.trust.safekeepers == addresses) return {};
   state_.trust.safekeepers = std::move(addresses);
+  HELIUM_TRY(reissue_all_credentials());
+  return store();
+}
+
+Status Keyring::set_nodes(std::map<NodeId, TrustedNode> nodes, std::map<uint64_t, std::string> safekeeper_hosts) {
+  if (state_.trust.nodes == nodes && state_.trust.safekeeper_hosts == safekeeper_hosts) return {};
+  state_.trust.nodes = std::move(nodes);
+  state_.trust.safekeeper_hosts = std::move(safekeeper_hosts);
   HELIUM_TRY(reissue_all_credentials());
   return store();
 }

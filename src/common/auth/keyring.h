@@ -2,6 +2,7 @@
 //
 //   keyring        The KeyringState. It is replaced atomically.
 //   last_start     The most recently issued start number.
+//   node           The identity of this machine, if it is a node (node_identity.h).
 //   holders/NAME   The Credentials of one process. The file is written in place, because the process keeps it open.
 //                  It is also rewritten before each launch.
 //
@@ -21,6 +22,11 @@ namespace helium::auth {
 
 inline constexpr const char* kControlCredentialsName = "control";
 
+enum class Durability { kNotSynced, kSynced };
+// Overwrites the credentials file of the named process in place. If the file exists, this also works on a full disk.
+Status write_credentials(const std::filesystem::path& dir, const std::string& process_name,
+                         const Credentials& credentials, Durability durability);
+
 class Keyring {
  public:
   // Creates a new keyring, replacing any existing one. `admin_password` must be printable ASCII.
@@ -33,7 +39,10 @@ class Keyring {
 
   const KeyringState& state() const { return state_; }
 
-  // Writes the credentials file of the named process and returns its path.
+  // Returns the credentials for these claims, without a node's key.
+  Credentials credentials_for(const Claims& claims) const;
+  // Writes the credentials file of the named process on this machine, and returns its path. If the cluster has nodes,
+  // the token names this one.
   Result<std::filesystem::path> issue(const std::string& process_name, const Claims& claims) const;
   // Issues a start number, which identifies one start of an endpoint and determines the terms that it may use
   // (common/wire/term_range.h). The number is greater than all earlier ones of this cluster and greater than
@@ -43,6 +52,8 @@ class Keyring {
 
   // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.
   Status set_safekeepers(std::set<std::string> addresses);
+  // Likewise stores the nodes and the safekeepers' hosts.
+  Status set_nodes(std::map<NodeId, TrustedNode> nodes, std::map<uint64_t, std::string> safekeeper_hosts);
   // Registers a replica and returns its token. The token itself is not stored. `name` must be a single word. Returns
   // kExists if the name is taken.
   Result<std::string> add_replica(const std::string& name, const TenantTimelineId& timeline);

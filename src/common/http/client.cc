@@ -105,6 +105,16 @@ Result<Fd> connect_to_socket(const std::filesystem::path& path, const auth::Clie
       fmt::format("the socket belongs to a process of another user (uid {}), so no token was sent", server.uid));
 }
 
+Result<Response> exchange_on(auth::Channel& channel, const auth::ClientToken& pass, std::string_view method,
+                             const std::string& path, const std::string& body, Timeout timeout,
+                             uint64_t max_body_bytes) {
+  set_send_timeout(channel.fd(), timeout);
+  const std::string headers = format_headers(pass, method, path, body.size());
+  if (const Status sent = channel.send_all({as_bytes(headers), as_bytes(body)}); !sent)
+    return fail(ErrorCode::kUnavailable, sent.error().message);
+  return receive_response([&](MutableByteView space) { return channel.recv_some(space, timeout); }, max_body_bytes);
+}
+
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
   Result<Fd> socket = is_socket_address(server) ? connect_to_socket(server.host, pass)
@@ -112,16 +122,11 @@ Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort&
   // Report every failure to connect as kUnavailable, even a timeout. kTimeout would mean that the server may have
   // executed the request, but nothing has been sent yet.
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
-  set_send_timeout(*socket, timeout);
   auth::Channel channel(std::move(*socket));
   if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(channel, server, pass, timeout));
-  const std::string headers = format_headers(pass, method, path, body.size());
-  if (const Status sent = channel.send_all({as_bytes(headers), as_bytes(body)}); !sent) {
-    return fail(ErrorCode::kUnavailable, sent.error().message);
-  }
   const bool is_trusted = pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status");
-  return receive_response([&](MutableByteView space) { return channel.recv_some(space, timeout); },
-                          is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
+  return exchange_on(channel, pass, method, path, body, timeout,
+                     is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
 }
 
 bool is_success(const Response& response) { return response.status >= 200 && response.status < 300; }
@@ -199,6 +204,11 @@ Result<Response> request_on(const Fd& socket, std::string_view method, const std
     return fail(ErrorCode::kUnavailable, sent.error().message);
   return receive_response([&](MutableByteView space) { return recv_some(socket, space, timeout); },
                           kMaxTrustedBodyBytes);
+}
+
+Result<Response> request_on(auth::Channel& channel, std::string_view method, const std::string& path,
+                            const std::string& json_body, Timeout timeout) {
+  return exchange_on(channel, auth::ClientToken(), method, path, json_body, timeout, kMaxUntrustedBodyBytes);
 }
 
 Result<std::string> expect_ok(Result<Response> response) {

@@ -38,7 +38,7 @@ struct Route {
   std::string method;
   std::vector<std::string> pattern;  // The path segments. One that starts with ':' matches any non-empty segment.
   Server::Handler handler;
-  auth::Action action;
+  std::optional<auth::Action> action;  // nullopt if the route needs no token.
 
   bool matches(const Request& request) const {
     const auto segment_matches = [](const std::string& expected, const std::string& actual) {
@@ -165,10 +165,15 @@ struct Server::Impl {
         if (route.pattern[i].starts_with(':')) request.params[route.pattern[i].substr(1)] = request.path[i];
       }
       if (is_metrics_path(request)) return route.handler(request);  // check_token() has checked the permission.
-      if (auto rejection = check_permission(request, route.action)) return *rejection;
+      if (auto rejection = route.action ? check_permission(request, *route.action) : std::nullopt) return *rejection;
       return route.handler(request);
     }
     return json_error(404, fmt::format("no route for {} /{}", request.method, fmt::join(request.path, "/")));
+  }
+
+  bool needs_token(const Request& request) const {
+    const auto route = std::ranges::find_if(routes, [&](const Route& each) { return each.matches(request); });
+    return route == routes.end() || route->action;
   }
 
   Response status_response() {
@@ -199,6 +204,11 @@ void Server::route(std::string_view method, std::string pattern, Handler handler
   impl_->routes.push_back({std::string(method), std::move(target->path), std::move(handler), action});
 }
 
+void Server::route_without_token(std::string_view method, std::string path, Handler handler) {
+  route(method, std::move(path), std::move(handler));
+  impl_->routes.back().action.reset();
+}
+
 void Server::set_status(std::function<std::string()> status) {
   const MutexLock lock(impl_->status_mutex);
   impl_->status = std::move(status);
@@ -220,11 +230,13 @@ Status Server::start(const HostPort& address) {
       .limits = kManagementLimits,
       .tls_context = [] { return auth::has_nodes() ? auth::own_node_tls() : nullptr; },
       .requires_tls = auth::requires_tls};
-  options.check_headers = [cluster, listen_host = address.host, machine = machine_name()](const Request& request) {
+  options.check_headers = [impl = impl_.get(), cluster, listen_host = address.host,
+                           machine = machine_name()](const Request& request) {
     std::optional<Response> rejection = check_browser(request, listen_host, machine);
     if (!rejection) rejection = check_encoding(request);
     if (!rejection) rejection = check_cluster(request, cluster);
-    if (!rejection) rejection = check_token(request, request.is_within_machine || request.peer.starts_with("127."));
+    if (!rejection && impl->needs_token(request))
+      rejection = check_token(request, request.is_within_machine || request.peer.starts_with("127."));
     return rejection;
   };
   if (cluster.is_known()) {

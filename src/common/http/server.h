@@ -49,6 +49,9 @@ class Server {
   // :timeline_id.
   void route(std::string_view method, std::string pattern, Handler handler,
              auth::Action action = auth::Action::kManage);
+  // Adds a route whose handler authenticates its callers itself. `path` has no parameters.
+  void route_without_token(std::string_view method, std::string path, Handler handler);
+
   // Sets the function that produces the JSON object served at /v1/status. The default is "{}".
   void set_status(std::function<std::string()> status);
 

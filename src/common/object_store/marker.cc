@@ -22,6 +22,10 @@ constexpr std::string_view kMarkerHeader = "helium marker 1\n";
 constexpr size_t kRetainedMarkerRecords = 4;
 constexpr int kMarkerReadAttempts = 3;
 
+std::string marker_owner(const Marker::Options& options) {
+  return options.node > 1 ? fmt::format("{}-node-{}", options.cluster.id, options.node) : options.cluster.id;
+}
+
 std::string marker_prefix(const std::string& cluster_id) { return "markers/" + cluster_id + "/"; }
 
 std::string marker_name(MarkerVersion version) {
@@ -245,7 +249,7 @@ Result<std::optional<MarkerRecord>> Marker::newest_local() const {
 
 Result<std::optional<MarkerRecord>> Marker::read_if_owner() const {
   // Read the store before the disk. Each of our records is on the disk before it is in the store.
-  HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, options_.cluster.id));
+  HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, marker_owner(options_)));
   if (!current) {
     HELIUM_ASSIGN(const std::vector<MarkerVersion> own, local_versions());
     if (own.empty() && !options_.is_store_inside) HELIUM_TRY(check_claims_name_no_other_dir(*store_, options_.cluster));
@@ -288,7 +292,7 @@ Result<MarkerRecord> Marker::save_local(MarkerRecord record) const {
 
 Status Marker::publish(const MarkerRecord& record) const {
   HELIUM_TRY(sync_dir(local_dir()));  // The process that saved the record may not have done this yet.
-  const Status put = store_->put(marker_prefix(options_.cluster.id) + marker_name(record.version),
+  const Status put = store_->put(marker_prefix(marker_owner(options_)) + marker_name(record.version),
                                  as_bytes(encode_marker(record)), PutMode::kIfAbsent);
   // An existing record may be the same one. The caller finds out with read_if_owner().
   return put || put.error().code == ErrorCode::kExists ? Status() : put;
@@ -298,10 +302,10 @@ void Marker::remove_old_records() const {
   const std::vector<MarkerVersion> local = local_versions().value_or(std::vector<MarkerVersion>());
   if (local.size() < 2 * kRetainedMarkerRecords) return;
   const MarkerVersion first_retained = local[local.size() - kRetainedMarkerRecords];
-  const auto stored = list_marker_versions(*store_, options_.cluster.id).value_or(std::vector<MarkerVersion>());
+  const auto stored = list_marker_versions(*store_, marker_owner(options_)).value_or(std::vector<MarkerVersion>());
   std::vector<std::string> keys;
   for (size_t i = 0; i + kRetainedMarkerRecords < stored.size(); ++i)
-    keys.push_back(marker_prefix(options_.cluster.id) + marker_name(stored[i]));
+    keys.push_back(marker_prefix(marker_owner(options_)) + marker_name(stored[i]));
   (void)store_->remove_many(keys);  // A later call removes what is left.
   // This also removes the temporary files of crashed processes, whose names begin with their version.
   std::error_code error;
@@ -357,7 +361,7 @@ Status Marker::renew_if_due() {
 
 Result<uint32_t> Marker::take_over() {
   HELIUM_ASSIGN(const std::vector<MarkerVersion> local, local_versions());
-  HELIUM_ASSIGN(const std::vector<MarkerVersion> stored, list_marker_versions(*store_, options_.cluster.id));
+  HELIUM_ASSIGN(const std::vector<MarkerVersion> stored, list_marker_versions(*store_, marker_owner(options_)));
   const MarkerVersion current = stored.empty() ? MarkerVersion() : stored.back();
   const uint32_t incarnation = std::max({1u, current.incarnation, local.empty() ? 0u : local.back().incarnation}) + 1;
   HELIUM_ASSIGN(const MarkerRecord record,

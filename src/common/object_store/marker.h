@@ -62,6 +62,7 @@ class Marker {
     // True if the store is inside cluster.dir. A copy of the directory then has its own store, and may write to it.
     bool is_store_inside = false;
     std::chrono::milliseconds interval{10'000};
+    uint64_t node = 0;  // Each node has a marker of its own. The first node continues that of the single machine.
   };
   // Returns the options for a cluster whose store is at `location`.
   static Options options_for(const ClusterIdentity& cluster, const StoreLocation& location);

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "common/auth/identity.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/walclient/wal_proposer_impl.h"
@@ -49,7 +50,7 @@ void WalProposer::Impl::follow_membership() {
     for (const wire::Member& member : wire::all_members(*newest)) {
       const auto known = std::ranges::find(peers, member.id, [](const auto& peer) { return peer->safekeeper.id; });
       if (known != peers.end() && !(*known)->removed) continue;
-      Peer& peer = add_peer({member.id, {member.host, member.pg_port}});
+      Peer& peer = add_peer({member.id, {auth::safekeeper_host(member.id, member.host), member.pg_port}});
       peer.thread = std::thread([this, &peer] { run_peer(peer); });
     }
   }

@@ -37,6 +37,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
+#include "control/nodes/node_api.h"
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
 
@@ -201,7 +202,9 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
   control::Engine engine;
+  nodes::NodeReports node_reports;
   http::Server status(metrics.registry);
+  nodes::add_node_routes(status, engine, node_reports);
   add_endpoint_metrics_routes(status, engine);
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));

@@ -34,7 +34,7 @@ bool contradicts(const SafekeeperTimeline& other, const TermHistory& history, Ls
 // Returns `timeline` as if all its safekeepers had confirmed it, because an outdated control.db may not know that the
 // branch has WAL by now. If no members are recorded, the cluster's active safekeepers are assumed.
 state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, state::TimelineConfig timeline) {
-  if (timeline.members.empty()) timeline.members = config.active_safekeepers();
+  if (timeline.members.empty()) timeline.members = config.safekeepers_for_new_timeline();
   timeline.confirmed_by = timeline.members;
   return timeline;
 }

@@ -154,7 +154,7 @@ class MembershipChangeRunner {
   }
   HostPort address_of(const wire::Member& member) const {
     const state::SafekeeperConfig* known = config_.find_safekeeper(member.id);
-    return known ? HostPort{config_.host, known->http_port} : HostPort{member.host, member.http_port};
+    return known ? config_.direct_address(*known).http() : HostPort{member.host, member.http_port};
   }
   std::string path(const char* what = "") const {
     return fmt::format("/v1/tenant/{}/timeline/{}{}", to_string(id_.tenant), to_string(id_.timeline), what);
@@ -208,7 +208,8 @@ class MembershipChangeRunner {
     for (const TermSwitch& entry : request.history) {
       history.push_back({{"term", entry.term}, {"lsn", to_string(entry.lsn)}});
     }
-    return json{{"peer", to_string(HostPort{request.donor.host, request.donor.pg_port})},
+    return json{{"peer", to_string(HostPort{auth::safekeeper_host(request.donor.id, request.donor.host),
+                                            request.donor.pg_port})},
                 {"generation", request.generation},
                 {"log_term", request.log_term},
                 {"term_history", std::move(history)},

@@ -60,7 +60,7 @@ Result<json> call_safekeeper(const state::ClusterConfig& config, uint64_t safeke
                              const std::string& path, const json& body, Timeout timeout) {
   const state::SafekeeperConfig* safekeeper = config.find_safekeeper(safekeeper_id);
   if (safekeeper == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no safekeeper {}", safekeeper_id));
-  return call({config.host, safekeeper->http_port}, fmt::format("safekeeper {}", safekeeper_id), method, path,
+  return call(config.direct_address(*safekeeper).http(), fmt::format("safekeeper {}", safekeeper_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout);
 }
 
@@ -176,7 +176,7 @@ Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pagese
                              const std::string& path, const json& body, Timeout timeout) {
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, config.find_pageserver(pageserver_id));
   const state::WaitNotice notice(config.pageserver_name(pageserver_id) + " to respond");
-  return call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), method, path,
+  return call(config.http_address(pageserver), config.pageserver_name(pageserver_id), method, path,
               body.is_null() ? std::string() : body.dump(), timeout, kStartHint);
 }
 
@@ -250,7 +250,7 @@ Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, uin
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, config.find_pageserver(pageserver_id));
   const state::WaitNotice notice(config.pageserver_name(pageserver_id) + " to respond");
   ClusterIdentity identity;
-  HELIUM_TRY(call({config.host, pageserver.http_port}, config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
+  HELIUM_TRY(call(config.http_address(pageserver), config.pageserver_name(pageserver_id), "GET", "/v1/status", "",
                   kQuickTimeout, kStartHint, &identity));
   return identity;
 }

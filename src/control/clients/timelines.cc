@@ -150,7 +150,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
     // different list under the same membership generation number.
     HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
       HELIUM_ASSIGN(state::TimelineConfig * current, find_recorded_timeline(config, id));
-      if (current->members.empty()) current->members = config.active_safekeepers();
+      if (current->members.empty()) current->members = config.safekeepers_for_new_timeline();
       timeline = *current;
       return {};
     }));
@@ -247,7 +247,7 @@ Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id) {
     HELIUM_ASSIGN(state::TimelineConfig * root, find_recorded_timeline(config, id));
     root->start_lsn = created.start_lsn;
     root->system_id = created.system_id;
-    if (root->members.empty()) root->members = config.active_safekeepers();
+    if (root->members.empty()) root->members = config.safekeepers_for_new_timeline();
     return {};
   }));
   HELIUM_TRY(create_at_safekeepers(cluster, id));

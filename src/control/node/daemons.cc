@@ -77,7 +77,7 @@ Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
 // unnecessary. Returns an empty string if there is none, or if the message has more than one line.
 std::string final_error_line(const std::string& tail) {
   for (const char* program :
-       {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy"}) {
+       {"compute_ctl", "pageserver", "safekeeper", "storage_broker", "helium_control", "helium_proxy", "helium_node"}) {
     const std::string begin = fmt::format("  {}: ", program);
     const size_t at = tail.starts_with(begin) ? 0 : tail.rfind("\n" + begin);
     if (at == std::string::npos) continue;
@@ -130,6 +130,7 @@ Error error_with_log_tail(std::string message, const process::DaemonFiles& files
 Daemon broker_daemon(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   Daemon daemon;
+  daemon.id = "broker";
   daemon.name = "storage_broker";
   daemon.start_message = fmt::format("Starting storage broker at {}.", to_string(config.broker()));
   daemon.program = "storage_broker";
@@ -150,6 +151,7 @@ Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverC
   const HostPort pages{config.host, pageserver.port}, http{config.host, pageserver.http_port};
   const std::string name = config.pageserver_name(pageserver.id);
   Daemon daemon;
+  daemon.id = fmt::format("pageserver-{}", pageserver.id);
   daemon.name = config.pageservers.size() == 1 ? "pageserver" : name;
   daemon.start_message = fmt::format("Starting pageserver node {} at '{}' in \"{}\".", pageserver.id, to_string(pages),
                                      cluster.display_path());
@@ -193,6 +195,7 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
   const HostPort pg{config.host, safekeeper->pg_port};
   const HostPort http{config.host, safekeeper->http_port};
   Daemon daemon;
+  daemon.id = fmt::format("safekeeper-{}", id);
   daemon.name = fmt::format("safekeeper {}", id);
   daemon.start_message =
       fmt::format("Starting safekeeper at '{}' in '{}/safekeepers/sk{}'.", to_string(pg), cluster.display_path(), id);
@@ -233,11 +236,14 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
 }
 
 std::vector<Daemon> storage_daemons(const state::Cluster& cluster) {
-  std::vector<Daemon> daemons{broker_daemon(cluster)};
-  for (const state::PageserverConfig& pageserver : cluster.config.pageservers)
-    daemons.push_back(pageserver_daemon(cluster, pageserver));
-  for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
-    if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
+  const state::ClusterConfig& config = cluster.config;
+  std::vector<Daemon> daemons;
+  if (config.runs_role(state::NodeRole::kControl)) daemons.push_back(broker_daemon(cluster));
+  for (const state::PageserverConfig& pageserver : config.pageservers) {
+    if (pageserver.node == config.own_node) daemons.push_back(pageserver_daemon(cluster, pageserver));
+  }
+  for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
+    if (safekeeper.role == state::SafekeeperRole::kRetired || safekeeper.node != config.own_node) continue;
     if (Result<Daemon> daemon = safekeeper_daemon(cluster, safekeeper.id)) daemons.push_back(std::move(*daemon));
   }
   return daemons;
@@ -334,6 +340,11 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
     else
       HELIUM_TRY(defer_optional_error(*daemon, wait_for_start(*daemon, std::move(launched[i]))));
   }
+  return {};
+}
+
+Status launch_daemon(const Daemon& daemon) {
+  HELIUM_TRY(launch(daemon));
   return {};
 }
 

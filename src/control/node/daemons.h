@@ -18,6 +18,7 @@ namespace helium::node {
 enum class StopMode { kFast, kImmediate };
 
 struct Daemon {
+  std::string id;    // The name in reports and of its credentials, such as "safekeeper-1".
   std::string name;  // The name in messages, such as "safekeeper 1".
   // Printed at the start, such as "Starting safekeeper at '127.0.0.1:5454' in '.helium/safekeepers/sk1'."
   std::string start_message;
@@ -40,7 +41,8 @@ Daemon broker_daemon(const state::Cluster& cluster);
 Daemon pageserver_daemon(const state::Cluster& cluster, const state::PageserverConfig& pageserver);
 // Returns kNotFound, listing the existing ids, if the cluster has no such safekeeper.
 Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id);
-// Returns the broker, the pageservers and the safekeepers, in the order in which `helium start` starts them.
+// Returns the broker, the pageservers and the safekeepers of this machine, in the order in which `helium start` starts
+// them.
 std::vector<Daemon> storage_daemons(const state::Cluster& cluster);
 
 // Returns the pid of the running daemon, found through its pid file or its port.
@@ -52,6 +54,9 @@ bool has_crashed(const Daemon& daemon);
 // the last lines of its log. The other daemons keep running. If `optional_daemon_error` is given, the error of a daemon
 // with `is_optional` is stored there and does not fail the call.
 Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon_error = nullptr);
+
+// Starts the daemon, and does not wait until it responds.
+Status launch_daemon(const Daemon& daemon);
 
 // Starts a new process that takes over the ports of the running daemon. The caller must hold lock_daemons().
 Status replace_daemon(Daemon daemon);

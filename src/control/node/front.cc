@@ -9,7 +9,7 @@ namespace {
 Daemon front_daemon(const state::Cluster& cluster, const std::string& name, const state::FrontPorts& front) {
   const HostPort address{front.host, front.port};
   Daemon daemon;
-  daemon.name = name;
+  daemon.id = daemon.name = name;
   daemon.program = "helium_" + name;
   daemon.start_message =
       fmt::format("Starting {} at '{}'.", name, name == "control" ? api_url(cluster.config) : to_string(address));
@@ -48,9 +48,21 @@ std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
   return daemons;
 }
 
+Daemon node_agent_daemon(const state::Cluster& cluster) {
+  const HostPort address{cluster.config.host, cluster.config.find_node(cluster.config.own_node)->port};
+  Daemon daemon = front_daemon(cluster, kNodeAgentId, {address.port, address.port, address.host});
+  daemon.ports = {{address, "the node agent"}};
+  daemon.port_conflict_hint = "Stop that program.";
+  return daemon;
+}
+
 std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
   std::vector<Daemon> daemons = storage_daemons(cluster);
-  for (Daemon& daemon : front_daemons(cluster)) daemons.push_back(std::move(daemon));
+  for (Daemon& daemon : front_daemons(cluster)) {
+    if (cluster.config.runs_role(daemon.id == "control" ? state::NodeRole::kControl : state::NodeRole::kProxy))
+      daemons.push_back(std::move(daemon));
+  }
+  if (!cluster.config.nodes.empty()) daemons.push_back(node_agent_daemon(cluster));
   return daemons;
 }
 

@@ -7,7 +7,11 @@ namespace helium::node {
 
 // Returns the daemons "control" and "proxy", in that order.
 std::vector<Daemon> front_daemons(const state::Cluster& cluster);
-std::vector<Daemon> all_daemons(const state::Cluster& cluster);  // The storage daemons come first.
+inline constexpr const char* kNodeAgentId = "node";
+// Returns helium_node. The cluster must have nodes.
+Daemon node_agent_daemon(const state::Cluster& cluster);
+// Returns the daemons that the roles of this machine call for. The storage daemons come first.
+std::vector<Daemon> all_daemons(const state::Cluster& cluster);
 // Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
 // change. The caller must hold the cluster lock.
 Status move_taken_front_ports(state::Cluster& cluster);

@@ -244,7 +244,7 @@ Result<WalCopies> find_wal_copies(const state::Cluster& cluster, const TenantId&
 Status upload_surviving_wal(const state::ClusterConfig& config, const TenantTimelineId& id, const WalCopies& copies) {
   for (const uint64_t holder : copies.holders) {
     const state::WaitNotice notice(fmt::format("safekeeper {} to upload {}", holder, describe_branch(config, id)));
-    const HostPort address{config.host, config.find_safekeeper(holder)->http_port};
+    const HostPort address = config.direct_address(*config.find_safekeeper(holder)).http();
     Result<std::string> uploaded = retry_request([&] {
       return http::expect_ok(
           http::request(address, "POST", clients::timeline_path(id) + "/upload_wal", "", kWalUploadTimeout));

@@ -11,6 +11,7 @@
 #include <cstdlib>
 #include <thread>
 
+#include "common/auth/node_identity.h"
 #include "control/state/branch_records.h"
 #include "common/base/failpoint.h"
 #include "control/state/keys.h"
@@ -190,6 +191,21 @@ Status Cluster::read_config_file(bool is_first_read) {
   return decode(text);
 }
 
+Status Cluster::identify_own_node() {
+  if (config.nodes.empty()) return {};
+  if (own_node_ == 0) {
+    HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(keys_dir(*this)));
+    own_node_ = identity ? identity->id : 0;
+  }
+  const NodeConfig* const own = config.find_node(own_node_);
+  if (own == nullptr)
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' does not belong to any node of its cluster", display_path_),
+                "Remove the directory, and run 'helium node join' to make this machine a new node.");
+  config.own_node = own_node_;
+  config.host = own->host;
+  return {};
+}
+
 Status Cluster::read(const TenantScope& modified, TenantScope writable) {
   // With an old-format config.json, `config` has tenants that are not in control.db yet.
   const bool had_legacy_format = has_legacy_format();
@@ -202,11 +218,12 @@ Status Cluster::read(const TenantScope& modified, TenantScope writable) {
   std::vector<TenantConfig> tenants_buffer = std::move(config.tenants);
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
+  HELIUM_TRY(identify_own_node());
   HELIUM_TRY(state_->load(config, had_legacy_format ? std::nullopt : modified));
   if (has_legacy_format()) import_tenants(file_config_, config);
   for (const uint64_t id : state_->used_pageservers()) HELIUM_TRY(config.find_pageserver(id));
   set_own_cluster(identity());  // From now on, this process includes the cluster's identity in its requests to daemons.
-  authenticate_as_control(*this);
+  authenticate_process(*this);
   if (is_first_read && needs_upgrade_ && on_upgrade != nullptr) HELIUM_TRY(on_upgrade(*this));
   writable_ = has_legacy_format() ? std::nullopt : std::move(writable);
   is_store_limited_ = writable_ && !writable_->empty();
@@ -232,6 +249,9 @@ Status Cluster::open_state(bool may_create) {
 // Commits the tenants and the configuration together, and then writes config.json.
 Status Cluster::store() {
   hit_cli_failpoint();
+  if (!acts_as_node && config.own_node != 0 && !config.runs_role(NodeRole::kControl))
+    return fail(ErrorCode::kInvalid, "this node has no control role, so it cannot change the cluster",
+                "Run the command on a control node.");
   const bool is_new = !state_;
   if (is_new) {  // There may be leftovers of an interrupted init.
     ClusterConfig left;

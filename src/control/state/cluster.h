@@ -75,6 +75,8 @@ class Cluster {
   bool needs_upgrade() const { return needs_upgrade_; }
   // Called by the first load of a cluster that needs an upgrade, without the cluster lock. Set it in main().
   static inline Status (*on_upgrade)(Cluster&) = nullptr;
+  // True in helium_node. The process then authenticates as its node, and may store the node's orders. Set it in main().
+  static inline bool acts_as_node = false;
   // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
   bool has_state() const { return state_ != nullptr; }
@@ -112,6 +114,7 @@ class Cluster {
   std::filesystem::path config_file() const { return dir_ / "config.json"; }
   Status open_state(bool may_create);
   Status read_config_file(bool is_first_read);
+  Status identify_own_node();
   Status read(const TenantScope& modified, TenantScope writable);
   Status update_within(TenantScope writable, const std::function<Status(ClusterConfig&)>& change,
                        const std::function<void(const Status&)>& after_store);
@@ -123,6 +126,7 @@ class Cluster {
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
   bool needs_upgrade_ = false;
+  NodeId own_node_ = 0;
   TenantScope writable_;           // The tenants in `config` that the caller may have modified since the last read.
   bool is_store_limited_ = false;  // True if store() needs to compare only the tenants in writable_.
   // False if the lock was taken since the last read. The caller may then have modified tenants outside writable_.

@@ -74,9 +74,17 @@ void encode_advertised(json& daemon, const std::optional<HostPort>& address) {
   if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
 }
 
+NodeId decode_node_of(const json& daemon) {
+  const NodeId node = daemon.value("node", NodeId{0});
+  if (node != 0 && !daemon.contains("advertised"))
+    throw MalformedConfig("a daemon on a node has no advertised address");
+  return node;
+}
+
 json encode_pageserver(const PageserverConfig& pageserver) {
   json out{{"id", pageserver.id}, {"port", pageserver.port}, {"http_port", pageserver.http_port}};
   encode_advertised(out, pageserver.advertised);
+  if (pageserver.node != 0) out["node"] = pageserver.node;
   if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
   if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
   if (!pageserver.job_budget.empty()) out["job_budget"] = pageserver.job_budget;
@@ -91,7 +99,7 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
     if (config.find_pageserver(id)) throw MalformedConfig(fmt::format("pageserver {} is listed twice", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
                                   decode_advertised(each), each.value("disk_budget", ""),
-                                  each.value("memory_budget", ""), each.value("job_budget", "")});
+                                  each.value("memory_budget", ""), each.value("job_budget", ""), decode_node_of(each)});
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
   if (config.pageservers.empty()) throw MalformedConfig("no pageserver is configured");
@@ -131,12 +139,14 @@ SafekeeperConfig decode_safekeeper(const json& in) {
                              advertised.at("http_port").get<uint16_t>()};
   }
   safekeeper.role = decode_role(in.value("role", "active"));
+  safekeeper.node = decode_node_of(in);
   return safekeeper;
 }
 
 json encode_safekeeper(const SafekeeperConfig& safekeeper) {
   json out{{"id", safekeeper.id}, {"pg_port", safekeeper.pg_port}, {"http_port", safekeeper.http_port}};
   if (safekeeper.role != SafekeeperRole::kActive) out["role"] = role_name(safekeeper.role);
+  if (safekeeper.node != 0) out["node"] = safekeeper.node;
   if (const auto& advertised = safekeeper.advertised) {
     out["advertised"] = {
         {"host", advertised->host}, {"pg_port", advertised->pg_port}, {"http_port", advertised->http_port}};
@@ -171,6 +181,8 @@ ClusterConfig decode_or_throw(const json& in) {
   config.control = in.value("control", config.control);
   config.postgres = in.value("postgres", config.postgres);
   config.proxy = in.value("proxy", config.proxy);
+  config.nodes = in.value("nodes", config.nodes);
+  config.last_node_id = in.value("last_node_id", NodeId{0});
   if (in.contains("default_tenant_id")) {
     config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
   }
@@ -286,6 +298,48 @@ std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
   return ids;
 }
 
+std::vector<uint64_t> ClusterConfig::safekeepers_for_new_timeline() const {
+  std::vector<uint64_t> candidates = active_safekeepers(), chosen;
+  if (nodes.empty()) return candidates;
+  const auto shared_failures = [&](uint64_t candidate) {
+    const NodeConfig* node = find_node(find_safekeeper(candidate)->node);
+    std::pair<int, int> zones_and_nodes;
+    for (const uint64_t id : chosen) {
+      const NodeConfig* other = find_node(find_safekeeper(id)->node);
+      zones_and_nodes.first += node && other && node->zone == other->zone;
+      zones_and_nodes.second += node == other;
+    }
+    return zones_and_nodes;
+  };
+  while (chosen.size() < 3 && !candidates.empty()) {
+    const auto best = std::ranges::min_element(candidates, {}, shared_failures);
+    chosen.push_back(*best);
+    candidates.erase(best);
+  }
+  std::ranges::sort(chosen);
+  return chosen;
+}
+
+const NodeConfig* ClusterConfig::find_node(NodeId id) const {
+  const auto found = std::ranges::find(nodes, id, &NodeConfig::id);
+  return found == nodes.end() ? nullptr : &*found;
+}
+
+NodeConfig* ClusterConfig::find_node(NodeId id) { return const_cast<NodeConfig*>(std::as_const(*this).find_node(id)); }
+
+bool ClusterConfig::runs_role(NodeRole role) const {
+  const NodeConfig* own = find_node(own_node);
+  return nodes.empty() || (own != nullptr && own->has_role(role));
+}
+
+std::vector<HostPort> ClusterConfig::control_addresses() const {
+  std::vector<HostPort> addresses;
+  for (const NodeConfig& node : nodes) {
+    if (node.has_role(NodeRole::kControl)) addresses.push_back({node.host, control.listen.http_port});
+  }
+  return addresses;
+}
+
 const TenantConfig* ClusterConfig::find_tenant(const TenantId& id) const { return find_by_id(tenants, id); }
 
 TenantConfig* ClusterConfig::find_tenant(const TenantId& id) {
@@ -318,10 +372,12 @@ std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig&
   std::vector<std::pair<uint16_t, std::string>> ports{{config.broker_port, "the storage broker"},
                                                       {config.broker_http_port, "the storage broker's HTTP"}};
   for (const PageserverConfig& pageserver : config.pageservers) {
+    if (pageserver.node != config.own_node) continue;
     ports.emplace_back(pageserver.port, config.pageserver_name(pageserver.id));
     ports.emplace_back(pageserver.http_port, config.pageserver_name(pageserver.id) + "'s HTTP");
   }
   for (const SafekeeperConfig& safekeeper : config.safekeepers) {
+    if (safekeeper.node != config.own_node) continue;
     ports.emplace_back(safekeeper.pg_port, fmt::format("safekeeper {}", safekeeper.id));
     ports.emplace_back(safekeeper.http_port, fmt::format("safekeeper {}'s HTTP", safekeeper.id));
   }
@@ -380,6 +436,12 @@ std::string encode_config(const ClusterConfig& config) {
     out["s3"] = {
         {"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
   }
+  if (!config.nodes.empty()) {
+    out.update({{"format_version", kConfigWithNodesFormatVersion},
+                {"host", ""},
+                {"nodes", config.nodes},
+                {"last_node_id", config.last_node_id}});
+  }
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
@@ -392,11 +454,11 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   const json in = json::parse(text, nullptr, false);
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
-    if (const int version = in.at("format_version").get<int>(); version > kConfigFormatVersion) {
-      return fail(
-          ErrorCode::kTooNew,
-          fmt::format("format_version {} is too new: this program supports up to {}", version, kConfigFormatVersion),
-          "Update helium.");
+    if (const int version = in.at("format_version").get<int>(); version > kConfigWithNodesFormatVersion) {
+      return fail(ErrorCode::kTooNew,
+                  fmt::format("format_version {} is too new: this program supports up to {}", version,
+                              kConfigWithNodesFormatVersion),
+                  "Update helium.");
     }
     return decode_or_throw(in);
   } catch (const std::exception& error) {

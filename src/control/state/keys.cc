@@ -14,8 +14,7 @@ namespace {
 std::set<std::string> safekeeper_addresses(const ClusterConfig& config) {
   std::set<std::string> addresses;
   for (const SafekeeperConfig& each : config.safekeepers) {
-    for (const SafekeeperAddress& at :
-         {config.advertised_address(each), SafekeeperAddress{config.host, each.pg_port, each.http_port}})
+    for (const SafekeeperAddress& at : {config.advertised_address(each), config.direct_address(each)})
       addresses.insert({to_string(at.pg()), to_string(at.http())});
   }
   return addresses;
@@ -63,22 +62,43 @@ Result<auth::Keyring> open_keys(const Cluster& cluster) {
               "enable'.");
 }
 
-void authenticate_as_control(const Cluster& cluster) {
-  const std::filesystem::path file = credentials_file(cluster, auth::kControlCredentialsName);
+std::string credentials_name(const auth::Claims& claims) {
+  switch (claims.role) {
+    case auth::Role::kControl: return auth::kControlCredentialsName;
+    case auth::Role::kBroker: return "broker";
+    case auth::Role::kNode: return "node";
+    default: return fmt::format("{}-{}", role_name(claims.role), claims.number);
+  }
+}
+
+Status publish_trust(const Cluster& cluster) {
+  HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
+  std::map<NodeId, auth::TrustedNode> nodes;
+  std::map<uint64_t, std::string> hosts;
+  for (const NodeConfig& node : cluster.config.nodes) nodes[node.id] = {node.host, node.keys};
+  for (const SafekeeperConfig& each : cluster.config.safekeepers) {
+    if (each.node != 0) hosts[each.id] = each.advertised->host;
+  }
+  HELIUM_TRY(keys.set_nodes(std::move(nodes), std::move(hosts)));
+  return keys.set_safekeepers(safekeeper_addresses(cluster.config));
+}
+
+void authenticate_process(const Cluster& cluster) {
+  const bool is_node = Cluster::acts_as_node || !cluster.config.runs_role(NodeRole::kControl);
+  const auth::Claims claims{.role = is_node ? auth::Role::kNode : auth::Role::kControl};
+  const std::filesystem::path file = credentials_file(cluster, credentials_name(claims));
   if (auth::load_credentials(file)) return;
   const Result<auth::Keyring> keys = open_keys(cluster);
-  if (keys && keys->issue(auth::kControlCredentialsName, {.role = auth::Role::kControl}))
-    std::ignore = auth::load_credentials(file);
+  if (keys && keys->issue(credentials_name(claims), claims)) std::ignore = auth::load_credentials(file);
 }
 
 Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {
   if (!cluster.config.auth) return {};
-  HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
-  HELIUM_TRY(keys.set_safekeepers(safekeeper_addresses(cluster.config)));
-  const std::string principal =
-      claims.role == auth::Role::kBroker ? "broker" : fmt::format("{}-{}", role_name(claims.role), claims.number);
-  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(principal, claims));
-  argv.insert(argv.end(), {"--credentials", file.string()});
+  argv.insert(argv.end(), {"--credentials", credentials_file(cluster, credentials_name(claims)).string()});
+  if (!cluster.config.runs_role(NodeRole::kControl)) return {};  // The file is part of the node's orders.
+  HELIUM_TRY(publish_trust(cluster));
+  HELIUM_ASSIGN(const auth::Keyring keys, open_keys(cluster));
+  HELIUM_TRY(keys.issue(credentials_name(claims), claims));
   return {};
 }
 

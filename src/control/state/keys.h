@@ -18,9 +18,15 @@ Status create_keys(const Cluster& cluster);
 // Opens the keyring. Fails if authentication is off. Errors include advice for the user.
 Result<auth::Keyring> open_keys(const Cluster& cluster);
 
-// Makes this process authenticate as the control plane from now on. If the keys are missing, the process can still stop
-// the cluster, but nothing else.
-void authenticate_as_control(const Cluster& cluster);
+// Returns the name of a daemon's credentials file, such as "safekeeper-1".
+std::string credentials_name(const auth::Claims& claims);
+// Makes the keyring and this machine's credentials files list the configuration's safekeepers and nodes.
+Status publish_trust(const Cluster& cluster);
+
+// Makes this process authenticate as the control plane from now on. helium_node, and all processes on a node without
+// the control role, authenticate as their node. If the keys are missing, the process can still stop the cluster, but
+// nothing else.
+void authenticate_process(const Cluster& cluster);
 
 // Issues credentials for a storage daemon that is about to be launched, and adds them to its arguments.
 Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv);

@@ -10,6 +10,7 @@
 #include <set>
 
 #include "common/auth/credentials.h"
+#include "common/auth/node_identity.h"
 #include "common/base/failpoint.h"
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
@@ -149,8 +150,8 @@ Status sync_state_files(const Cluster& cluster) {
   for (std::filesystem::directory_iterator entry(cluster.dir() / "keys", error), end; !error && entry != end;
        entry.increment(error)) {
     const std::string name = entry->path().filename();
-    if (std::error_code ignored;
-        entry->is_regular_file(ignored) && !name.ends_with(".tmp") && !name.starts_with("cluster"))
+    if (std::error_code ignored; entry->is_regular_file(ignored) && !name.ends_with(".tmp") &&
+                                 !name.starts_with("cluster") && name != auth::kNodeIdentityFile)
       paths.insert("keys/" + name);
   }
   const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };

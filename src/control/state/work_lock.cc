@@ -75,7 +75,9 @@ WorkLock::~WorkLock() {
   ::fcntl(file_.get(), F_OFD_SETLK, &lock);
 }
 
-Result<WorkLock> lock_daemons(const Cluster& cluster) { return WorkLock::acquire(cluster, "the daemons"); }
+Result<WorkLock> lock_daemons(const Cluster& cluster, Timeout timeout) {
+  return WorkLock::acquire(cluster, "the daemons", timeout);
+}
 
 Result<WorkLock> lock_launches(const Cluster& cluster, WorkLock::Mode mode) {
   return WorkLock::acquire(cluster, "the computes", kWorkLockTimeout, mode);

@@ -43,7 +43,7 @@ class WorkLock {
 };
 
 // Held while daemons are started, or while the whole cluster is stopped.
-Result<WorkLock> lock_daemons(const Cluster& cluster);
+Result<WorkLock> lock_daemons(const Cluster& cluster, Timeout timeout = kWorkLockTimeout);
 // Shared by the launches of computes. `helium stop` holds it exclusively, so that it misses no compute.
 Result<WorkLock> lock_launches(const Cluster& cluster, WorkLock::Mode mode);
 // Held while a tenant is attached to, detached from, or moved between pageservers.

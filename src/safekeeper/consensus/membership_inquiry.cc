@@ -20,7 +20,7 @@ MembershipInquiry::MembershipInquiry(Timeline& timeline, const wire::Membership&
   std::set<HostPort> peers;
   for (const wire::Membership& membership : {claimed, timeline.view().membership}) {
     for (const wire::Member& member : wire::all_members(membership)) {
-      const HostPort address{member.host, member.http_port};
+      const HostPort address{auth::safekeeper_host(member.id, member.host), member.http_port};
       if (member.id != timeline.constants().safekeeper_id && auth::is_safekeeper_address(to_string(address)))
         peers.insert(address);
     }

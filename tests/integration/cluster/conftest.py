@@ -1,13 +1,10 @@
 """Fixtures for tests on several hosts, which scripts/virtual_hosts.py simulates."""
 
-import sys
-
 import pytest
 
-from harness.cluster import BIN, ROOT
-
-sys.path.append(str(ROOT / "scripts"))
-import virtual_hosts  # noqa: E402
+from harness.cluster import BIN
+from harness.nodes import NodeCluster, virtual_hosts
+from s3_server import S3Server
 
 
 @pytest.fixture
@@ -17,3 +14,16 @@ def network(temp_dir, request):
         pytest.skip(reason)
     with virtual_hosts.Network(temp_dir, BIN, ipv6=getattr(request, "param", None) == "ipv6") as result:
         yield result
+
+
+@pytest.fixture
+def one_machine(network, request):
+    """A running NodeCluster that has no nodes yet."""
+    with S3Server(host=network.address) as s3_server:
+        cluster = NodeCluster(network, s3_server)
+        yield cluster
+        cluster.destroy()
+        if not getattr(request.node, "failed", False):
+            return cluster.check_logs()
+        for path in cluster.log_files():
+            print(f"--- {path.relative_to(cluster.dir)}, last lines", *path.read_text(errors="replace").splitlines()[-15:], sep="\n")

@@ -210,6 +210,8 @@ class HeliumError(Exception):
 
 
 class Cluster:
+    proxy_address = "127.0.0.1"
+
     def __init__(self, directory, start=True, tenant=True, init_options=(), tenant_options=(), run_as=None, bin_dir=BIN,
                  auth=True):
         self.dir = pathlib.Path(directory)
@@ -357,6 +359,9 @@ class Cluster:
         self.wait_for_attach()
 
     # --- HTTP
+
+    def connect_to_api(self):
+        return HTTPConnection("127.0.0.1", self.api_port, timeout=180)
 
     def state_sql(self, statement, *values):
         """Runs a statement on control.db (docs/formats/control_db.md), and returns its rows."""

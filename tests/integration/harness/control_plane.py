@@ -3,7 +3,6 @@ and our own (openapi.py)."""
 
 import datetime
 import functools
-import http.client
 import json
 import pathlib
 import re
@@ -62,7 +61,7 @@ class Api:
 
     def send(self, method, path, body=None, headers=None):
         """Sends a request. Returns the HTTP status and the JSON body."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.cluster.api_port, timeout=180)
+        connection = self.cluster.connect_to_api()
         try:
             connection.request(method, "/api/v2" + path, json.dumps(body) if isinstance(body, dict) else body,
                                {"Authorization": f"Bearer {self.key}"} | (headers or {}))
@@ -121,7 +120,8 @@ class Branch:
             login = response["connection_uris"][0]["connection_parameters"]
             role, database = (urllib.parse.quote(login[name], safe="") for name in ("role", "database"))
             self.password = login["password"]
-            self.uri = f"postgresql://{role}:{self.password}@{login['host']}:{login['port']}/{database}?sslmode=require&hostaddr=127.0.0.1"
+            self.uri = (f"postgresql://{role}:{self.password}@{login['host']}:{login['port']}/{database}"
+                        f"?sslmode=require&hostaddr={api.cluster.proxy_address}")
 
     def branch_request(self, endpoint=True, **options):
         return {"branch": {"parent_id": self.id} | options, "endpoints": [{"type": "read_write"}] * endpoint}

@@ -75,8 +75,7 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
   json fields;
   const auto add = [&](const char* field, const state::PageserverConfig& pageserver) {
     fields[field] = to_string(config.advertised_address(pageserver));
-    if (!endpoint.is_primary())
-      fields["pageserver_apis"].push_back(to_string(HostPort{config.host, pageserver.http_port}));
+    if (!endpoint.is_primary()) fields["pageserver_apis"].push_back(to_string(config.http_address(pageserver)));
   };
   add("pageserver", config.pageserver_of(endpoint.tenant));
   const state::TenantConfig* tenant = config.find_tenant(endpoint.tenant);
@@ -242,7 +241,7 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   state::TimelineConfig described = *timeline;
   // A timeline is assigned its safekeepers when its first endpoint starts. Until then, list the active safekeepers,
   // which it would be assigned.
-  if (described.members.empty()) described.members = cluster.config.active_safekeepers();
+  if (described.members.empty()) described.members = cluster.config.safekeepers_for_new_timeline();
   json registration = json::parse(encode_endpoint(
       endpoint, cluster.config, described, pg_bin_dir, storage,
       endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint)));

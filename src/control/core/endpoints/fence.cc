@@ -28,7 +28,7 @@ Status fence_timeline(const state::Cluster& cluster, const TenantTimelineId& id)
   options.buffer_bytes = 1 << 20;
   for (const uint64_t member : timeline->members) {
     if (const state::SafekeeperConfig* safekeeper = cluster.config.find_safekeeper(member))
-      options.safekeepers.push_back({member, {cluster.config.host, safekeeper->pg_port}});
+      options.safekeepers.push_back({member, cluster.config.direct_address(*safekeeper).pg()});
   }
   if (cluster.config.auth) {
     HELIUM_ASSIGN(FenceToken token, issue_fence_token(cluster, id));

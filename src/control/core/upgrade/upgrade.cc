@@ -162,14 +162,13 @@ Result<Lsn> build_upgraded_timeline(state::Cluster& cluster, const Operation& op
   HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster, id));
   const state::PageserverConfig pageserver = config.pageserver_of(id.tenant);
   const char* mode = options.is_dry_run ? "dry-run" : options.is_forced ? "forced" : "strict";
-  HELIUM_ASSIGN(
-      const std::vector<std::string> warnings,
-      run_transfer(
-          cluster, operation, dir.path,
-          {to_string(HostPort{config.host, pageserver.port}), to_string(HostPort{config.host, pageserver.http_port}),
-           to_string(id.tenant), to_string(point.timeline), std::to_string(source->pg_version), to_string(point.lsn),
-           to_string(point.renewal_lsn), state::credentials_file(cluster, auth::kControlCredentialsName).string(),
-           old_programs.string(), new_programs.string(), std::to_string(options.pg_version), mode}));
+  HELIUM_ASSIGN(const std::vector<std::string> warnings,
+                run_transfer(cluster, operation, dir.path,
+                             {to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
+                              to_string(id.tenant), to_string(point.timeline), std::to_string(source->pg_version),
+                              to_string(point.lsn), to_string(point.renewal_lsn),
+                              state::credentials_file(cluster, auth::kControlCredentialsName).string(),
+                              old_programs.string(), new_programs.string(), std::to_string(options.pg_version), mode}));
   if (::rename((dir.path / "work/new").c_str(), (dir.path / "pgdata").c_str()) != 0)
     return fail_errno("move the upgraded copy", errno);
   store_progress(cluster, operation, "Importing the upgraded copy");

@@ -1,0 +1,93 @@
+// The messages between a node and the control plane, as plain values. docs/protocols/nodes.md describes the requests.
+//
+// They are JSON. A reader ignores unknown fields and uses defaults for missing ones, so that two releases can run side
+// by side. The functions are pure.
+
+#pragma once
+
+#include <nlohmann/json.hpp>
+
+#include "control/state/nodes.h"
+#include "control/state/record_store.h"
+
+namespace helium::node {
+
+struct DaemonReport {
+  std::string name;  // The name of its credentials, such as "safekeeper-4", or "control" or "proxy".
+  bool is_healthy = false;
+  std::string error{};  // Why it is not healthy.
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(DaemonReport, name, is_healthy, error)
+
+// What a node sends to each control node once a second.
+struct NodeReport {
+  std::string version;        // The release of helium_node.
+  std::string orders_digest;  // NodeOrders::digest of the orders that the node has applied.
+  int64_t clock_ms = 0;       // The node's time, in milliseconds since 1970.
+  std::string disk_error;     // Set if the node could not write to its disk.
+  std::vector<DaemonReport> daemons;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons)
+
+// What a node needs to run its daemons, also after a reboot without the control plane.
+struct NodeOrders {
+  state::Revision revision = 0;  // The state's revision. A node ignores orders that are older than its own.
+  std::string digest;            // Identifies the following fields.
+  std::string config;            // The text of config.json.
+  // The text of each credentials file, by its name. It lacks the node's key, which the node adds.
+  std::map<std::string, std::string> credentials;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials)
+
+struct ReportResponse {
+  NodeOrders orders;  // Its digest is empty if the node's orders are current.
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ReportResponse, orders)
+
+struct JoinRequest {
+  std::string version;
+  std::string name, host, zone;
+  uint16_t port = state::kDefaultNodePort;
+  std::string roles;  // Empty for all roles that the token allows.
+  std::map<std::string, std::string> labels;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinRequest, version, name, host, zone, port, roles, labels)
+
+struct JoinResponse {
+  state::NodeId node = 0;
+  NodeOrders orders;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders)
+
+// A join request or response, with the proof that its sender knows the join token.
+struct ProvenMessage {
+  std::string token_id, body, proof;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProvenMessage, token_id, body, proof)
+
+// The keys that both ends have presented in the TLS handshake of a join.
+struct JoinKeys {
+  auth::PublicKey node, control;
+};
+enum class JoinDirection { kRequest, kResponse };
+
+// Returns a name for the token that does not reveal it.
+std::string join_token_id(std::string_view token);
+// A proof is valid only for these keys, so somebody between the two ends can neither use it nor change the body.
+ProvenMessage prove(std::string_view token, const JoinKeys& keys, JoinDirection direction, std::string body);
+bool is_proven(const ProvenMessage& message, std::string_view token, const JoinKeys& keys, JoinDirection direction);
+
+template <typename Message>
+std::string encode_message(const Message& message) {
+  return nlohmann::json(message).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+}
+
+// Fails with kInvalid.
+template <typename Message>
+Result<Message> decode_message(std::string_view text) try {
+  return nlohmann::json::parse(text).get<Message>();
+} catch (const std::exception&) {  // Its message could quote a secret.
+  return fail(ErrorCode::kInvalid, "a message between a node and the control plane is malformed");
+}
+
+}  // namespace helium::node

@@ -1,0 +1,17 @@
+// Saves the orders of a node that has no control role. Such a node has a cluster directory like any other, but its
+// control.db holds only the configuration, and it has credentials files but no keyring. The functions block.
+
+#pragma once
+
+#include "control/node/node_messages.h"
+#include "control/state/cluster.h"
+
+namespace helium::node {
+
+// Returns the orders that the node has applied, or kNotFound.
+Result<NodeOrders> read_applied_orders(const state::Cluster& cluster);
+// Writes the credentials and the configuration durably, and then records the orders as applied. It does nothing if they
+// are older than the applied ones. `cluster` may be a directory without a cluster.
+Status apply_orders(state::Cluster& cluster, const NodeOrders& orders);
+
+}  // namespace helium::node

@@ -1,0 +1,48 @@
+#include "control/node_agent/agent.h"
+
+#include <prometheus/registry.h>
+
+#include "common/base/daemon.h"
+#include "common/base/output.h"
+#include "common/http/server.h"
+#include "common/process/process.h"
+#include "control/node_agent/reporter.h"
+#include "control/node_agent/supervisor.h"
+
+namespace helium::node_agent {
+namespace {
+
+using namespace std::chrono_literals;
+
+Status serve_node() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
+  if (own == nullptr)
+    return fail(ErrorCode::kInvalid, "this machine is not a node",
+                "Run 'helium cluster enable' or 'helium node join'.");
+  const DirWatch dir(cluster.dir());
+  HELIUM_ASSIGN(const auto supervisor, Supervisor::start());
+  HELIUM_ASSIGN(const auto reporter, Reporter::start([&] { return supervisor->report(); }));
+
+  http::Server server(std::make_shared<prometheus::Registry>());
+  server.set_status([] { return R"({"status":"running"})"; });
+  server.route("POST", "/v1/report_now", [&](const http::Request&) {
+    reporter->report_now(800ms);
+    return http::Response{200, "{}"};
+  });
+  HELIUM_TRY(server.start({own->host, own->port}));
+  log::info("node agent started", {{"node", own->id}, {"name", own->name}});
+  while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();
+  log::info("node agent is stopping");
+  std::_Exit(0);  // Do not join the threads, which may wait for a daemon or for another node.
+}
+
+}  // namespace
+
+Error run_agent() {
+  output_to_log = true;
+  state::Cluster::acts_as_node = true;
+  return serve_node().error();
+}
+
+}  // namespace helium::node_agent

@@ -1,0 +1,25 @@
+// The entry point of helium_node, which runs the daemons of one node.
+#include <sys/stat.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <string_view>
+
+#include "common/base/daemon.h"
+#include "control/node_agent/agent.h"
+
+int main(int argc, char** argv) {
+  const std::string_view first = argc > 1 ? argv[1] : "";
+  if (first == "--version") return std::puts("helium_node " HELIUM_VERSION) < 0;
+  if (argc != 3 || first != "--dir") {
+    std::puts("Usage: helium_node --dir DIR\n"
+              "Runs the daemons of the node in directory DIR. It is normally started by 'helium start'.");
+    return first == "--help" || first == "-h" ? 0 : 2;
+  }
+  helium::block_stop_signals();
+  helium::raise_descriptor_limit();
+  ::umask(0077);
+  ::setenv("HELIUM_REPO_DIR", argv[2], 1);
+  std::fprintf(stderr, "helium_node: %s\n", helium::node_agent::run_agent().full_text().c_str());
+  return 1;
+}

@@ -1,0 +1,89 @@
+#include "control/node_agent/reporter.h"
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "common/http/client.h"
+#include "control/node/node_orders.h"
+
+namespace helium::node_agent {
+
+using namespace std::chrono_literals;
+
+Result<std::unique_ptr<Reporter>> Reporter::start(std::function<node::NodeReport()> make_report) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  return std::unique_ptr<Reporter>(new Reporter(std::move(cluster), std::move(make_report)));
+}
+
+// applied_digest_ starts empty, so the first response has orders. Applying them again repairs damaged files.
+Reporter::Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report)
+    : make_report_(std::move(make_report)), cluster_(std::move(cluster)) {
+  task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { follow_control_nodes(); }};
+}
+
+void Reporter::follow_control_nodes() {
+  const MutexLock cluster_lock(cluster_mutex_);
+  if (!cluster_.refresh()) return;
+  const std::vector<HostPort> addresses = cluster_.config.control_addresses();
+  const MutexLock lock(mutex_);
+  control_nodes_ = {addresses.begin(), addresses.end()};
+  for (const HostPort& control : addresses) {
+    if (finished_rounds_.contains(control)) continue;
+    Result<std::thread> thread = start_thread([this, control] { report_repeatedly(control); });
+    if (!thread) continue;
+    finished_rounds_[control] = 0;
+    thread->detach();
+  }
+}
+
+void Reporter::report_repeatedly(const HostPort& control) {
+  bool was_reachable = true;
+  MutexLock lock(mutex_);
+  while (control_nodes_.contains(control)) {
+    const uint64_t round = requested_round_;
+    const auto next_report = std::chrono::steady_clock::now() + 1s;
+    lock.unlock();
+    const Status reported = report_to(control);
+    if (std::exchange(was_reachable, reported.has_value()) && !reported)
+      log::info("could not report to a control node, retrying", {{"error", reported.error()}});
+    lock.lock();
+    finished_rounds_[control] = round;
+    changed_.notify_all();
+    changed_.wait_until(lock, next_report, [&]() REQUIRES(mutex_) { return requested_round_ > round; });
+  }
+  finished_rounds_.erase(control);
+}
+
+Status Reporter::report_to(const HostPort& control) {
+  node::NodeReport report = make_report_();
+  {
+    const MutexLock lock(mutex_);
+    report.orders_digest = applied_digest_;
+  }
+  HELIUM_ASSIGN(const std::string body,
+                http::expect_ok(http::request(control, "POST", "/v1/node/report", node::encode_message(report), 2s)));
+  HELIUM_ASSIGN(const auto response, node::decode_message<node::ReportResponse>(body));
+  if (response.orders.digest.empty()) return {};
+  const MutexLock cluster_lock(cluster_mutex_);
+  std::string applied = response.orders.digest;
+  if (!cluster_.config.runs_role(state::NodeRole::kControl)) {
+    HELIUM_TRY(node::apply_orders(cluster_, response.orders));
+    HELIUM_ASSIGN(const node::NodeOrders saved, node::read_applied_orders(cluster_));
+    applied = saved.digest;
+  }
+  const MutexLock lock(mutex_);
+  applied_digest_ = applied;
+  return {};
+}
+
+void Reporter::report_now(Timeout timeout) {
+  MutexLock lock(mutex_);
+  const uint64_t round = ++requested_round_;
+  changed_.notify_all();
+  changed_.wait_for(lock, timeout, [&]() REQUIRES(mutex_) {
+    return std::ranges::all_of(finished_rounds_, [&](const auto& each) { return each.second >= round; });
+  });
+}
+
+}  // namespace helium::node_agent

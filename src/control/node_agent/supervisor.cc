@@ -1,0 +1,97 @@
+#include "control/node_agent/supervisor.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/http/client.h"
+#include "common/io/durable_file.h"
+#include "control/node/front.h"
+#include "control/state/work_lock.h"
+
+namespace helium::node_agent {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr const char* kDiskCheck = "disk";
+constexpr auto kCheckTimeout = 3s;
+
+// Overwrites one block in place, so that a disk which is only full does not count as failed.
+Status check_disk(const std::filesystem::path& dir) {
+  HELIUM_ASSIGN(const Fd file, open_file(dir / "disk_check", O_CREAT | O_WRONLY));
+  HELIUM_TRY(pwrite_all(file, as_bytes(std::to_string(state::unix_millis())), 0));
+  return ::fdatasync(file.get()) == 0 ? Status() : fail_errno("could not sync a file", errno);
+}
+
+Status check_daemon(const HostPort& status) {
+  HELIUM_TRY(http::expect_ok(http::request(status, "GET", "/v1/status", "", kCheckTimeout)));
+  return {};
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Supervisor>> Supervisor::start() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  return std::unique_ptr<Supervisor>(new Supervisor(std::move(cluster)));
+}
+
+Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
+  watch(kDiskCheck, std::bind_front(check_disk, cluster_.dir()));
+  task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { start_missing_daemons(); }};
+}
+
+void Supervisor::watch(const std::string& name, std::function<Status()> check) {
+  const MutexLock lock(mutex_);
+  if (watched_.contains(name)) return;
+  watched_[name].check = {500ms, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
+                            const Status healthy = check();
+                            const MutexLock result_lock(mutex_);
+                            const auto found = watched_.find(name);
+                            if (found == watched_.end()) return;
+                            found->second.error = healthy ? "" : healthy.error().message;
+                            found->second.checked_at = Clock::now();
+                          }};
+}
+
+void Supervisor::start_missing_daemons() {
+  if (!cluster_.refresh()) return;
+  std::set<std::string> names{kDiskCheck};
+  for (const node::Daemon& daemon : node::all_daemons(cluster_)) {
+    if (daemon.id == node::kNodeAgentId) continue;
+    names.insert(daemon.id);
+    watch(daemon.id, std::bind_front(check_daemon, daemon.status));
+    RestartSchedule& schedule = restarts_[daemon.id];
+    if (node::find_daemon(daemon) || !schedule.is_due(Clock::now())) continue;
+    // A command that holds the lock is starting or stopping daemons itself.
+    const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
+    if (!lock) continue;
+    schedule.record_start(Clock::now());
+    log::info("starting a daemon", {{"daemon", daemon.id}});
+    if (const Status started = node::launch_daemon(daemon); !started)
+      log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
+  }
+  std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
+  const MutexLock lock(mutex_);
+  for (auto each = watched_.begin(); each != watched_.end();) {
+    if (!names.contains(each->first)) ended.push_back(std::move(each->second.check));
+    each = names.contains(each->first) ? std::next(each) : watched_.erase(each);
+  }
+}
+
+node::NodeReport Supervisor::report() const {
+  node::NodeReport report{.version = HELIUM_VERSION, .clock_ms = state::unix_millis()};
+  const MutexLock lock(mutex_);
+  for (const auto& [name, each] : watched_) {
+    const std::string error = Clock::now() - each.checked_at > kCheckTimeout ? "it does not respond" : each.error;
+    if (name == kDiskCheck)
+      report.disk_error = error;
+    else
+      report.daemons.push_back({name, error.empty(), error});
+  }
+  return report;
+}
+
+}  // namespace helium::node_agent

@@ -1,0 +1,85 @@
+#include "control/nodes/join_tokens.h"
+
+#include <algorithm>
+
+#include "common/auth/random.h"
+#include "control/nodes/node_rules.h"
+
+namespace helium::nodes {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expires_at, is_reusable, used_by)
+
+namespace {
+
+constexpr const char* kJoinTokenKind = "join_token";
+constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on a control node.";
+
+state::Document document_of(const JoinToken& token) {
+  return {kJoinTokenKind, node::join_token_id(token.secret), "", node::encode_message(token)};
+}
+
+Result<JoinToken> load_join_token(const state::Cluster& cluster, const std::string& id) {
+  HELIUM_ASSIGN(const state::Document document, cluster.state().find(kJoinTokenKind, id));
+  return node::decode_message<JoinToken>(document.body);
+}
+
+Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinRequest& request,
+                                   const auth::PublicKey& key) {
+  if (!token.is_reusable && !token.used_by.empty())
+    return fail(ErrorCode::kInvalid, "the join token has been used already", kNewTokenHint);
+  if (token.expires_at != 0 && state::unix_millis() > token.expires_at)
+    return fail(ErrorCode::kInvalid, "the join token has expired", kNewTokenHint);
+  if (request.version != HELIUM_VERSION)
+    return fail(ErrorCode::kInvalid,
+                fmt::format("the node runs Helium {}, but the cluster runs {}", request.version, HELIUM_VERSION),
+                "Install the cluster's release on the node.");
+  HELIUM_ASSIGN(const state::NodeRoles allowed, state::parse_node_roles(token.roles));
+  HELIUM_ASSIGN(const state::NodeRoles roles,
+                state::parse_node_roles(request.roles.empty() ? token.roles : request.roles));
+  if (!std::ranges::includes(allowed, roles))
+    return fail(ErrorCode::kInvalid, fmt::format("the join token allows only the roles {}", token.roles),
+                kNewTokenHint);
+  return state::NodeConfig{.name = request.name,
+                           .host = request.host,
+                           .port = request.port,
+                           .zone = request.zone,
+                           .roles = roles,
+                           .labels = request.labels,
+                           .keys = {key}};
+}
+
+}  // namespace
+
+Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token) {
+  if (token.secret.empty()) token.secret = "helium_join_" + auth::to_base64(auth::random_bytes(32), auth::Base64::kUrl);
+  HELIUM_TRY(cluster.state().put({document_of(token)}));
+  return token.secret;
+}
+
+Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::ProvenMessage& request,
+                                  const node::JoinKeys& keys) {
+  const Result<JoinToken> token = load_join_token(cluster, request.token_id);
+  if (!token && token.error().code != ErrorCode::kNotFound) return token;
+  if (token && node::is_proven(request, token->secret, keys, node::JoinDirection::kRequest)) return token;
+  return fail(ErrorCode::kInvalid, "the join token is not valid for this cluster", kNewTokenHint);
+}
+
+Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string& token_id,
+                                      const node::JoinRequest& request, const auth::PublicKey& key) {
+  state::NodeId id = 0;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    for (const state::NodeConfig& each : config.nodes) {
+      if (std::ranges::count(each.keys, key) > 0) id = each.id;
+    }
+    if (id != 0) return {};
+    HELIUM_ASSIGN(JoinToken token, load_join_token(cluster, token_id));
+    HELIUM_ASSIGN(state::NodeConfig added, node_for(token, request, key));
+    HELIUM_ASSIGN(id, add_node(config, std::move(added)));
+    token.used_by = state::format_node_key(key);
+    cluster.stage(document_of(token));
+    return {};
+  }));
+  return id;
+}
+
+}  // namespace helium::nodes

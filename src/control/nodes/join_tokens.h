@@ -1,0 +1,30 @@
+// Join tokens, which authenticate a new node and the cluster to each other. They are documents of the state. The
+// functions block, and return the errors of the state.
+
+#pragma once
+
+#include "control/node/node_messages.h"
+#include "control/state/cluster.h"
+
+namespace helium::nodes {
+
+struct JoinToken {
+  std::string secret;
+  std::string roles;                 // The roles that a node may take with it.
+  state::UnixMillis expires_at = 0;  // 0 means never.
+  bool is_reusable = false;          // Otherwise only one node can join with it.
+  std::string used_by{};             // The key of the last node that has joined with it.
+};
+
+// Stores the token. If its secret is empty, it gets a random one. Returns the secret.
+Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token);
+
+// Returns the token of a request, or kInvalid if the request does not prove that its sender knows a token.
+Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::ProvenMessage& request,
+                                  const node::JoinKeys& keys);
+// Adds the node and uses up the token, in one commit. If the node with this key has joined already, it only returns
+// that node's id, so an interrupted join can be repeated. Fails with kInvalid, or with the errors of add_node().
+Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string& token_id,
+                                      const node::JoinRequest& request, const auth::PublicKey& key);
+
+}  // namespace helium::nodes

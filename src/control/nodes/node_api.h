@@ -1,0 +1,14 @@
+// The requests that helium_control serves for nodes, on its management port. docs/protocols/nodes.md describes them.
+
+#pragma once
+
+#include "common/http/server.h"
+#include "control/core/operations/engine.h"
+#include "control/nodes/node_reports.h"
+
+namespace helium::nodes {
+
+// `engine` and `reports` must outlive the server.
+void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports);
+
+}  // namespace helium::nodes

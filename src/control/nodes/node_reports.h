@@ -1,0 +1,34 @@
+// NodeReports keeps the latest report that this control node has received from each node. Reports are never stored in
+// the state. The class is thread safe.
+
+#pragma once
+
+#include <chrono>
+
+#include "common/base/threads/mutex.h"
+#include "control/node/node_messages.h"
+
+namespace helium::nodes {
+
+struct ReceivedReport {
+  node::NodeReport report;
+  std::chrono::steady_clock::time_point received_at;
+};
+
+class NodeReports {
+ public:
+  void add(state::NodeId id, node::NodeReport report) {
+    const MutexLock lock(mutex_);
+    latest_[id] = {std::move(report), std::chrono::steady_clock::now()};
+  }
+  std::map<state::NodeId, ReceivedReport> latest() const {
+    const MutexLock lock(mutex_);
+    return latest_;
+  }
+
+ private:
+  mutable Mutex mutex_;
+  std::map<state::NodeId, ReceivedReport> latest_ GUARDED_BY(mutex_);
+};
+
+}  // namespace helium::nodes

@@ -1,0 +1,52 @@
+#include "control/nodes/node_rules.h"
+
+#include <gtest/gtest.h>
+
+#include "control/node/node_messages.h"
+
+namespace helium::nodes {
+namespace {
+
+state::NodeConfig node_named(const std::string& name, const std::string& host) {
+  return {.name = name, .host = host, .zone = name, .roles = state::all_node_roles(), .keys = {auth::PublicKey{{1}}}};
+}
+
+state::ClusterConfig one_machine() {
+  return {.safekeepers = state::make_safekeepers(3, 5454, 7676), .auth = true, .object_store = "s3://helium"};
+}
+
+TEST(NodeRules, EachNodeGetsItsOwnDaemonsAndTheConfigurationKeepsThem) {
+  state::ClusterConfig config = one_machine();
+  EXPECT_EQ(add_first_node(config, node_named("a", "a.example.org")), 1u);
+  EXPECT_EQ(add_node(config, node_named("b", "fd00::2")), 2u);
+  EXPECT_EQ(to_string(config.direct_address(*config.find_safekeeper(3)).pg()), "a.example.org:5456");
+  EXPECT_EQ(to_string(config.direct_address(*config.find_safekeeper(4)).pg()), "[fd00::2]:5454");
+  EXPECT_EQ(config.find_pageserver(2)->node, 2u);
+  EXPECT_TRUE(state::check_ports_differ(config));
+  EXPECT_TRUE(state::decode_config(state::encode_config(config)).value().nodes == config.nodes);
+}
+
+TEST(NodeRules, ANodeNeedsItsOwnNameAndAnAddressThatOthersCanReach) {
+  state::ClusterConfig config = one_machine();
+  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  EXPECT_EQ(add_node(config, node_named("a", "b")).error().code, ErrorCode::kExists);
+  EXPECT_EQ(add_node(config, node_named("b", "a")).error().code, ErrorCode::kExists);
+  for (const char* host : {"", "localhost", "127.0.0.2", "::1", "0.0.0.0", "b:7481", "b\nkey x"})
+    EXPECT_EQ(add_node(config, node_named("b", host)).error().code, ErrorCode::kInvalid) << host;
+}
+
+TEST(JoinProof, IsValidOnlyForItsTokenKeysDirectionAndBody) {
+  using enum node::JoinDirection;
+  const node::JoinKeys keys{{{1}}, {{2}}};
+  node::ProvenMessage message = node::prove("token", keys, kRequest, "body");
+  EXPECT_TRUE(node::is_proven(message, "token", keys, kRequest));
+  EXPECT_FALSE(node::is_proven(message, "other", keys, kRequest));
+  EXPECT_FALSE(node::is_proven(message, "token", keys, kResponse));
+  EXPECT_FALSE(node::is_proven(message, "token", {{{3}}, keys.control}, kRequest));
+  EXPECT_FALSE(node::is_proven(message, "token", {keys.node, {{3}}}, kRequest));
+  message.body += " ";
+  EXPECT_FALSE(node::is_proven(message, "token", keys, kRequest));
+}
+
+}  // namespace
+}  // namespace helium::nodes
