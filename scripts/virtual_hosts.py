@@ -10,7 +10,6 @@ import ctypes
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 
 HOME = pathlib.Path("/srv/helium")  # a host's disk, and the working directory of its commands
@@ -110,8 +109,7 @@ class Host:
         """Ends all processes, as a power failure does. The link goes first, so peers are not told that connections have
         closed. Unlike a power failure, it keeps the writes that were not synced."""
         _ip(self.network.pid, f"link delete port{self.number}")
-        os.kill(self.pid, signal.SIGKILL)
-        _stop_holder(self._holder)
+        _stop_holder(self._holder)  # the kernel kills the other processes when the first one ends
         self.pid = None
 
     def lose_disk(self):

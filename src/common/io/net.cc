@@ -47,18 +47,15 @@ Result<SocketAddress> resolve(const HostPort& address) {
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
-  int error = 0;
-  for (const int family : {AF_INET, AF_INET6}) {
-    hints.ai_family = family;
-    error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found);
-    if (error == 0 || error == EAI_AGAIN) break;  // A name server that is down must not be waited for twice.
-  }
-  if (error != 0) {
+  if (const int error = getaddrinfo(address.host.c_str(), nullptr, &hints, &found); error != 0) {
     return fail(ErrorCode::kUnavailable,
                 fmt::format("could not resolve host '{}': {}", address.host, gai_strerror(error)));
   }
+  const addrinfo* chosen = found;
+  while (chosen != nullptr && chosen->ai_family != AF_INET) chosen = chosen->ai_next;
+  if (chosen == nullptr) chosen = found;
   SocketAddress result{};
-  std::memcpy(&result, found->ai_addr, found->ai_addrlen);
+  std::memcpy(&result, chosen->ai_addr, chosen->ai_addrlen);
   freeaddrinfo(found);
   result.port() = htons(address.port);
   return result;
