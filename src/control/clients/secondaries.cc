@@ -1,0 +1,51 @@
+#include "control/clients/secondaries.h"
+
+#include "control/clients/pageserver_call.h"
+
+namespace helium::clients {
+namespace {
+
+// These requests never wait for the object store.
+constexpr Timeout kSecondaryTimeout = std::chrono::seconds(5);
+
+Status send_secondary_order(const state::ClusterConfig& config, uint64_t pageserver, std::string_view method,
+                            const std::string& path) {
+  HELIUM_TRY(call_pageserver(config, pageserver, method, path, nullptr, kSecondaryTimeout));
+  return {};
+}
+
+}  // namespace
+
+Result<PageserverSecondaries> list_secondaries(const state::ClusterConfig& config, uint64_t pageserver) {
+  HELIUM_ASSIGN(const nlohmann::json response,
+                call_pageserver(config, pageserver, "GET", "/v1/secondary", nullptr, kSecondaryTimeout));
+  PageserverSecondaries list;
+  try {
+    for (const nlohmann::json& item : response.at("secondaries")) {
+      HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(item.at("tenant_id").get<std::string>()));
+      list.secondaries.push_back({tenant, item.value("is_warm", false), number_field(item, "wanted_bytes"),
+                                  number_field(item, "resident_bytes"), item.value("error", "")});
+    }
+    for (const nlohmann::json& item : response.at("heat_maps")) {
+      HELIUM_ASSIGN(list.heat_maps.emplace_back(), parse_tenant_id(item.get<std::string>()));
+    }
+  } catch (const nlohmann::json::exception& error) {
+    return fail(ErrorCode::kInvalid, std::string("invalid list of secondaries: ") + error.what());
+  }
+  return list;
+}
+
+Status add_secondary(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
+  return send_secondary_order(config, pageserver, "PUT", tenant_path(tenant) + "/secondary");
+}
+
+Status remove_secondary(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant) {
+  return send_secondary_order(config, pageserver, "DELETE", tenant_path(tenant) + "/secondary");
+}
+
+Status set_heat_map_uploads(const state::ClusterConfig& config, uint64_t pageserver, const TenantId& tenant,
+                            bool is_enabled) {
+  return send_secondary_order(config, pageserver, is_enabled ? "PUT" : "DELETE", tenant_path(tenant) + "/heat_map");
+}
+
+}  // namespace helium::clients
