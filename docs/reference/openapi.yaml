@@ -3590,6 +3590,28 @@ paths:
                         name: {type: string, description: The name.}
                         is_up: {type: boolean, description: Whether it runs.}
                         address: {type: string, description: The address of its status port.}
+                  nodes:
+                    type: array
+                    description: The nodes. It is empty for a cluster on one machine.
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string, description: The name.}
+                        address: {type: string, description: The host at which other nodes reach it.}
+                        zone: {type: string, description: The zone.}
+                        roles: {type: string, description: 'The roles, separated by commas.'}
+                        health: {type: string, enum: [up, down, unknown], description: The health.}
+                        is_draining: {type: boolean, description: Whether its data is moved to other nodes.}
+                        timelines: {type: integer, description: The number of branches whose WAL it stores.}
+                        tenants: {type: integer, description: The number of projects whose pages it serves.}
+                  node_findings:
+                    type: array
+                    description: The violated placement rules, and other findings about the nodes.
+                    items:
+                      type: object
+                      properties:
+                        is_problem: {type: boolean, description: False for a warning.}
+                        text: {type: string, description: 'What is wrong, and what to do.'}
                   redundancy:
                     type: object
                     properties:

@@ -17,7 +17,7 @@ namespace helium::cli {
 using Action = std::function<Status()>;
 
 struct CommandLine {
-  CLI::App app{"Helium is serverless PostgreSQL with branching. It runs on one machine.\nThe cluster's data is in "
+  CLI::App app{"Helium is serverless PostgreSQL with branching.\nThe cluster's data is in "
                "$HELIUM_REPO_DIR, or by default in .helium in the current directory.\nIf Helium was installed "
                "from the Debian package, root otherwise uses /var/lib/helium/cluster.",
                "helium"};

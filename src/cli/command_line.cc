@@ -4,6 +4,7 @@
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
+#include "cli/nodes/local_node.h"
 #include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
@@ -157,6 +158,7 @@ int run(int argc, char** argv) {
   }
   Status status = check_command_supports_context(line.app);
   try {
+    if (status) status = check_command_runs_here(line.app);
     if (status) status = line.action();
   } catch (const std::filesystem::filesystem_error& error) {
     status =

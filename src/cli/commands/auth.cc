@@ -6,6 +6,7 @@
 #include "common/auth/identity.h"
 #include "cli/arguments.h"
 #include "cli/auth_probe.h"
+#include "cli/nodes/local_node.h"
 #include "cli/text.h"
 #include "common/base/failpoint.h"
 #include "control/state/keys.h"
@@ -14,6 +15,7 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/error_codes.h"
 #include "control/clients/timelines.h"
+#include "control/nodes/orders.h"
 #include "control/state/work_lock.h"
 
 namespace helium::cli {
@@ -74,7 +76,34 @@ Status run_rotation_step(Status (auth::Keyring::*step)()) {
   return (keys.*step)();
 }
 
+// Each step begins only when all nodes have applied the one before. No node ever gets a token that it cannot verify.
+Status rotate_keys_of_nodes(state::Cluster& cluster) {
+  constexpr Timeout kStepTimeout = std::chrono::seconds(30);
+  HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, "the signing key"));
+  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  const auto add_key = [&]() -> Result<auth::SecretKey> {
+    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
+    return keys.add_signing_key();
+  };
+  HELIUM_ASSIGN(const auth::SecretKey key, add_key());
+  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  print_line("All nodes accept the new key.");
+  {
+    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
+    HELIUM_TRY(keys.use_signing_key(key));
+  }
+  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  print_line("All processes now have tokens signed with the new key.");
+  std::this_thread::sleep_for(std::chrono::seconds(1));
+  HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
+  HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
+  return {};
+}
+
 Status rotate_keys() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.nodes.empty()) return rotate_keys_of_nodes(cluster);
   HELIUM_TRY(run_rotation_step(&auth::Keyring::begin_rotation));
   print_line("All processes now have tokens signed with the new key.");
   // Give requests that carry a token signed with the old key time to finish, before that key becomes invalid.
@@ -133,8 +162,12 @@ Status make_replica_token(const std::string& name, const std::string& tenant_id,
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* branch, clients::find_branch(*tenant, branch_name));
-  HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
-  HELIUM_ASSIGN(const std::string token, keys.add_replica(name, {tenant->id, branch->id}));
+  std::string token;
+  {
+    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
+    HELIUM_ASSIGN(token, keys.add_replica(name, {tenant->id, branch->id}));
+  }
+  warn_of_outdated_nodes(cluster);
   print_progress("Use this password to read the WAL of branch '{}' from its safekeepers. It is shown only once:",
                  branch_name);
   print_line("{}", token);
@@ -142,8 +175,12 @@ Status make_replica_token(const std::string& name, const std::string& tenant_id,
 }
 
 Status revoke_replica(const std::string& name) {
-  HELIUM_ASSIGN(auth::Keyring keys, open_cluster_keys());
-  HELIUM_TRY(keys.remove_replica(name));
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  {
+    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
+    HELIUM_TRY(keys.remove_replica(name));
+  }
+  warn_of_outdated_nodes(cluster);
   print_line("Revoked the token of replica {}", name);
   return {};
 }

@@ -169,7 +169,8 @@ void note_other_backup(const state::Cluster& cluster) {
 Status upload_state_without_daemon() {
   if (!own_cluster().is_known()) return {};
   Result<state::Cluster> cluster = state::Cluster::open();
-  if (!cluster || node::find_daemon(node::front_daemons(*cluster).front())) return {};
+  if (!cluster || !cluster->config.runs_role(state::NodeRole::kControl)) return {};
+  if (node::find_daemon(node::front_daemons(*cluster).front())) return {};
   const bool is_failing = backup::upload_status(*cluster).is_late();
   return backup::upload_state_if_changed(std::move(*cluster), is_failing ? kFailingStoreTimeout : kStateUploadTimeout);
 }
@@ -195,7 +196,8 @@ nlohmann::json state_backup_overview(const state::Cluster& cluster) {
 }
 
 void add_backup_commands(CommandLine& line) {
-  CLI::App* group = add_group(line.app, "cluster", "Print the cluster key, and restore a lost cluster.");
+  CLI::App* group =
+      add_group(line.app, "cluster", "Print the cluster key, restore a lost cluster, and let other machines join.");
   add_action(line, *group, "key",
              "Print the cluster key. It is the one secret that a restore needs, so store it on another machine.",
              print_cluster_key);

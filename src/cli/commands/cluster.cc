@@ -6,6 +6,7 @@
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer.h"
 #include "control/node/front.h"
+#include "control/node/node_orders.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -130,14 +131,23 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
   return move(config.broker_http_port, defaults.broker_http_port, "the storage broker's HTTP");
 }
 
-// Starts the daemons of this node. The control plane decides which endpoints run on it.
-Status start_node(state::Cluster& cluster) {
+// Starts the daemons of a node that has no control role.
+Status start_storage_node(state::Cluster& cluster) {
+  HELIUM_TRY(node::check_not_removed(cluster));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-  HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
-  HELIUM_TRY(make_dirs(cluster.dir() / "run" / "routes"));
-  if (cluster.config.runs_role(state::NodeRole::kControl)) HELIUM_TRY(state::publish_trust(cluster));
   state::select_all_postgres(cluster);
-  return node::start_daemons(node::all_daemons(cluster));
+  // The agent starts even if another daemon does not, because it may have to fetch newer orders first.
+  Status first_error = node::start_daemons(node::storage_daemons(cluster));
+  keep_first_error(first_error, node::start_daemons({node::node_agent_daemon(cluster)}));
+  return first_error;
+}
+
+// Starts the control plane, the proxy and the agent of the first node.
+Status start_front_and_agent(state::Cluster& cluster) {
+  Status first_error = start_front(cluster);
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  keep_first_error(first_error, node::start_daemons({node::node_agent_daemon(cluster)}));
+  return first_error;
 }
 
 }  // namespace
@@ -196,6 +206,10 @@ Status init_cluster(InitOptions options) {
 
 Status print_next_steps() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) {
+    print_line("\nThis node is running. Manage the cluster on {}.", cluster.config.control_addresses().at(0).host);
+    return {};
+  }
   print_line("\nHelium is running. Next steps:");
   if (std::ranges::all_of(cluster.config.tenants, [](const auto& each) { return bool(each.project.deleted); }))
     print_line("  helium project create NAME        creates a database and prints its connection string");
@@ -209,7 +223,8 @@ Status print_next_steps() {
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(backup::check_restore_is_finished(cluster));
-  if (!cluster.config.nodes.empty()) return start_node(cluster);
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return start_storage_node(cluster);
+  const bool has_nodes = !cluster.config.nodes.empty();
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
   Status first_error;
@@ -223,13 +238,15 @@ Status start_cluster(bool with_endpoints) {
     }
     state::select_all_postgres(cluster);
     first_error = create_cluster_key(cluster);  // A cluster of an earlier release has none.
-    HELIUM_TRY(move_taken_broker_ports(cluster));
+    HELIUM_TRY(has_nodes ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }
+  // With nodes, the control plane starts early. The following steps may wait for a node that it has to replace.
+  if (has_nodes && with_endpoints) keep_first_error(first_error, start_front_and_agent(cluster));
   keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
   const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const state::SafekeeperConfig& safekeeper : safekeepers) {
-    if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
+    if (safekeeper.role == state::SafekeeperRole::kRetired || safekeeper.node != cluster.config.own_node) continue;
     keep_first_error(first_error, clients::create_missed_timelines(cluster, safekeeper.id));
   }
   keep_first_error(first_error, control::finish_migrations(cluster));
@@ -242,7 +259,7 @@ Status start_cluster(bool with_endpoints) {
   for (const std::string& message : clients::find_unmatched_timelines(cluster.config))
     print_progress("warning: {}", message);
   if (!with_endpoints) return first_error;
-  keep_first_error(first_error, start_front(cluster));
+  if (!has_nodes) keep_first_error(first_error, start_front(cluster));
   std::vector<std::string> autostart_names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that

@@ -8,6 +8,8 @@
 #include "cli/arguments.h"
 #include "cli/colour.h"
 #include "cli/auth_probe.h"
+#include "cli/nodes/local_node.h"
+#include "control/api/console/node_overview.h"
 #include "cli/running_computes.h"
 #include "control/node/disk_reserve.h"
 #include "control/node/front.h"
@@ -61,12 +63,15 @@ void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
   }
-  if (versions.empty()) findings.check(newest_pg_version(cluster.config.pg_distrib_dir));
+  if (!cluster.config.nodes.empty()) findings.check(state::sibling_program("helium_node"));
+  if (versions.empty() && cluster.config.runs_role(state::NodeRole::kPageserver))
+    findings.check(newest_pg_version(cluster.config.pg_distrib_dir));
   for (const int version : versions) {
     const Result<fs::path> bin = state::find_postgres(cluster, version);
     if (findings.check(bin)) findings.ok(fmt::format("PostgreSQL {} is installed in '{}'", version, bin->string()));
   }
-  if (const auto user = choose_postgres_user(); findings.check(user) && *user)
+  if (const auto user = choose_postgres_user();
+      cluster.config.runs_role(state::NodeRole::kCompute) && findings.check(user) && *user)
     findings.ok(fmt::format("endpoints run as user '{}'", (*user)->name));
   if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_max < kMinOpenFiles)
     findings.warning(fmt::format("the limit on open files is only {}. Raise it with 'ulimit -Hn'.", files.rlim_max));
@@ -89,7 +94,9 @@ void diagnose_auth(const state::Cluster& cluster, Findings& findings) {
   if (!cluster.config.auth)
     return findings.warning("authentication is off, so every user of this machine has full access. Run 'helium auth "
                             "enable'.");
-  if (const Result<auth::Keyring> keys = state::open_keys(cluster); findings.check(keys)) {
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) {
+    findings.ok("authentication is on");  // Only a control node has the keyring.
+  } else if (const Result<auth::Keyring> keys = state::open_keys(cluster); findings.check(keys)) {
     if (keys->state().trust.keys.size() > 1)
       findings.warning("a key rotation was interrupted. Run 'helium auth rotate' to finish it.");
     else
@@ -264,6 +271,27 @@ void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& e
     findings.warning(fmt::format("endpoint {}: {}", endpoint.name, notice));
 }
 
+void diagnose_nodes(const state::Cluster& cluster, Findings& findings) {
+  const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
+  for (const api::NodeSummary& each : overview.nodes) {
+    if (each.health == "up") findings.ok(fmt::format("node '{}' is {}", each.config.name, each.describe_state()));
+  }
+  for (const api::NodeFinding& each : overview.findings) {
+    if (each.is_problem)
+      findings.problem(each.text);
+    else
+      findings.warning(each.text);
+  }
+}
+
+// Checks a node without the control role. The checks of the data run on the control node.
+void diagnose_storage_node(const state::Cluster& cluster, Findings& findings) {
+  diagnose_auth(cluster, findings);
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
+  if (findings.check(open_store(*cluster.object_store()))) findings.ok("the object store is responding");
+  if (findings.check(check_contact_with_control(cluster))) findings.ok("the control plane gets this node's reports");
+}
+
 Status run_doctor() {
   Findings findings;
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
@@ -272,11 +300,14 @@ Status run_doctor() {
         fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.display_path()));
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
-  if (is_loaded) {
+  if (is_loaded && !cluster.config.runs_role(state::NodeRole::kControl)) {
+    diagnose_storage_node(cluster, findings);
+  } else if (is_loaded) {
     // An older copy of control.db does not know all endpoints that exist.
     findings.check(control::import_endpoint_directories(cluster));
     diagnose_auth(cluster, findings);
     for (const node::Daemon& daemon : node::all_daemons(cluster)) diagnose_daemon(daemon, findings);
+    diagnose_nodes(cluster, findings);
     diagnose_storage(cluster, findings);
     diagnose_wal_backup(cluster, findings);
     diagnose_state_backup(cluster, findings);

@@ -9,6 +9,7 @@
 #include "common/base/quantity.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
+#include "control/core/endpoints/endpoint_host.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -34,7 +35,7 @@ Status print_restart_note_if_running(const state::Cluster& cluster, const contro
 
 // Rejects a port that the user chose if it is in use, because a start on that port would fail.
 Status check_chosen_port(const state::Cluster& cluster, std::optional<uint16_t> port) {
-  if (!port || process::is_port_free({cluster.config.host, *port})) return {};
+  if (!port || process::is_port_free({control::endpoint_host(cluster.config), *port})) return {};
   return fail(ErrorCode::kExists,
               fmt::format("port {} is taken by {}", *port, process::describe(process::find_port_user(*port))),
               "Choose another port.");

@@ -1,7 +1,9 @@
 // Implements `helium status`, a one-page overview of the cluster.
 #include "common/base/quantity.h"
 #include "cli/commands/commands.h"
+#include "cli/nodes/local_node.h"
 #include "cli/text.h"
+#include "control/api/console/node_overview.h"
 #include "cli/running_computes.h"
 #include "control/node/front.h"
 #include "common/base/output.h"
@@ -132,9 +134,7 @@ Result<json> overview(const state::Cluster& cluster) {
             {"domain", config.proxy.domain},
             {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
   for (const char* list : {"daemons", "projects", "endpoints", "operations"}) page[list] = json::array();
-  for (const std::vector<node::Daemon>& daemons : {node::storage_daemons(cluster), node::front_daemons(cluster)}) {
-    for (const node::Daemon& daemon : daemons) page["daemons"].push_back(daemon_overview(daemon));
-  }
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
@@ -174,11 +174,39 @@ void print_overview_table(const json& list, const std::vector<std::string>& head
   if (!rows.empty()) fmt::print("\n{}", format_table(header, rows));
 }
 
+// Prints the status of a node without the control role, which knows only its own daemons.
+Status print_node_status(const state::Cluster& cluster, bool as_json) {
+  std::error_code ignored;
+  const std::filesystem::space_info disk = std::filesystem::space(cluster.dir(), ignored);
+  const state::NodeConfig& own = *cluster.config.find_node(cluster.config.own_node);
+  const std::string control = cluster.config.control_addresses().at(0).host;
+  const Status contact = check_contact_with_control(cluster);
+  json page{{"folder", cluster.dir().string()},
+            {"node", own},
+            {"control", {{"host", control}, {"error", contact ? "" : contact.error().message}}},
+            {"disk", {{"free_bytes", disk.available}, {"total_bytes", disk.capacity}}}};
+  for (const node::Daemon& daemon : node::all_daemons(cluster)) page["daemons"].push_back(daemon_overview(daemon));
+  if (as_json) {
+    print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
+    return {};
+  }
+  print_line("cluster  {}\nnode     {}, in zone {}\ncontrol  {}: {}\ndisk     {} free of {}", cluster.dir().string(),
+             own.name, own.zone, control, contact ? "connected" : contact.error().message, format_size(disk.available),
+             format_size(disk.capacity));
+  print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
+  return {};
+}
+
 }  // namespace
 
 Status cluster_status(bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const json page, overview(cluster));
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return print_node_status(cluster, as_json);
+  HELIUM_ASSIGN(json page, overview(cluster));
+  const api::NodeOverview nodes = api::fetch_node_overview(cluster.config);
+  if (!nodes.nodes.empty()) page.update({{"nodes", nodes_as_json(nodes)}, {"node_findings", json::array()}});
+  for (const api::NodeFinding& each : nodes.findings)
+    page["node_findings"].push_back({{"severity", each.is_problem ? "problem" : "warning"}, {"message", each.text}});
   if (as_json) {
     print_line("{}", page.dump(2, ' ', false, json::error_handler_t::replace));
     return {};
@@ -190,6 +218,8 @@ Status cluster_status(bool as_json) {
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
   if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
+  if (!nodes.nodes.empty()) fmt::print("\n{}", nodes_as_table(nodes));
+  print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},
                        {"id", "name", "branches", "trouble"});

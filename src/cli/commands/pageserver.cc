@@ -4,23 +4,30 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands/commands.h"
+#include "cli/nodes/local_node.h"
 #include "cli/text.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/migration.h"
 #include "control/clients/timelines.h"
+#include "control/node/local_daemons.h"
 #include "control/state/work_lock.h"
 
 namespace helium::cli {
 namespace {
 
 Result<std::vector<node::Daemon>> pageserver_daemons(const state::Cluster& cluster, std::optional<uint64_t> only) {
-  if (only) HELIUM_TRY(cluster.config.find_pageserver(*only));
+  if (only) {
+    HELIUM_ASSIGN(const state::PageserverConfig chosen, cluster.config.find_pageserver(*only));
+    HELIUM_TRY(node::check_is_local(cluster.config, chosen.node, fmt::format("pageserver {}", *only)));
+  }
   std::vector<node::Daemon> daemons;
   for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
+    if (pageserver.node != cluster.config.own_node) continue;
     if (!only || pageserver.id == only) daemons.push_back(node::pageserver_daemon(cluster, pageserver));
   }
+  if (daemons.empty()) return fail(ErrorCode::kNotFound, "this node has no pageserver");
   return daemons;
 }
 
@@ -108,10 +115,12 @@ Status list_pageservers(bool as_json) {
   std::vector<std::vector<std::string>> rows;
   for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
     const node::Daemon daemon = node::pageserver_daemon(cluster, pageserver);
-    const std::optional<pid_t> pid = node::find_daemon(daemon);
-    const std::string address = to_string(daemon.ports.front().first), http = to_string(daemon.status);
+    const bool is_remote = pageserver.node != cluster.config.own_node;
+    const std::optional<pid_t> pid = is_remote ? std::nullopt : node::find_daemon(daemon);
+    const std::string address = to_string(cluster.config.direct_address(pageserver));
+    const std::string http = to_string(cluster.config.http_address(pageserver));
     const char* status = clients::check_pageserver(cluster.config, pageserver.id) ? "running"
-                         : pid                                                    ? "silent"
+                         : pid || is_remote                                       ? "silent"
                                                                                   : "stopped";
     std::vector<std::string> tenants;
     for (const TenantId& tenant : cluster.config.tenants_at(pageserver.id)) tenants.push_back(to_string(tenant));
@@ -133,6 +142,7 @@ Status list_pageservers(bool as_json) {
 
 Status add_pageserver(state::PageserverConfig requested) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     const state::PageserverConfig last = config.pageservers.back();
@@ -150,6 +160,7 @@ Status add_pageserver(state::PageserverConfig requested) {
 
 Status remove_pageserver(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_TRY(cluster.load());
   HELIUM_ASSIGN(const state::PageserverConfig pageserver, cluster.config.find_pageserver(id));
@@ -170,6 +181,7 @@ Status remove_pageserver(uint64_t id) {
 Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(cluster.config.find_pageserver(id));
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   if (to == id)
     return fail(ErrorCode::kInvalid, fmt::format("cannot drain pageserver {} to itself", id),
                 "Pass another pageserver to --to.");

@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include "cli/commands/commands.h"
+#include "cli/nodes/local_node.h"
 #include "cli/text.h"
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
@@ -62,11 +63,14 @@ struct SafekeeperState {
 
 SafekeeperState query_safekeeper(const state::Cluster& cluster, uint64_t id) {
   SafekeeperState state;
+  const state::SafekeeperConfig& safekeeper = *cluster.config.find_safekeeper(id);
+  const bool is_remote = safekeeper.node != cluster.config.own_node;
+  if (is_remote && safekeeper.role == state::SafekeeperRole::kRetired) return {"stopped", std::nullopt};
   state.pid = process::running_pid(cluster.safekeeper_files(id).pid_file);
   const Result<std::string> response = clients::get_from_safekeeper(cluster.config, id, "/v1/timeline");
   if (response) state.timelines = json::parse(*response, nullptr, false);
   if (!state.timelines.is_array()) state.timelines = json::array();
-  state.status = response ? "running" : state.pid ? "silent" : "stopped";
+  state.status = response ? "running" : state.pid || is_remote ? "silent" : "stopped";
   return state;
 }
 
@@ -120,8 +124,8 @@ json to_json(const state::Cluster& cluster, const state::SafekeeperConfig& safek
           {"role", name_of(safekeeper.role)},
           {"status", state.status},
           {"pid", state.pid ? json(*state.pid) : json(nullptr)},
-          {"address", to_string(HostPort{cluster.config.host, safekeeper.pg_port})},
-          {"http_address", to_string(HostPort{cluster.config.host, safekeeper.http_port})},
+          {"address", to_string(cluster.config.direct_address(safekeeper).pg())},
+          {"http_address", to_string(cluster.config.direct_address(safekeeper).http())},
           {"timelines", state.timelines}};
 }
 
@@ -150,6 +154,7 @@ Status start_safekeeper(uint64_t id) {
                   "Run 'helium safekeeper list' to see the current ones. Its directory can be removed.");
     HELIUM_TRY(node::start_daemons({daemon}));
   }
+  if (!cluster.config.runs_role(state::NodeRole::kControl)) return {};
   return clients::create_missed_timelines(cluster, id);
 }
 
@@ -161,6 +166,7 @@ Status stop_safekeeper(uint64_t id, node::StopMode mode) {
 
 Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const uint64_t id, control::add_safekeeper(cluster, options));
   print_line("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
   return {};
@@ -168,6 +174,7 @@ Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
 
 Status replace_safekeeper_command(const control::SafekeeperReplaceOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   return control::replace_safekeeper(cluster, options);
 }
 
@@ -192,13 +199,18 @@ Status list_safekeepers(bool as_json) {
 
 Status safekeeper_status(const SafekeeperOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, options.id));
+  const Result<node::Daemon> daemon = node::safekeeper_daemon(cluster, options.id);  // It fails for another node's.
+  if (cluster.config.find_safekeeper(options.id) == nullptr) return fail(daemon.error());
   std::optional<TimelineId> only;
   if (!options.timeline.empty()) {
     HELIUM_ASSIGN(only, parse_timeline(cluster.config, options.tenant_id, options.timeline));
   }
-  if (!options.as_json) HELIUM_TRY(node::print_daemon_status(daemon));
+  if (!options.as_json && daemon) HELIUM_TRY(node::print_daemon_status(*daemon));
   SafekeeperState state = query_safekeeper(cluster, options.id);
+  if (!options.as_json && !daemon) {
+    if (state.status != "running") return fail(Error(daemon.error()).context("no response"));
+    print_line("{}", daemon.error().message);
+  }
   json timelines = json::array();
   for (json& timeline : state.timelines) {
     if (!only || field_text(timeline, "timeline_id") == to_string(*only)) timelines.push_back(std::move(timeline));

@@ -25,6 +25,7 @@ Status restart_crashed(std::set<std::string>& suspects) {
   const std::set<std::string> before = std::exchange(suspects, {});
   Status first_error;
   for (const node::Daemon& daemon : node::all_daemons(cluster)) {
+    if (!cluster.config.nodes.empty() && daemon.id != node::kNodeAgentId) continue;  // The agent restarts the others.
     if (!node::has_crashed(daemon)) continue;
     suspects.insert(daemon.name);
     if (!before.contains(daemon.name)) continue;

@@ -1,29 +1,23 @@
-// Declares `helium cluster enable` and `helium node`, and implements the commands that need only the state.
+// Declares `helium cluster enable` and `helium node`, and implements `helium node token`.
 
 #include "cli/arguments.h"
 #include "cli/nodes/node_commands.h"
-#include "cli/text.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
-#include "common/http/client.h"
 #include "control/nodes/join_tokens.h"
+#include "control/nodes/node_rules.h"
 
 namespace helium::cli {
 namespace {
 
 struct TokenOptions {
-  std::string roles = "all", lifetime = "1h";
+  std::string roles = nodes::kJoinableRoles, lifetime = "1h";
 };
-
-Status check_has_nodes(const state::Cluster& cluster) {
-  if (!cluster.config.nodes.empty()) return {};
-  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and has no nodes",
-              "Run 'helium cluster enable' to make this machine its first node.");
-}
 
 Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
   HELIUM_TRY(check_has_nodes(cluster));
   HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
+  HELIUM_TRY(nodes::check_roles_can_join(roles));
   HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime));
   const auto lifetime_ms = static_cast<state::UnixMillis>(1000 * std::min<uint64_t>(seconds, 365 * 86400));
   HELIUM_ASSIGN(const std::string token,
@@ -32,25 +26,6 @@ Status print_join_token(const state::Cluster& cluster, const TokenOptions& optio
   print_progress("Save this token in a file on the new machine, and run 'helium node join {} --token-file FILE' there:",
                  to_string(HostPort{cluster.config.host, cluster.config.control.listen.http_port}));
   print_line("{}", token);
-  return {};
-}
-
-Status list_nodes(const state::Cluster& cluster, bool as_json) {
-  HELIUM_TRY(check_has_nodes(cluster));
-  const HostPort control{cluster.config.host, cluster.config.control.listen.http_port};
-  const nlohmann::json reports = nlohmann::json::parse(
-      http::expect_ok(http::request(control, "GET", "/v1/node/reports")).value_or("{}"), nullptr, false);
-  nlohmann::json list = nlohmann::json::array();
-  std::vector<std::vector<std::string>> rows;
-  for (const state::NodeConfig& each : cluster.config.nodes) {
-    const auto received = reports.find(std::to_string(each.id));
-    const bool is_up = received != reports.end() && received->at("age_ms") < 5000;
-    list.push_back(each);
-    list.back()["health"] = is_up ? "up" : "down";
-    if (received != reports.end()) list.back()["report"] = received->at("report");
-    rows.push_back({each.name, each.host, each.zone, state::format_node_roles(each.roles), is_up ? "up" : "down"});
-  }
-  fmt::print("{}", as_json ? list.dump(2) + "\n" : format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "HEALTH"}, rows));
   return {};
 }
 
@@ -78,22 +53,42 @@ void add_node_commands(CommandLine& line) {
   static TokenOptions token;
   command = add_action(line, group, "token", "Print a token with which one machine can join the cluster.",
                        [] { return with_open_cluster(print_join_token, token); });
-  command->add_option("--roles", token.roles, "Roles that the node may have, separated by commas.")
+  command->add_option("--roles", token.roles, "Roles that the node may have: safekeeper, pageserver, or both.")
       ->capture_default_str();
   command->add_option("--expires-in", token.lifetime, "Time for which the token is valid.")->capture_default_str();
 
   static JoinOptions join;
   command = add_action(line, group, "join", "Make this machine a node of a cluster, and start it.",
                        [] { return join_cluster(join); });
-  command->add_option("control", join.control, "HOST[:PORT] of a control node.")->required();
+  command->add_option("control", join.control, "HOST[:PORT] of the first node.")->required();
   command->add_option("--token-file", join.token_file, "File with the output of 'helium node token'.")->required();
   command->add_option("--roles", join.roles, "Roles of the node. Default: all that the token allows.");
   add_machine_options(command, join.node);
 
   static bool as_json = false;
-  add_action(line, group, "list", "List the nodes and their health.", [] {
-    return with_open_cluster(list_nodes, as_json);
+  add_action(line, group, "list", "List the nodes, their health and their data.", [] {
+    return list_nodes(as_json);
   })->add_flag("--json", as_json, "Print the output as JSON.");
+
+  static std::string name;
+  static bool does_not_wait = false, is_forced = false;
+  const auto add_for_node = [&](const char* word, const char* description, const Action& action) {
+    CLI::App* added = add_action(line, group, word, description, action);
+    added->add_option("node", name, "Name of the node.")->required();
+    return added;
+  };
+  add_for_node("drain", "Move all data of a node to other nodes, and give it no new data. Queries continue.", [] {
+    return drain_node(name, !does_not_wait);
+  })->add_flag("--no-wait", does_not_wait, "Return without waiting until the node is empty.");
+  add_for_node("undrain", "Let a drained node take data again.", [] { return undrain_node(name); });
+  add_for_node("remove", "Remove a node from the cluster for good, and revoke its key.",
+               [] { return remove_node_command(name, is_forced); })
+      ->add_flag("--force", is_forced,
+                 "Remove a node that has not been drained, such as a lost machine. Each branch must keep a majority of "
+                 "its safekeepers.");
+  add_action(line, group, "renew-key", "Replace a node's key now. Nodes also do that every 30 days.", [] {
+    return renew_node_key(name);
+  })->add_option("node", name, "Name of the node. Default: this machine.");
 }
 
 }  // namespace helium::cli

@@ -1,22 +1,30 @@
 // Implements `helium node join`.
 
-#include <netdb.h>
-#include <sys/socket.h>
+#include <list>
+#include <thread>
 
 #include "cli/commands/commands.h"
+#include "cli/commands/systemd.h"
+#include "cli/nodes/local_node.h"
 #include "cli/nodes/node_commands.h"
 #include "common/auth/node_identity.h"
+#include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
+#include "common/io/pg_distribution.h"
+#include "common/object_store/marker.h"
+#include "common/object_store/open_store.h"
+#include "common/process/ports.h"
 #include "control/node/node_orders.h"
+#include "control/nodes/node_rules.h"
 #include "control/state/keys.h"
 
 namespace helium::cli {
 namespace {
 
-constexpr Timeout kJoinTimeout = std::chrono::seconds(30);
+constexpr Timeout kJoinTimeout = std::chrono::seconds(60);
 
 HostPort control_address_of(const std::string& text) {
   const bool is_bare_ipv6 = std::ranges::count(text, ':') > 1 && !text.starts_with('[');
@@ -24,39 +32,113 @@ HostPort control_address_of(const std::string& text) {
   return is_bare_ipv6 ? without_port : parse_host_port(text).value_or(without_port);
 }
 
-// Returns the address from which this machine has connected.
-std::string source_address_of(const Fd& socket) {
-  sockaddr_storage address{};
-  socklen_t size = sizeof(address);
-  char host[NI_MAXHOST] = "";
-  ::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address), &size);
-  ::getnameinfo(reinterpret_cast<sockaddr*>(&address), size, host, sizeof(host), nullptr, 0, NI_NUMERICHOST);
-  return host;
+// Sends requests that prove the join token, and accepts only responses that prove it too.
+struct JoinClient {
+  HostPort control;
+  std::string token;
+  auth::SecretKey key;
+
+  std::string hint() const {
+    return fmt::format("Check that 'helium cluster enable' has run on {}, that Helium is running there, and that no "
+                       "firewall blocks port {}.",
+                       control.host, control.port);
+  }
+
+  Result<Fd> connect() const {
+    Result<Fd> socket = tcp_connect(control, std::chrono::seconds(10));
+    if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message, hint());
+    return socket;
+  }
+
+  Result<node::JoinResponse> send(const node::JoinRequest& request) const {
+    HELIUM_ASSIGN(Fd socket, connect());
+    auth::Channel channel(std::move(socket));
+    if (!channel.start_tls(auth::make_node_tls(key), auth::Channel::Side::kClient, kJoinTimeout) || !channel.peer().key)
+      return fail(ErrorCode::kUnavailable, fmt::format("{} does not accept nodes", to_string(control)), hint());
+    const node::JoinKeys keys{key.public_key(), *channel.peer().key};
+    const std::string body =
+        node::encode_message(node::prove(token, keys, node::JoinDirection::kRequest, node::encode_message(request)));
+    HELIUM_ASSIGN(const std::string text,
+                  http::expect_ok(http::request_on(channel, "POST", "/v1/node/join", body, kJoinTimeout)));
+    HELIUM_ASSIGN(const auto response, node::decode_message<node::ProvenMessage>(text));
+    if (!node::is_proven(response, token, keys, node::JoinDirection::kResponse))
+      return fail(ErrorCode::kInvalid, fmt::format("{} does not know the join token", to_string(control)), hint());
+    return node::decode_message<node::JoinResponse>(response.body);
+  }
+};
+
+// Completes TLS handshakes on one port until it is destroyed, so that the control plane can check the way back.
+class HandshakeListener {
+ public:
+  HandshakeListener(Fd listener, const auth::SecretKey& key)
+      : listener_(std::move(listener)), thread_([this, tls = auth::make_node_tls(key)] {
+          while (Result<Fd> socket = tcp_accept(listener_))
+            (void)auth::Channel(std::move(*socket)).start_tls(tls, auth::Channel::Side::kServer, kHandshakeTimeout);
+        }) {}
+  ~HandshakeListener() { shutdown_socket(listener_); }
+
+ private:
+  static constexpr Timeout kHandshakeTimeout{5000};
+  const Fd listener_;
+  std::jthread thread_;
+};
+
+Status check_reaches_store(const state::ClusterConfig& config) {
+  const auto read = [&]() -> Status {
+    HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store({config.object_store, config.s3}));
+    HELIUM_ASSIGN(const std::optional<MarkerRecord> marker, read_marker(*store, config.cluster_id));
+    if (!marker) return fail(ErrorCode::kInvalid, "it does not contain this cluster, so it is another server");
+    return {};
+  };
+  const Status reached = read();
+  if (reached) return {};
+  return fail(
+      ErrorCode::kInvalid,
+      fmt::format("this machine cannot use the object store {}: {}", config.object_store, reached.error().message),
+      "Each node needs the same access as the first one: its S3 server, and its keys and CA in files at the "
+      "same paths, or the keys in the environment.");
 }
 
-Result<node::JoinResponse> send_join(JoinOptions options, const std::string& token, const auth::SecretKey& key) {
-  const HostPort control = control_address_of(options.control);
-  const std::string hint = fmt::format(
-      "Check that {} is a control node, that 'helium cluster enable' has run there, and that no firewall blocks port {}.",
-      control.host, control.port);
-  Result<Fd> socket = tcp_connect(control, std::chrono::seconds(10));
-  if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message, hint);
-  if (options.node.address.empty()) options.node.address = source_address_of(*socket);
-  HELIUM_ASSIGN(node::JoinRequest request, describe_this_machine(options.node));
-  request.roles = options.roles;
+// A pageserver runs initdb for new projects.
+Status check_has_postgres(const state::ClusterConfig& config, const std::set<int>& versions) {
+  const char* const hint = "A pageserver needs the same builds of PostgreSQL as the first node, at the same paths. "
+                           "Install them, or join with '--roles safekeeper'.";
+  if (const Status found = check_pg_distrib_dir(config.pg_distrib_dir); !found)
+    return fail(ErrorCode::kNotFound, found.error().message, hint);
+  for (const int version : versions) {
+    if (!find_pg_bin_dir(config.pg_distrib_dir, version))
+      return fail(ErrorCode::kNotFound, fmt::format("PostgreSQL {} is not installed on this machine", version), hint);
+  }
+  return {};
+}
 
-  auth::Channel channel(std::move(*socket));
-  if (!channel.start_tls(auth::make_node_tls(key), auth::Channel::Side::kClient, kJoinTimeout) || !channel.peer().key)
-    return fail(ErrorCode::kUnavailable, fmt::format("{} does not accept nodes", to_string(control)), hint);
-  const node::JoinKeys keys{key.public_key(), *channel.peer().key};
-  const std::string body =
-      node::encode_message(node::prove(token, keys, node::JoinDirection::kRequest, node::encode_message(request)));
-  HELIUM_ASSIGN(const std::string text,
-                http::expect_ok(http::request_on(channel, "POST", "/v1/node/join", body, kJoinTimeout)));
-  HELIUM_ASSIGN(const auto response, node::decode_message<node::ProvenMessage>(text));
-  if (!node::is_proven(response, token, keys, node::JoinDirection::kResponse))
-    return fail(ErrorCode::kInvalid, fmt::format("{} does not know the join token", to_string(control)), hint);
-  return node::decode_message<node::JoinResponse>(response.body);
+// Checks that this machine can be the node that a trial join has planned. Returns listeners on all of its ports.
+Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& trial, const auth::SecretKey& key) {
+  HELIUM_ASSIGN(const state::ClusterConfig config, state::decode_config(trial.orders.config));
+  const state::NodeConfig* const own = config.find_node(trial.node);
+  if (own == nullptr) return fail(ErrorCode::kInvalid, "the planned configuration lacks this node");
+  print_line("Checking the object store, PostgreSQL and the ports of this machine.");
+  HELIUM_TRY(check_reaches_store(config));
+  if (own->has_role(state::NodeRole::kPageserver)) HELIUM_TRY(check_has_postgres(config, trial.pg_versions));
+  std::list<HandshakeListener> listeners;
+  for (const uint16_t port : nodes::ports_of_node(config, *own)) {
+    HELIUM_TRY(process::wait_for_port({own->host, port}, "this node", "Stop that program."));
+    HELIUM_ASSIGN(Fd listener, tcp_listen({own->host, port}));
+    listeners.emplace_back(std::move(listener), key);
+  }
+  return listeners;
+}
+
+Status check_directory_can_join(state::Cluster& cluster) {
+  std::error_code ignored;
+  if (cluster.exists()) {
+    HELIUM_TRY(cluster.load());
+    if (!cluster.config.runs_role(state::NodeRole::kControl)) return node::check_not_removed(cluster);
+  } else if (!std::filesystem::exists(cluster.dir() / "safekeepers", ignored)) {
+    return {};
+  }
+  return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
+              "Nothing was changed. Remove that directory, or set HELIUM_REPO_DIR to another one.");
 }
 
 }  // namespace
@@ -65,20 +147,44 @@ Status join_cluster(const JoinOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::locate());
   HELIUM_ASSIGN(std::string token, read_text_file(options.token_file));
   token.erase(token.find_last_not_of(" \r\n") + 1);
-  if (cluster.exists()) {
-    HELIUM_TRY(cluster.load());
-    if (cluster.config.nodes.empty() || cluster.config.runs_role(state::NodeRole::kControl))
-      return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
-                  "Nothing was changed. Remove that directory, or set HELIUM_REPO_DIR to another one.");
+  HELIUM_TRY(check_directory_can_join(cluster));
+  const std::filesystem::path keys_dir = state::keys_dir(cluster);
+  HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> existing, auth::read_node_identity(keys_dir));
+  auth::NodeIdentity identity = existing.value_or(auth::new_node_identity());
+  const JoinClient client{control_address_of(options.control), token, identity.key};
+
+  NodeOptions machine = options.node;
+  if (machine.address.empty()) {
+    HELIUM_ASSIGN(const Fd socket, client.connect());
+    machine.address = local_address_of(socket);
   }
-  // The key is durable before the cluster learns it, so that a repeated join is the same node.
-  HELIUM_ASSIGN(auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));
-  HELIUM_ASSIGN(const node::JoinResponse response, send_join(options, token, identity.key));
-  identity.id = response.node;
-  HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
+  HELIUM_ASSIGN(node::JoinRequest request, describe_this_machine(machine));
+  request.roles = options.roles;
+  request.node = identity.id;
+  std::list<HandshakeListener> listeners;
+  if (identity.id == 0) {
+    request.is_trial = true;
+    HELIUM_ASSIGN(const node::JoinResponse trial, client.send(request));
+    HELIUM_ASSIGN(listeners, prepare_machine(trial, identity.key));
+    request.is_trial = false;
+    // The key is durable before the cluster learns it, so that a repeated join is the same node.
+    HELIUM_TRY(auth::write_node_identity(keys_dir, identity));
+  }
+  print_line("Joining the cluster at {}.", to_string(client.control));
+  hit_cli_failpoint();
+  HELIUM_ASSIGN(const node::JoinResponse response, client.send(request));
+  hit_cli_failpoint();
+  listeners.clear();
+  if (identity.id != response.node) {
+    identity.id = response.node;
+    HELIUM_TRY(auth::write_node_identity(keys_dir, identity));
+  }
   state::Cluster::acts_as_node = true;
   HELIUM_TRY(node::apply_orders(cluster, response.orders));
-  HELIUM_TRY(start_cluster(true));
+  HELIUM_TRY(start_cluster_and_unit(true));
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(10);
+  while (!check_contact_with_control(cluster) && std::chrono::steady_clock::now() < deadline)
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
   print_line("This machine is now node '{}'.", cluster.config.find_node(response.node)->name);
   return {};
 }

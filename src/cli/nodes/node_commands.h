@@ -3,6 +3,7 @@
 #pragma once
 
 #include "control/node/node_messages.h"
+#include "control/state/cluster.h"
 
 namespace helium::cli {
 
@@ -12,6 +13,8 @@ struct NodeOptions {
   uint16_t port = state::kDefaultNodePort;
   std::vector<std::string> labels;  // Each is NAME=VALUE.
 };
+// Returns the IP address of the socket's own end.
+std::string local_address_of(const Fd& socket);
 // Fills in the defaults, and checks that the address belongs to this machine. Fails with kInvalid.
 Result<node::JoinRequest> describe_this_machine(const NodeOptions& options);
 
@@ -26,5 +29,19 @@ struct JoinOptions {
 };
 // Makes this machine a node of another machine's cluster, and starts it. It can be repeated after an interruption.
 Status join_cluster(const JoinOptions& options);
+
+// Returns kInvalid with advice if the cluster runs on one machine.
+Status check_has_nodes(const state::Cluster& cluster);
+
+// These commands run on a control node. `name` is a node's.
+Status list_nodes(bool as_json);
+// Moves all data off the node. With `waits`, it prints the progress, and returns when the node is empty.
+Status drain_node(const std::string& name, bool waits);
+Status undrain_node(const std::string& name);
+// Without `is_forced`, the node must be empty.
+Status remove_node_command(const std::string& name, bool is_forced);
+// Renews a key now, and waits until the old one is no longer accepted. An empty name means this machine, which may be
+// any node.
+Status renew_node_key(const std::string& name);
 
 }  // namespace helium::cli

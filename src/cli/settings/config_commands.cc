@@ -4,6 +4,7 @@
 #include <sstream>
 
 #include "cli/commands/systemd.h"
+#include "cli/nodes/local_node.h"
 #include "cli/remote/api_command.h"
 #include "cli/settings/settings.h"
 #include "common/base/output.h"
@@ -62,10 +63,15 @@ Result<Assignments> parse_assignments(const std::vector<std::string>& words) {
 }
 
 Status assign_settings(state::ClusterConfig& config, const Assignments& assignments) {
+  const uint16_t management_port = config.control.listen.http_port;
   for (const auto& [setting, value] : assignments) {
     if (Status set = setting->set(config, value); !set)
       return fail(std::move(set).error().context(fmt::format("invalid value for '{}'", setting->name)));
   }
+  if (config.nodes.empty()) return {};
+  // The other nodes send their reports to this port, and could not learn of a new one.
+  config.control.listen.http_port = management_port;
+  config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
   return {};
 }
 
@@ -165,6 +171,17 @@ void print_pending_restart(const std::set<Effect>& effects, bool has_restarted) 
   if (needs(Effect::kEndpointRestart)) print_line("The change applies to each endpoint from its next start.");
 }
 
+void print_advice_for_nodes(state::Cluster& cluster, const std::set<Effect>& effects, const Assignments& assignments) {
+  for (const auto& [setting, value] : assignments) {
+    const std::string& name = setting->name;
+    if (!value.empty() && (name == "pg-distrib-dir" || name == "s3-keys-file" || name == "s3-ca-file"))
+      print_line("'{}' must exist on the other nodes too.", setting->get(cluster.config));
+  }
+  if (!effects.contains(Effect::kClusterRestart) && !effects.contains(Effect::kPageserverRestart)) return;
+  warn_of_outdated_nodes(cluster);
+  print_line("Also run 'helium restart' on each of the other nodes, one at a time.");
+}
+
 Status change_settings(const Assignments& assignments, bool may_restart) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   state::ClusterConfig planned = cluster.config;
@@ -198,6 +215,7 @@ Status change_settings(const Assignments& assignments, bool may_restart) {
     print_line("{} is {}.", setting->name, stored.empty() ? "unset" : "'" + stored + "'");
   }
   if (!running.empty()) print_pending_restart(effects, may_restart);
+  if (cluster.config.nodes.size() > 1) print_advice_for_nodes(cluster, effects, assignments);
   return {};
 }
 
@@ -237,6 +255,7 @@ Status restart_daemons() {
   // The control plane is first, because it starts the agents, which may already be those of a new release.
   std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
   daemons.insert(daemons.begin(), front_daemon_named(cluster, "control"));
+  if (!cluster.config.nodes.empty()) daemons.push_back(node::node_agent_daemon(cluster));
   for (const node::Daemon& daemon : daemons) {
     if (!node::find_daemon(daemon)) continue;
     HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kFast));

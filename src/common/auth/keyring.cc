@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <charconv>
 #include <thread>
 
@@ -182,6 +183,20 @@ Status Keyring::begin_rotation() {
   const SecretKey key = new_key();
   state_.trust.keys.push_back(key.public_key());
   HELIUM_TRY(reissue_all_credentials());
+  return use_signing_key(key);
+}
+
+Result<SecretKey> Keyring::add_signing_key() {
+  const SecretKey key = new_key();
+  state_.trust.keys.push_back(key.public_key());
+  HELIUM_TRY(reissue_all_credentials());
+  HELIUM_TRY(store());
+  return key;
+}
+
+Status Keyring::use_signing_key(const SecretKey& key) {
+  if (std::ranges::count(state_.trust.keys, key.public_key()) == 0)
+    return fail(ErrorCode::kExists, "the signing keys were changed by another command", "Run the command again.");
   state_.signer = key;
   HELIUM_TRY(store());
   return reissue_all_credentials();

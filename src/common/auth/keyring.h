@@ -3,6 +3,7 @@
 //   keyring        The KeyringState. It is replaced atomically.
 //   last_start     The most recently issued start number.
 //   node           The identity of this machine, if it is a node (node_identity.h).
+//   node.next      The identity with the key that will replace it, during a renewal.
 //   holders/NAME   The Credentials of one process. The file is written in place, because the process keeps it open.
 //                  It is also rewritten before each launch.
 //
@@ -65,6 +66,10 @@ class Keyring {
   // accept only the new key.
   Status begin_rotation();
   Status end_rotation();
+  // The two halves of begin_rotation(), between which a cluster with nodes waits until all nodes accept the new key.
+  // add_signing_key() returns that key, and stores only its public part.
+  Result<SecretKey> add_signing_key();
+  Status use_signing_key(const SecretKey& key);
 
   // If set, it is called with the content of the keyring file, and must write that file durably.
   std::function<Status(const std::string&)> write_keyring;

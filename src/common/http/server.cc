@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <vector>
@@ -86,6 +87,13 @@ std::optional<Response> check_browser(const Request& request, const std::string&
 std::optional<Response> check_encoding(const Request& request) {
   if (!request.headers.contains("content-encoding")) return std::nullopt;
   return json_error(411, "this server does not support Content-Encoding");
+}
+
+// Rejects a large body before it is read. Anybody may send one to a route that needs no token.
+std::optional<Response> check_unauthenticated_size(const Request& request) {
+  constexpr uint64_t kBodyBytesMax = 64 << 10;
+  if (std::strtoull(request.header("content-length").c_str(), nullptr, 10) <= kBodyBytesMax) return std::nullopt;
+  return json_error(413, fmt::format("the request body exceeds {} bytes", kBodyBytesMax));
 }
 
 std::optional<Response> check_cluster(const Request& request, const ClusterIdentity& server_cluster) {
@@ -235,9 +243,9 @@ Status Server::start(const HostPort& address) {
     std::optional<Response> rejection = check_browser(request, listen_host, machine);
     if (!rejection) rejection = check_encoding(request);
     if (!rejection) rejection = check_cluster(request, cluster);
-    if (!rejection && impl->needs_token(request))
-      rejection = check_token(request, request.is_within_machine || request.peer.starts_with("127."));
-    return rejection;
+    if (rejection) return rejection;
+    if (!impl->needs_token(request)) return check_unauthenticated_size(request);
+    return check_token(request, request.is_within_machine || request.peer.starts_with("127."));
   };
   if (cluster.is_known()) {
     options.response_headers = {{kClusterIdName, cluster.id}, {kClusterDirName, encode_dir(cluster.dir)}};

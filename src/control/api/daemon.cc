@@ -121,6 +121,9 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) (void)engine.resume(**cluster);
   });
+  tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] {
+    if (const auto cluster = engine.borrow_cluster()) (void)nodes::maintain_nodes(**cluster);  // It is retried.
+  });
   // Remove what jobs have left behind. A failure is retried next time.
   tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     const state::UnixMillis now = state::unix_millis();

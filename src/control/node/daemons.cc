@@ -1,5 +1,6 @@
 #include "control/node/daemons.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
@@ -7,7 +8,9 @@
 #include <algorithm>
 #include <thread>
 
+#include "common/auth/identity.h"
 #include "common/base/threads/backoff.h"
+#include "control/node/local_daemons.h"
 #include "control/node/disk_reserve.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
@@ -60,6 +63,8 @@ void add_cluster_identity(const state::Cluster& cluster, Daemon& daemon) {
   if (!identity.is_known()) return;
   daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.dir});
 }
+
+fs::path stop_marker_of(const Daemon& daemon) { return daemon.files.pid_file.string() + ".stopped"; }
 
 Result<LaunchedProcess> launch(const Daemon& daemon, Fd* ready_pipe = nullptr) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program(daemon.program));
@@ -127,6 +132,14 @@ Error error_with_log_tail(std::string message, const process::DaemonFiles& files
 
 }  // namespace
 
+Status check_is_local(const state::ClusterConfig& config, state::NodeId node, const std::string& daemon_name) {
+  if (node == config.own_node) return {};
+  const state::NodeConfig* const other = config.find_node(node);
+  if (other == nullptr) return fail(ErrorCode::kNotFound, daemon_name + " was on a node that has been removed");
+  return fail(ErrorCode::kInvalid, fmt::format("{} runs on node '{}'", daemon_name, other->name),
+              fmt::format("Run the command on {}.", other->host));
+}
+
 Daemon broker_daemon(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   Daemon daemon;
@@ -192,6 +205,7 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
     return fail(ErrorCode::kNotFound,
                 fmt::format("there is no safekeeper {}: this cluster has {}", id, state::join_names(ids)));
   }
+  HELIUM_TRY(check_is_local(config, safekeeper->node, fmt::format("safekeeper {}", id)));
   const HostPort pg{config.host, safekeeper->pg_port};
   const HostPort http{config.host, safekeeper->http_port};
   Daemon daemon;
@@ -256,6 +270,8 @@ std::optional<pid_t> find_daemon(const Daemon& daemon) {
 bool has_crashed(const Daemon& daemon) {
   return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon);
 }
+
+bool was_stopped_by_command(const Daemon& daemon) { return ::access(stop_marker_of(daemon).c_str(), F_OK) == 0; }
 
 Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& status, const process::DaemonFiles& files,
                         uintmax_t log_offset, Timeout timeout, Readiness (*is_ready)(const std::string& body),
@@ -325,6 +341,7 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
   // The daemons that are already running (with their pid) or whose ports are free (without a pid).
   std::vector<std::pair<const Daemon*, std::optional<pid_t>>> startable;
   for (const Daemon& daemon : daemons) {
+    ::unlink(stop_marker_of(daemon).c_str());
     const std::optional<pid_t> running = find_daemon(daemon);
     const Status has_ports = running ? Status() : wait_for_ports(daemon);
     HELIUM_TRY(defer_optional_error(daemon, has_ports));
@@ -381,6 +398,8 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
   const Timeout timeout = mode == StopMode::kFast ? kStopTimeout : kKillTimeout;
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
+    // If the file cannot be created, helium_node only starts the daemon again.
+    if (auth::has_nodes()) (void)open_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
     find_daemon(daemon);  // Recreates the pid file if it was lost.
     signalled.push_back(process::signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
   }

@@ -26,8 +26,12 @@ struct NodeReport {
   int64_t clock_ms = 0;       // The node's time, in milliseconds since 1970.
   std::string disk_error;     // Set if the node could not write to its disk.
   std::vector<DaemonReport> daemons;
+  state::NodeId node = 0;
+  std::string key{};       // The public key that all processes of the node use. Empty while that is not certain.
+  std::string next_key{};  // The public key that the node wants to use instead, during a renewal.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node,
+                                                key, next_key)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {
@@ -40,9 +44,11 @@ struct NodeOrders {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials)
 
 struct ReportResponse {
-  NodeOrders orders;  // Its digest is empty if the node's orders are current.
+  NodeOrders orders;           // Its digest is empty if the node's orders are current.
+  std::string accepted_key{};  // The report's next_key, if all nodes accept it by now.
+  bool is_removed = false;     // True if the node is no longer part of the cluster.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ReportResponse, orders)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ReportResponse, orders, accepted_key, is_removed)
 
 struct JoinRequest {
   std::string version;
@@ -50,14 +56,18 @@ struct JoinRequest {
   uint16_t port = state::kDefaultNodePort;
   std::string roles;  // Empty for all roles that the token allows.
   std::map<std::string, std::string> labels;
+  state::NodeId node = 0;  // The id that the machine's directory already has, or 0.
+  bool is_trial = false;   // If set, nothing changes, and the response has only the planned configuration.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinRequest, version, name, host, zone, port, roles, labels)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinRequest, version, name, host, zone, port, roles, labels, node,
+                                                is_trial)
 
 struct JoinResponse {
   state::NodeId node = 0;
   NodeOrders orders;
+  std::set<int> pg_versions{};  // The major versions of PostgreSQL that a pageserver of this cluster needs.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders, pg_versions)
 
 // A join request or response, with the proof that its sender knows the join token.
 struct ProvenMessage {

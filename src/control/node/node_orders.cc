@@ -1,5 +1,8 @@
 #include "control/node/node_orders.h"
 
+#include <fmt/format.h>
+#include <unistd.h>
+
 #include "common/auth/node_identity.h"
 #include "common/io/durable_file.h"
 #include "control/state/keys.h"
@@ -9,6 +12,13 @@ namespace helium::node {
 namespace {
 
 std::filesystem::path orders_file(const state::Cluster& cluster) { return cluster.dir() / "orders.json"; }
+std::filesystem::path removed_file(const state::Cluster& cluster) { return cluster.dir() / "removed"; }
+
+// The age of a key is that of its file.
+constexpr std::chrono::days kKeyLifetime{30};
+std::filesystem::path key_file(const state::Cluster& cluster) {
+  return state::keys_dir(cluster) / auth::kNodeIdentityFile;
+}
 
 }  // namespace
 
@@ -38,6 +48,31 @@ Status apply_orders(state::Cluster& cluster, const NodeOrders& orders) {
   }
   HELIUM_TRY(cluster.load());
   return write_durable(orders_file(cluster), as_bytes(encode_message(orders)));
+}
+
+Status set_removed(const state::Cluster& cluster, bool is_removed) {
+  if (is_removed == !check_not_removed(cluster)) return {};
+  if (is_removed) return write_durable(removed_file(cluster), as_bytes("This node was removed from its cluster.\n"));
+  return ::unlink(removed_file(cluster).c_str()) == 0 ? Status() : fail_errno("remove the file 'removed'", errno);
+}
+
+Status check_not_removed(const state::Cluster& cluster) {
+  if (::access(removed_file(cluster).c_str(), F_OK) != 0) return {};
+  return fail(ErrorCode::kInvalid, "this node was removed from its cluster",
+              fmt::format("To join again as a new node, run 'helium stop', delete '{}', and run 'helium node join'.",
+                          cluster.display_path()));
+}
+
+Status request_key_renewal(const state::Cluster& cluster) {
+  std::error_code error;
+  std::filesystem::last_write_time(key_file(cluster), std::chrono::file_clock::now() - 2 * kKeyLifetime, error);
+  return error ? fail_errno("set the time of the node's key", error.value()) : Status();
+}
+
+bool is_key_renewal_due(const state::Cluster& cluster) {
+  std::error_code error;
+  const auto written_at = std::filesystem::last_write_time(key_file(cluster), error);
+  return !error && std::chrono::file_clock::now() - written_at > kKeyLifetime;
 }
 
 }  // namespace helium::node

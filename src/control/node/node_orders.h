@@ -14,4 +14,14 @@ Result<NodeOrders> read_applied_orders(const state::Cluster& cluster);
 // are older than the applied ones. `cluster` may be a directory without a cluster.
 Status apply_orders(state::Cluster& cluster, const NodeOrders& orders);
 
+// Record and return whether the control plane has reported that this node was removed. Such a node runs no daemons.
+Status set_removed(const state::Cluster& cluster, bool is_removed);
+// Returns kInvalid with advice if the node was removed.
+Status check_not_removed(const state::Cluster& cluster);
+
+// Makes the node's key count as old, so that helium_node renews it.
+Status request_key_renewal(const state::Cluster& cluster);
+// Returns true if the node's key is older than 30 days, or if its renewal was requested.
+bool is_key_renewal_due(const state::Cluster& cluster);
+
 }  // namespace helium::node

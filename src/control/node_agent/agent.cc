@@ -6,6 +6,7 @@
 #include "common/base/output.h"
 #include "common/http/server.h"
 #include "common/process/process.h"
+#include "control/node/node_orders.h"
 #include "control/node_agent/reporter.h"
 #include "control/node_agent/supervisor.h"
 
@@ -30,6 +31,14 @@ Status serve_node() {
     reporter->report_now(800ms);
     return http::Response{200, "{}"};
   });
+  server.route("POST", "/v1/renew_key", [&](const http::Request&) {
+    const Status requested = node::request_key_renewal(cluster);
+    return requested ? http::Response{200, "{}"} : http::error_response(requested.error());
+  });
+  const auto describe_last_report = [&](const http::Request&) {
+    return http::Response{200, node::encode_message(nlohmann::json{{"error", reporter->last_error()}})};
+  };
+  server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   HELIUM_TRY(server.start({own->host, own->port}));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();

@@ -48,6 +48,7 @@ void Reporter::report_repeatedly(const HostPort& control) {
     if (std::exchange(was_reachable, reported.has_value()) && !reported)
       log::info("could not report to a control node, retrying", {{"error", reported.error()}});
     lock.lock();
+    last_error_ = reported ? "" : reported.error().message;
     finished_rounds_[control] = round;
     changed_.notify_all();
     changed_.wait_until(lock, next_report, [&]() REQUIRES(mutex_) { return requested_round_ > round; });
@@ -58,14 +59,29 @@ void Reporter::report_repeatedly(const HostPort& control) {
 Status Reporter::report_to(const HostPort& control) {
   node::NodeReport report = make_report_();
   {
+    const MutexLock cluster_lock(cluster_mutex_);
+    report.node = cluster_.config.own_node;
+    const Status described = renewal_.describe(cluster_, report);
+    const std::string error = described ? "" : described.error().message;
+    if (std::exchange(renewal_error_, error) != error && !described)
+      log::warn("could not renew the node's key, retrying", {{"error", described.error()}});
+  }
+  {
     const MutexLock lock(mutex_);
     report.orders_digest = applied_digest_;
   }
   HELIUM_ASSIGN(const std::string body,
                 http::expect_ok(http::request(control, "POST", "/v1/node/report", node::encode_message(report), 2s)));
   HELIUM_ASSIGN(const auto response, node::decode_message<node::ReportResponse>(body));
-  if (response.orders.digest.empty()) return {};
+  return apply(response);
+}
+
+Status Reporter::apply(const node::ReportResponse& response) {
   const MutexLock cluster_lock(cluster_mutex_);
+  HELIUM_TRY(node::set_removed(cluster_, response.is_removed));
+  HELIUM_TRY(node::check_not_removed(cluster_));
+  if (!response.accepted_key.empty()) HELIUM_TRY(renewal_.switch_to(cluster_, response.accepted_key));
+  if (response.orders.digest.empty()) return {};
   std::string applied = response.orders.digest;
   if (!cluster_.config.runs_role(state::NodeRole::kControl)) {
     HELIUM_TRY(node::apply_orders(cluster_, response.orders));
@@ -75,6 +91,11 @@ Status Reporter::report_to(const HostPort& control) {
   const MutexLock lock(mutex_);
   applied_digest_ = applied;
   return {};
+}
+
+std::string Reporter::last_error() const {
+  const MutexLock lock(mutex_);
+  return last_error_;
 }
 
 void Reporter::report_now(Timeout timeout) {

@@ -7,6 +7,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "control/node/node_messages.h"
+#include "control/node_agent/key_renewal.h"
 #include "control/state/cluster.h"
 
 namespace helium::node_agent {
@@ -18,19 +19,25 @@ class Reporter {
 
   // Reports to all control nodes at once, and waits until all have responded or `timeout` has passed.
   void report_now(Timeout timeout);
+  // Returns why the latest report has failed, or an empty string if it has not.
+  std::string last_error() const;
 
  private:
   Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report);
   void follow_control_nodes();
   void report_repeatedly(const HostPort& control);
   Status report_to(const HostPort& control);
+  Status apply(const node::ReportResponse& response);
 
   const std::function<node::NodeReport()> make_report_;
   Mutex cluster_mutex_;
   state::Cluster cluster_ GUARDED_BY(cluster_mutex_);
-  Mutex mutex_;
+  KeyRenewal renewal_ GUARDED_BY(cluster_mutex_);
+  std::string renewal_error_ GUARDED_BY(cluster_mutex_);
+  mutable Mutex mutex_;
   CondVar changed_;
   std::string applied_digest_ GUARDED_BY(mutex_);
+  std::string last_error_ GUARDED_BY(mutex_) = "no report has been sent yet";
   uint64_t requested_round_ GUARDED_BY(mutex_) = 0;  // The number of calls of report_now().
   std::set<HostPort> control_nodes_ GUARDED_BY(mutex_);
   std::map<HostPort, uint64_t> finished_rounds_ GUARDED_BY(mutex_);  // It has an entry for each running thread.

@@ -1,6 +1,7 @@
 #include "control/node_agent/supervisor.h"
 
 #include <fcntl.h>
+#include <signal.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,6 +10,8 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "control/node/front.h"
+#include "control/node/local_daemons.h"
+#include "control/node/node_orders.h"
 #include "control/state/work_lock.h"
 
 namespace helium::node_agent {
@@ -31,6 +34,20 @@ Status check_daemon(const HostPort& status) {
   return {};
 }
 
+// Returns the running safekeepers and pageservers of the directory by their pid files, whatever the configuration says.
+std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesystem::path& dir) {
+  std::map<std::filesystem::path, pid_t> running;
+  for (const auto& [parent, name] : {std::pair(dir, "pageserver.pid"), {dir / "safekeepers", "safekeeper.pid"}}) {
+    std::error_code error;
+    for (std::filesystem::directory_iterator it(parent, error), end; !error && it != end; it.increment(error)) {
+      const std::filesystem::path file = it->path() / name;
+      if (::access(file.c_str(), F_OK) != 0) continue;
+      if (const std::optional<pid_t> pid = process::running_pid(file)) running[file] = *pid;
+    }
+  }
+  return running;
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Supervisor>> Supervisor::start() {
@@ -40,7 +57,7 @@ Result<std::unique_ptr<Supervisor>> Supervisor::start() {
 
 Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, std::bind_front(check_disk, cluster_.dir()));
-  task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { start_missing_daemons(); }};
+  task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
 }
 
 void Supervisor::watch(const std::string& name, std::function<Status()> check) {
@@ -56,22 +73,33 @@ void Supervisor::watch(const std::string& name, std::function<Status()> check) {
                           }};
 }
 
-void Supervisor::start_missing_daemons() {
+void Supervisor::reconcile() {
+  // Find the processes first. The configuration that is read afterwards then includes each one that was just added.
+  std::map<std::filesystem::path, pid_t> unwanted = find_storage_processes(cluster_.dir());
   if (!cluster_.refresh()) return;
   std::set<std::string> names{kDiskCheck};
-  for (const node::Daemon& daemon : node::all_daemons(cluster_)) {
+  const bool is_removed = !node::check_not_removed(cluster_);
+  for (const node::Daemon& daemon : is_removed ? std::vector<node::Daemon>() : node::all_daemons(cluster_)) {
     if (daemon.id == node::kNodeAgentId) continue;
+    unwanted.erase(daemon.files.pid_file);
     names.insert(daemon.id);
     watch(daemon.id, std::bind_front(check_daemon, daemon.status));
     RestartSchedule& schedule = restarts_[daemon.id];
-    if (node::find_daemon(daemon) || !schedule.is_due(Clock::now())) continue;
+    if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
     // A command that holds the lock is starting or stopping daemons itself.
     const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
-    if (!lock) continue;
+    if (!lock || node::find_daemon(daemon)) continue;
     schedule.record_start(Clock::now());
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started)
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
+  }
+  const std::set<pid_t> signaled = std::exchange(stopping_, {});
+  for (const auto& [pid_file, pid] : unwanted) {
+    stopping_.insert(pid);
+    if (signaled.contains(pid)) continue;
+    log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
+    process::signal_daemon(pid_file, SIGTERM);
   }
   std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
   const MutexLock lock(mutex_);

@@ -45,12 +45,14 @@ class Supervisor {
   };
 
   explicit Supervisor(state::Cluster cluster);
-  void start_missing_daemons();
+  // Starts the daemons that are missing, and stops those that the node should no longer run.
+  void reconcile();
   // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
   void watch(const std::string& name, std::function<Status()> check);
 
   state::Cluster cluster_;                           // Only task_ uses it.
   std::map<std::string, RestartSchedule> restarts_;  // Only task_ uses it.
+  std::set<pid_t> stopping_;  // The unwanted daemons that have been signaled. Only task_ uses it.
   mutable Mutex mutex_;
   std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);
   PeriodicTask task_;

@@ -12,23 +12,30 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expire
 namespace {
 
 constexpr const char* kJoinTokenKind = "join_token";
-constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on a control node.";
+constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on the first node.";
 
 state::Document document_of(const JoinToken& token) {
   return {kJoinTokenKind, node::join_token_id(token.secret), "", node::encode_message(token)};
 }
 
+bool has_expired(const JoinToken& token) { return token.expires_at != 0 && state::unix_millis() > token.expires_at; }
+
+auto fail_for_unknown_token() {
+  return fail(ErrorCode::kInvalid, "the join token is not valid for this cluster, or has expired", kNewTokenHint);
+}
+
 Result<JoinToken> load_join_token(const state::Cluster& cluster, const std::string& id) {
-  HELIUM_ASSIGN(const state::Document document, cluster.state().find(kJoinTokenKind, id));
-  return node::decode_message<JoinToken>(document.body);
+  const Result<state::Document> document = cluster.state().find(kJoinTokenKind, id);
+  if (!document && document.error().code == ErrorCode::kNotFound) return fail_for_unknown_token();
+  if (!document) return fail(document.error());
+  return node::decode_message<JoinToken>(document->body);
 }
 
 Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinRequest& request,
                                    const auth::PublicKey& key) {
   if (!token.is_reusable && !token.used_by.empty())
     return fail(ErrorCode::kInvalid, "the join token has been used already", kNewTokenHint);
-  if (token.expires_at != 0 && state::unix_millis() > token.expires_at)
-    return fail(ErrorCode::kInvalid, "the join token has expired", kNewTokenHint);
+  if (has_expired(token)) return fail(ErrorCode::kInvalid, "the join token has expired", kNewTokenHint);
   if (request.version != HELIUM_VERSION)
     return fail(ErrorCode::kInvalid,
                 fmt::format("the node runs Helium {}, but the cluster runs {}", request.version, HELIUM_VERSION),
@@ -36,6 +43,7 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
   HELIUM_ASSIGN(const state::NodeRoles allowed, state::parse_node_roles(token.roles));
   HELIUM_ASSIGN(const state::NodeRoles roles,
                 state::parse_node_roles(request.roles.empty() ? token.roles : request.roles));
+  HELIUM_TRY(check_roles_can_join(roles));
   if (!std::ranges::includes(allowed, roles))
     return fail(ErrorCode::kInvalid, fmt::format("the join token allows only the roles {}", token.roles),
                 kNewTokenHint);
@@ -58,28 +66,47 @@ Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken t
 
 Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::ProvenMessage& request,
                                   const node::JoinKeys& keys) {
-  const Result<JoinToken> token = load_join_token(cluster, request.token_id);
-  if (!token && token.error().code != ErrorCode::kNotFound) return token;
-  if (token && node::is_proven(request, token->secret, keys, node::JoinDirection::kRequest)) return token;
-  return fail(ErrorCode::kInvalid, "the join token is not valid for this cluster", kNewTokenHint);
+  HELIUM_ASSIGN(const JoinToken token, load_join_token(cluster, request.token_id));
+  if (!node::is_proven(request, token.secret, keys, node::JoinDirection::kRequest)) return fail_for_unknown_token();
+  return token;
+}
+
+Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& token, const node::JoinRequest& request,
+                                const auth::PublicKey& key) {
+  for (const state::NodeConfig& each : config.nodes) {
+    if (std::ranges::count(each.keys, key) > 0) return each.id;
+  }
+  if (request.node != 0)
+    return fail(ErrorCode::kInvalid,
+                "this machine's directory belongs to a node that was removed, or to another cluster",
+                "To join as a new node, run 'helium stop', and delete the cluster directory first.");
+  HELIUM_ASSIGN(state::NodeConfig added, node_for(token, request, key));
+  return add_node(config, std::move(added));
 }
 
 Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string& token_id,
                                       const node::JoinRequest& request, const auth::PublicKey& key) {
   state::NodeId id = 0;
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    for (const state::NodeConfig& each : config.nodes) {
-      if (std::ranges::count(each.keys, key) > 0) id = each.id;
-    }
-    if (id != 0) return {};
+    const state::NodeId last_id = config.last_node_id;
     HELIUM_ASSIGN(JoinToken token, load_join_token(cluster, token_id));
-    HELIUM_ASSIGN(state::NodeConfig added, node_for(token, request, key));
-    HELIUM_ASSIGN(id, add_node(config, std::move(added)));
+    HELIUM_ASSIGN(id, plan_join(config, token, request, key));
+    if (id <= last_id) return {};
     token.used_by = state::format_node_key(key);
     cluster.stage(document_of(token));
     return {};
   }));
   return id;
+}
+
+Status remove_expired_join_tokens(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kJoinTokenKind));
+  std::vector<state::Document> removals;
+  for (const state::Document& each : documents) {
+    if (has_expired(node::decode_message<JoinToken>(each.body).value_or(JoinToken())))
+      removals.push_back({kJoinTokenKind, each.id, "", ""});
+  }
+  return removals.empty() ? Status() : cluster.state().put(removals);
 }
 
 }  // namespace helium::nodes

@@ -22,9 +22,14 @@ Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken t
 // Returns the token of a request, or kInvalid if the request does not prove that its sender knows a token.
 Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::ProvenMessage& request,
                                   const node::JoinKeys& keys);
-// Adds the node and uses up the token, in one commit. If the node with this key has joined already, it only returns
-// that node's id, so an interrupted join can be repeated. Fails with kInvalid, or with the errors of add_node().
+// Adds the node with this key to `config`, without storing anything, and returns its id. If that node has joined
+// already, it only returns the id, so an interrupted join can be repeated. Fails with kInvalid, or like add_node().
+Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& token, const node::JoinRequest& request,
+                                const auth::PublicKey& key);
+// Does what plan_join() plans and uses up the token, in one commit.
 Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string& token_id,
                                       const node::JoinRequest& request, const auth::PublicKey& key);
+
+Status remove_expired_join_tokens(const state::Cluster& cluster);
 
 }  // namespace helium::nodes

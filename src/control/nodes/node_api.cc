@@ -1,40 +1,172 @@
 #include "control/nodes/node_api.h"
 
+#include <algorithm>
+#include <semaphore>
+
+#include "common/auth/channel.h"
 #include "common/auth/node_identity.h"
 #include "common/base/log.h"
+#include "common/io/pg_distribution.h"
+#include "control/backup/state_upload.h"
 #include "control/nodes/join_tokens.h"
+#include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
 #include "control/state/keys.h"
 
 namespace helium::nodes {
 namespace {
 
+using namespace std::chrono_literals;
 using nlohmann::json;
 
-Result<std::string> serve_join(state::Cluster& cluster, const http::Request& request) {
-  HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> own, auth::read_node_identity(state::keys_dir(cluster)));
-  if (!own || !request.peer_key) return fail(ErrorCode::kInvalid, "a node must join from another machine, with TLS");
-  const node::JoinKeys keys{*request.peer_key, own->key.public_key()};
-  HELIUM_ASSIGN(const auto message, node::decode_message<node::ProvenMessage>(request.body));
-  HELIUM_ASSIGN(const JoinToken token, find_join_token(cluster, message, keys));
-  HELIUM_ASSIGN(const auto join, node::decode_message<node::JoinRequest>(message.body));
-  HELIUM_ASSIGN(const state::NodeId id, join_with_token(cluster, message.token_id, join, keys.node));
-  log::info("a node has joined", {{"node", id}, {"name", join.name}, {"host", join.host}});
-  HELIUM_TRY(state::publish_trust(cluster));
-  notify_nodes(cluster.config);
-  HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, id));
-  const std::string response = node::encode_message(node::JoinResponse{id, std::move(orders)});
-  return node::encode_message(node::prove(token.secret, keys, node::JoinDirection::kResponse, response));
+// Limits the requests without a valid token that are served at the same time. Each needs a loaded copy of the state.
+class UnauthenticatedLimit {
+ public:
+  Result<std::string> run(const std::function<Result<std::string>()>& serve) {
+    if (!slots_.try_acquire_for(1s))
+      return fail(ErrorCode::kUnavailable, "the control plane is busy with other nodes", "Try again.");
+    const auto release = [](UnauthenticatedLimit* limit) { limit->slots_.release(); };
+    const std::unique_ptr<UnauthenticatedLimit, decltype(release)> slot(this, release);
+    return serve();
+  }
+
+ private:
+  std::counting_semaphore<> slots_{8};
+};
+
+// Checks that the machine with this key responds on each port that the node will use.
+Status connect_back(const state::ClusterConfig& planned, const state::NodeConfig& node, const auth::PublicKey& key) {
+  const auto check = [&](const HostPort& address) -> Status {
+    HELIUM_ASSIGN(Fd socket, tcp_connect(address, 5s));
+    auth::Channel channel(std::move(socket));
+    if (channel.start_tls(auth::own_node_tls(), auth::Channel::Side::kClient, 10s) && channel.peer().key == key)
+      return {};
+    return fail(ErrorCode::kInvalid, "another machine or program responds there");
+  };
+  for (const uint16_t port : ports_of_node(planned, node)) {
+    const HostPort address{node.host, port};
+    if (const Status reached = check(address); !reached)
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("the first node cannot reach this machine at {}: {}", to_string(address),
+                              reached.error().message),
+                  fmt::format("Pass an address that the other nodes can reach with --address, and open the ports {} "
+                              "in the firewall.",
+                              fmt::join(ports_of_node(planned, node), ", ")));
+  }
+  return {};
 }
 
-Result<std::string> serve_report(state::Cluster& cluster, const http::Request& request, NodeReports& reports) {
-  HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
-  if (!caller.claims) return fail(ErrorCode::kInvalid, "this cluster has no nodes");
-  HELIUM_ASSIGN(const auto report, node::decode_message<node::NodeReport>(request.body));
-  reports.add(caller.claims->node, report);
-  HELIUM_ASSIGN(const node::NodeOrders orders, orders_for(cluster, caller.claims->node));
+// Returns the versions of all branches, and the default version of new projects.
+std::set<int> needed_pg_versions(const state::ClusterConfig& config) {
+  std::set<int> versions;
+  if (const Result<int> newest = newest_pg_version(config.pg_distrib_dir)) versions.insert(*newest);
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
+  }
+  return versions;
+}
+
+Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& token, const node::JoinRequest& join,
+                                      const auth::PublicKey& key) {
+  HELIUM_ASSIGN(state::ClusterConfig planned, state::decode_config(state::encode_config(cluster.config)));
+  HELIUM_ASSIGN(const state::NodeId planned_id, plan_join(planned, token, join, key));
+  if (join.is_trial) {
+    node::JoinResponse response{.node = planned_id, .orders = {}, .pg_versions = needed_pg_versions(cluster.config)};
+    response.orders.config = state::encode_config(planned);
+    return response;
+  }
+  if (cluster.config.find_node(planned_id) == nullptr)
+    HELIUM_TRY(connect_back(planned, *planned.find_node(planned_id), key));
+  HELIUM_ASSIGN(const state::NodeId id, join_with_token(cluster, node::join_token_id(token.secret), join, key));
+  log::info("a node has joined", {{"node", id}, {"name", join.name}, {"host", join.host}});
+  HELIUM_TRY(state::publish_trust(cluster));
+  (void)backup::upload_state(cluster);  // A restore knows only the uploaded nodes. The upload is retried anyway.
+  state::ClusterConfig others{.nodes = cluster.config.nodes};
+  std::erase_if(others.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
+  notify_nodes(others);
+  HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, id));
+  return node::JoinResponse{id, std::move(orders)};
+}
+
+Result<std::string> serve_join(control::Engine& engine, const http::Request& request) {
+  if (!request.peer_key) return fail(ErrorCode::kInvalid, "a node must join from another machine, with TLS");
+  HELIUM_ASSIGN(const auto message, node::decode_message<node::ProvenMessage>(request.body));
+  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> own, auth::read_node_identity(state::keys_dir(*cluster)));
+  if (!own) return fail(ErrorCode::kInvalid, "this cluster has no nodes");
+  const node::JoinKeys keys{*request.peer_key, own->key.public_key()};
+  HELIUM_ASSIGN(const JoinToken token, find_join_token(*cluster, message, keys));
+  HELIUM_ASSIGN(const auto join, node::decode_message<node::JoinRequest>(message.body));
+  HELIUM_ASSIGN(const node::JoinResponse response, admit_node(*cluster, token, join, keys.node));
   return node::encode_message(
-      node::ReportResponse{orders.digest == report.orders_digest ? node::NodeOrders() : orders});
+      node::prove(token.secret, keys, node::JoinDirection::kResponse, node::encode_message(response)));
+}
+
+// Takes the next step of a node's key renewal. Returns true if the node may switch to its next key.
+Result<bool> follow_key_renewal(state::Cluster& cluster, const node::NodeReport& report, const NodeReports& reports) {
+  const Result<auth::PublicKey> key = state::parse_node_key(report.key);
+  const Result<auth::PublicKey> parsed_next = state::parse_node_key(report.next_key);
+  const std::optional<auth::PublicKey> next = parsed_next ? std::optional(*parsed_next) : std::nullopt;
+  const state::NodeConfig* const node = cluster.config.find_node(report.node);
+  if (!key || node == nullptr) return false;
+  if (keys_after_report(node->keys, *key, next) != node->keys) {
+    HELIUM_TRY(cluster.update(TenantId(), [&](state::ClusterConfig& config) -> Status {
+      for (const state::NodeConfig& other : config.nodes) {
+        if (next && other.id != report.node && std::ranges::count(other.keys, *next) > 0)
+          return fail(ErrorCode::kInvalid, "the next key belongs to another node");
+      }
+      if (state::NodeConfig* stored = config.find_node(report.node))
+        stored->keys = keys_after_report(stored->keys, *key, next);
+      return {};
+    }));
+    HELIUM_TRY(state::publish_trust(cluster));
+    return false;
+  }
+  if (!next || node->keys.size() < 2 || node->keys.back() != *next) return false;
+  if (!backup::upload_status(cluster).is_current) return false;  // A restore trusts only the uploaded keys.
+  std::map<state::NodeId, node::NodeReport> recent;
+  for (const auto& [id, each] : reports.latest()) {
+    if (std::chrono::steady_clock::now() - each.received_at < 5s) recent[id] = each.report;
+  }
+  // While a node is down, do not build the orders of all nodes for each report.
+  if (!std::ranges::all_of(cluster.config.nodes, [&](const auto& each) { return recent.contains(each.id); }))
+    return false;
+  HELIUM_TRY(state::publish_trust(cluster));
+  HELIUM_ASSIGN(const std::vector<std::string> outdated, find_outdated_nodes(cluster, recent));
+  return outdated.empty();
+}
+
+Result<std::string> accept_report(state::Cluster& cluster, const node::NodeReport& report, NodeReports& reports) {
+  reports.add(report.node, report);
+  node::ReportResponse response;
+  // A renewal that fails, for example on a full disk, must not keep the node from getting its orders.
+  if (follow_key_renewal(cluster, report, reports).value_or(false)) response.accepted_key = report.next_key;
+  HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, report.node));
+  if (orders.digest != report.orders_digest) response.orders = std::move(orders);
+  return node::encode_message(response);
+}
+
+// Serves a node without a valid token. It was down while the signing key was rotated, or it has been removed.
+Result<std::string> serve_report_by_key(control::Engine& engine, const http::Request& request, NodeReports& reports) {
+  HELIUM_ASSIGN(const auto report, node::decode_message<node::NodeReport>(request.body));
+  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  const state::NodeConfig* const node = cluster->config.find_node(report.node);
+  if (node == nullptr && report.node != 0 && report.node <= cluster->config.last_node_id)
+    return node::encode_message(node::ReportResponse{.orders = {}, .is_removed = true});
+  if (node == nullptr || !request.peer_key || std::ranges::count(node->keys, *request.peer_key) == 0)
+    return fail(ErrorCode::kInvalid, "authentication failed: the sender is not a node of this cluster");
+  return accept_report(*cluster, report, reports);
+}
+
+Result<std::string> serve_report(control::Engine& engine, const http::Request& request, NodeReports& reports,
+                                 UnauthenticatedLimit& limit) {
+  const Result<auth::Caller> caller = http::authenticate_request(request);
+  if (!caller || !caller->claims || caller->claims->role != auth::Role::kNode)
+    return limit.run([&] { return serve_report_by_key(engine, request, reports); });
+  HELIUM_ASSIGN(auto report, node::decode_message<node::NodeReport>(request.body));
+  report.node = caller->claims->node;
+  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  return accept_report(*cluster, report, reports);
 }
 
 std::string list_reports(const NodeReports& reports) {
@@ -46,24 +178,28 @@ std::string list_reports(const NodeReports& reports) {
   return node::encode_message(list);
 }
 
+http::Response response_for(const Result<std::string>& body) {
+  return body ? http::Response{200, *body} : http::error_response(body.error());
+}
+
 }  // namespace
 
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports) {
-  const auto with_cluster = [&engine](auto serve) {
-    return [&engine, serve](const http::Request& request) {
-      const auto cluster = engine.borrow_cluster();
-      const Result<std::string> body = cluster ? serve(**cluster, request) : fail(cluster.error());
-      return body ? http::Response{200, *body} : http::error_response(body.error());
-    };
-  };
-  server.route_without_token("POST", "/v1/node/join", with_cluster(serve_join));
-  server.route("POST", "/v1/node/report",
-               with_cluster([&reports](state::Cluster& cluster, const http::Request& request) {
-                 return serve_report(cluster, request, reports);
-               }),
-               auth::Action::kCallAsNode);
+  const auto limit = std::make_shared<UnauthenticatedLimit>();
+  server.route_without_token("POST", "/v1/node/join", [&engine, limit](const http::Request& request) {
+    return response_for(limit->run([&] { return serve_join(engine, request); }));
+  });
+  server.route_without_token("POST", "/v1/node/report", [&engine, &reports, limit](const http::Request& request) {
+    return response_for(serve_report(engine, request, reports, *limit));
+  });
   server.route("GET", "/v1/node/reports",
                [&reports](const http::Request&) { return http::Response{200, list_reports(reports)}; });
+}
+
+Status maintain_nodes(const state::Cluster& cluster) {
+  if (cluster.config.nodes.empty()) return {};
+  HELIUM_TRY(state::publish_trust(cluster));
+  return remove_expired_join_tokens(cluster);
 }
 
 }  // namespace helium::nodes

@@ -11,4 +11,8 @@ namespace helium::nodes {
 // `engine` and `reports` must outlive the server.
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports);
 
+// Makes the credentials list the nodes of the configuration, in case a process has died between changing the one and
+// the other, and deletes expired join tokens. Call it periodically. It does nothing in a cluster without nodes.
+Status maintain_nodes(const state::Cluster& cluster);
+
 }  // namespace helium::nodes

@@ -45,6 +45,26 @@ void place_on(const state::NodeConfig& node, state::PageserverConfig& pageserver
   pageserver.advertised = HostPort{node.host, pageserver.port};
 }
 
+Status check_keeps_majority(const state::ClusterConfig& config, state::NodeId removed, const TenantId& tenant,
+                            const state::TimelineConfig& timeline, const HasCopy& has_copy) {
+  size_t lost = 0, left = 0;
+  for (const uint64_t id : timeline.members) {
+    const state::SafekeeperConfig* const member = config.find_safekeeper(id);
+    if (member == nullptr) continue;
+    if (member->node == removed)
+      ++lost;
+    else if (config.find_node(member->node) != nullptr && (!timeline.has_wal() || has_copy({tenant, timeline.id}, id)))
+      ++left;
+  }
+  if (lost == 0 || left > timeline.members.size() / 2) return {};
+  return fail(ErrorCode::kInvalid,
+              fmt::format("without node '{}', branch '{}' of project {} would have only {} of its {} safekeepers",
+                          config.find_node(removed)->name, timeline.branch_name, to_string(tenant), left,
+                          timeline.members.size()),
+              "Start the other nodes, or drain this one first. If most safekeepers of the branch are lost for good, "
+              "see 'helium timeline recover --help'.");
+}
+
 }  // namespace
 
 Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node) {
@@ -82,6 +102,62 @@ Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig n
     HELIUM_TRY(config.add_pageserver(std::move(added)));
   }
   return id;
+}
+
+Status check_roles_can_join(const state::NodeRoles& roles) {
+  for (const NodeRole role : roles) {
+    if (role == NodeRole::kSafekeeper || role == NodeRole::kPageserver) continue;
+    return fail(ErrorCode::kInvalid,
+                fmt::format("a machine cannot join with the role {}", state::format_node_roles({role})),
+                "Use the roles safekeeper and pageserver. The control plane, the proxy and the endpoints run only on "
+                "the first node.");
+  }
+  return {};
+}
+
+Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, const std::string& name) {
+  std::vector<std::string> names;
+  for (const state::NodeConfig& each : config.nodes) {
+    if (each.name == name) return each;
+    names.push_back(each.name);
+  }
+  return fail(ErrorCode::kNotFound,
+              fmt::format("there is no node '{}': this cluster has {}", name, state::join_names(names)));
+}
+
+std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const state::NodeConfig& node) {
+  std::vector<uint16_t> ports{node.port};
+  for (const state::SafekeeperConfig& each : config.safekeepers) {
+    if (each.node == node.id) ports.insert(ports.end(), {each.pg_port, each.http_port});
+  }
+  for (const state::PageserverConfig& each : config.pageservers) {
+    if (each.node == node.id) ports.insert(ports.end(), {each.port, each.http_port});
+  }
+  return ports;
+}
+
+Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy& has_copy) {
+  const state::NodeConfig* const node = config.find_node(id);
+  if (node == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no node {}", id));
+  if (node->has_role(NodeRole::kControl))
+    return fail(ErrorCode::kInvalid, fmt::format("cannot remove node '{}', which runs the control plane", node->name),
+                "To replace that machine, restore the cluster on another one. See docs/operations/backup.md.");
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines)
+      HELIUM_TRY(check_keeps_majority(config, id, tenant.id, timeline, has_copy));
+  }
+  for (state::SafekeeperConfig& each : config.safekeepers) {
+    if (each.node == id) each.role = state::SafekeeperRole::kRetired;
+  }
+  std::erase_if(config.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
+  return {};
+}
+
+std::vector<auth::PublicKey> keys_after_report(const std::vector<auth::PublicKey>& listed, const auth::PublicKey& key,
+                                               const std::optional<auth::PublicKey>& next_key) {
+  if (listed.size() > 1 && key == listed.back()) return {key};
+  if (!listed.empty() && key == listed.front() && next_key && next_key != key) return {key, *next_key};
+  return listed;
 }
 
 }  // namespace helium::nodes

@@ -1,7 +1,9 @@
-// The rules for adding nodes to a cluster's configuration. The functions are pure. They fail with kInvalid or kExists,
-// and the caller must then discard the configuration.
+// The rules for adding, changing and removing the nodes of a configuration. The functions are pure. They fail with
+// kInvalid, kNotFound or kExists, and the caller must then discard the configuration.
 
 #pragma once
+
+#include <functional>
 
 #include "control/state/config.h"
 
@@ -11,5 +13,24 @@ namespace helium::nodes {
 Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node);
 // Adds a node, and a new safekeeper and pageserver if it has those roles. Returns its id.
 Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig node);
+// The roles that a machine can join with. The others exist only on the first node.
+inline constexpr const char* kJoinableRoles = "safekeeper,pageserver";
+Status check_roles_can_join(const state::NodeRoles& roles);
+
+// The error lists the existing nodes.
+Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, const std::string& name);
+// Returns the ports on which a node without the control role accepts connections from other nodes.
+std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const state::NodeConfig& node);
+
+// Returns whether a safekeeper has an intact copy of a timeline's WAL.
+using HasCopy = std::function<bool(const TenantTimelineId& timeline, uint64_t safekeeper)>;
+// Removes the node and retires its safekeepers. Its pageservers stay until their tenants have failed over. It fails for
+// a control node, and if a timeline of the node has no majority of intact copies without it.
+Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy& has_copy);
+
+// Returns the keys to list for a node that reports that it uses `key`, and wants to use `next_key` instead. The first
+// listed key is the older one. A late report never removes the key that the node uses by now.
+std::vector<auth::PublicKey> keys_after_report(const std::vector<auth::PublicKey>& listed, const auth::PublicKey& key,
+                                               const std::optional<auth::PublicKey>& next_key);
 
 }  // namespace helium::nodes

@@ -35,6 +35,38 @@ TEST(NodeRules, ANodeNeedsItsOwnNameAndAnAddressThatOthersCanReach) {
     EXPECT_EQ(add_node(config, node_named("b", host)).error().code, ErrorCode::kInvalid) << host;
 }
 
+TEST(NodeRules, ANodeIsRemovedOnlyIfEachTimelineKeepsAMajorityOfIntactCopies) {
+  state::ClusterConfig config = one_machine();
+  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  for (const char* name : {"b", "c"}) {
+    state::NodeConfig node = node_named(name, name);
+    node.roles = {state::NodeRole::kSafekeeper};
+    ASSERT_TRUE(add_node(config, node));
+  }
+  state::TimelineConfig timeline;
+  timeline.members = timeline.confirmed_by = {1, 4, 5};
+  config.tenants.emplace_back().timelines = {timeline};
+  const auto all = [](const TenantTimelineId&, uint64_t) { return true; };
+  EXPECT_FALSE(remove_node(config, 1, all));
+  EXPECT_FALSE(remove_node(config, 2, [](const TenantTimelineId&, uint64_t safekeeper) { return safekeeper != 5; }));
+  ASSERT_TRUE(remove_node(config, 2, all));
+  EXPECT_EQ(config.find_safekeeper(4)->role, state::SafekeeperRole::kRetired);
+  EXPECT_FALSE(remove_node(config, 3, all));
+  EXPECT_EQ(add_node(config, node_named("b", "b")), 4u);
+  EXPECT_EQ(config.safekeepers.back().id, 6u);
+}
+
+TEST(NodeRules, ARenewalListsBothKeysAndALateReportChangesNothing) {
+  using Keys = std::vector<auth::PublicKey>;
+  const auth::PublicKey first{{1}}, second{{2}}, third{{3}};
+  EXPECT_EQ(keys_after_report({first}, first, second), (Keys{first, second}));
+  EXPECT_EQ(keys_after_report({first, second}, first, std::nullopt), (Keys{first, second}));
+  EXPECT_EQ(keys_after_report({first, second}, second, std::nullopt), Keys{second});
+  EXPECT_EQ(keys_after_report({second}, first, second), Keys{second});
+  EXPECT_EQ(keys_after_report({second, third}, first, second), (Keys{second, third}));
+  EXPECT_EQ(keys_after_report({first}, third, std::nullopt), Keys{first});
+}
+
 TEST(JoinProof, IsValidOnlyForItsTokenKeysDirectionAndBody) {
   using enum node::JoinDirection;
   const node::JoinKeys keys{{{1}}, {{2}}};

@@ -1,10 +1,13 @@
 #include "control/nodes/orders.h"
 
 #include <future>
+#include <thread>
 
 #include "common/auth/credentials.h"
+#include "common/base/output.h"
 #include "common/http/client.h"
 #include "control/state/keys.h"
+#include "control/state/names.h"
 
 namespace helium::nodes {
 
@@ -37,6 +40,46 @@ void notify_nodes(const state::ClusterConfig& config) {
     requests.push_back(std::async(std::launch::async, [address = HostPort{each.host, each.port}] {
       (void)http::request(address, "POST", "/v1/report_now", "", std::chrono::seconds(1));
     }));
+  }
+}
+
+Result<std::vector<std::string>> find_outdated_nodes(state::Cluster& cluster,
+                                                     const std::map<state::NodeId, node::NodeReport>& reports) {
+  HELIUM_TRY(cluster.refresh());
+  std::vector<std::string> names;
+  for (const state::NodeConfig& each : std::vector(cluster.config.nodes)) {
+    if (each.has_role(state::NodeRole::kControl)) continue;
+    const Result<node::NodeOrders> orders = orders_for(cluster, each.id);
+    if (!orders && cluster.config.find_node(each.id) == nullptr) continue;  // It has just been removed.
+    if (!orders) return fail(orders.error());
+    if (!reports.contains(each.id) || reports.at(each.id).orders_digest != orders->digest) names.push_back(each.name);
+  }
+  return names;
+}
+
+Status wait_for_nodes(state::Cluster& cluster, Timeout timeout) {
+  using namespace std::chrono_literals;
+  HELIUM_TRY(cluster.refresh());
+  if (cluster.config.nodes.size() < 2) return {};
+  const auto begin = std::chrono::steady_clock::now();
+  notify_nodes(cluster.config);
+  for (bool printed_notice = false;; std::this_thread::sleep_for(100ms)) {
+    const HostPort control{cluster.config.host, cluster.config.control.listen.http_port};
+    const Result<std::string> body = http::expect_ok(http::request(control, "GET", "/v1/node/reports"));
+    if (!body)
+      return fail(ErrorCode::kTimeout, "the other nodes cannot learn of the change: " + body.error().message,
+                  "Run 'helium start'.");
+    HELIUM_ASSIGN(const auto list, node::decode_message<nlohmann::json>(*body));
+    std::map<state::NodeId, node::NodeReport> reports;
+    for (const auto& each : list.items()) reports[std::stoull(each.key())] = each.value().at("report");
+    HELIUM_ASSIGN(const std::vector<std::string> names, find_outdated_nodes(cluster, reports));
+    if (names.empty()) return {};
+    const auto waited = std::chrono::steady_clock::now() - begin;
+    if (waited > timeout)
+      return fail(ErrorCode::kTimeout, "these nodes have not applied the change: " + state::join_names(names),
+                  "Start them, or remove them with 'helium node remove'.");
+    if (waited > 2s && !std::exchange(printed_notice, true))
+      print_progress("Waiting for these nodes to apply the change: {} ...", state::join_names(names));
   }
 }
 

@@ -193,6 +193,9 @@ Status Cluster::read_config_file(bool is_first_read) {
 
 Status Cluster::identify_own_node() {
   if (config.nodes.empty()) return {};
+  if (!config.auth)
+    return fail(ErrorCode::kInvalid, "authentication cannot be turned off in a cluster with nodes",
+                fmt::format("Set \"auth\" to true again in '{}/config.json'.", display_path_));
   if (own_node_ == 0) {
     HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(keys_dir(*this)));
     own_node_ = identity ? identity->id : 0;

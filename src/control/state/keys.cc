@@ -73,14 +73,21 @@ std::string credentials_name(const auth::Claims& claims) {
 
 Status publish_trust(const Cluster& cluster) {
   HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
+  if (cluster.config.nodes.empty()) {
+    HELIUM_TRY(keys.set_nodes({}, {}));
+    return keys.set_safekeepers(safekeeper_addresses(cluster.config));
+  }
+  // Read the configuration under the keyring's lock. The caller's copy could still list a node that has been removed.
+  HELIUM_ASSIGN(const std::string text, load_file(cluster, kConfigFile));
+  HELIUM_ASSIGN(const ClusterConfig config, decode_config(text));
   std::map<NodeId, auth::TrustedNode> nodes;
   std::map<uint64_t, std::string> hosts;
-  for (const NodeConfig& node : cluster.config.nodes) nodes[node.id] = {node.host, node.keys};
-  for (const SafekeeperConfig& each : cluster.config.safekeepers) {
+  for (const NodeConfig& node : config.nodes) nodes[node.id] = {node.host, node.keys};
+  for (const SafekeeperConfig& each : config.safekeepers) {
     if (each.node != 0) hosts[each.id] = each.advertised->host;
   }
   HELIUM_TRY(keys.set_nodes(std::move(nodes), std::move(hosts)));
-  return keys.set_safekeepers(safekeeper_addresses(cluster.config));
+  return keys.set_safekeepers(safekeeper_addresses(config));
 }
 
 void authenticate_process(const Cluster& cluster) {

@@ -151,7 +151,8 @@ Status sync_state_files(const Cluster& cluster) {
        entry.increment(error)) {
     const std::string name = entry->path().filename();
     if (std::error_code ignored; entry->is_regular_file(ignored) && !name.ends_with(".tmp") &&
-                                 !name.starts_with("cluster") && name != auth::kNodeIdentityFile)
+                                 !name.starts_with("cluster") && name != auth::kNodeIdentityFile &&
+                                 name != auth::kNextNodeIdentityFile)
       paths.insert("keys/" + name);
   }
   const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };

@@ -6,11 +6,7 @@ from harness.cluster import wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
 
-def is_healthy(node):
-    return node["health"] == "up" and all(each["is_healthy"] for each in node["report"]["daemons"])
-
-
-@pytest.mark.parametrize("network", ["ipv4", "ipv6"], indirect=True)
+@pytest.mark.parametrize("network", [pytest.param("ipv4", marks=pytest.mark.long), "ipv6"], indirect=True)
 def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machine):
     cluster = one_machine
     cluster.expect_log(*STORAGE_UNAVAILABLE)
@@ -18,7 +14,7 @@ def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machin
     old.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.enable()
     b, c = cluster.join("b", "safekeeper,pageserver"), cluster.join("c", "safekeeper")
-    wait_until(lambda: all(map(is_healthy, cluster.nodes().values())), 60, "healthy nodes")
+    cluster.wait_until_healthy()
     assert old.sql("SELECT x FROM t") == 1
 
     new = cluster.api.project()

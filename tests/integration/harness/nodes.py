@@ -6,7 +6,7 @@ import ssl
 import subprocess
 import sys
 
-from harness.cluster import INITDB_IMAGES, ROOT, Cluster, HeliumError
+from harness.cluster import INITDB_IMAGES, ROOT, Cluster, HeliumError, wait_until
 from harness.control_plane import Api
 
 sys.path.append(str(ROOT / "scripts"))
@@ -58,7 +58,7 @@ class NodeCluster(Cluster):
         """Saves a new join token in the file "token" on the host."""
         (host.disk / "token").write_text(self.helium("node", "token", *options))
 
-    def join(self, name, roles="all", zone=None):
+    def join(self, name, roles="safekeeper,pageserver", zone=None):
         """Adds a host, and makes it a node."""
         host = self.hosts.get(name) or self.add_host(name)
         self.give_token(host, "--roles", roles)
@@ -72,6 +72,18 @@ class NodeCluster(Cluster):
 
     def nodes(self):
         return {each["name"]: each for each in json.loads(self.helium("node", "list", "--json"))}
+
+    def wait_until_healthy(self):
+        def is_healthy(node):
+            return node["health"] == "up" and node["report"] and all(each["is_healthy"] for each in node["report"]["daemons"])
+
+        wait_until(lambda: all(map(is_healthy, self.nodes().values())), 90, "healthy nodes", 0.3)
+
+    def error_on(self, host, *arguments):
+        """Runs a command that must fail on the host. Returns its error and hint."""
+        result = self.run(*arguments, on=host, check=False)
+        assert result.returncode == 1 and "error: " in result.stderr, result
+        return result.stderr[result.stderr.index("error: "):]
 
     def connect_to_api(self):
         context = ssl.create_default_context()

@@ -1,4 +1,4 @@
-// The operator's page: daemons, redundancy, recovery point and operations of the whole cluster.
+// The operator's page: nodes, daemons, redundancy, recovery point and operations of the whole cluster.
 
 import { ShieldCheck } from 'lucide-react';
 import { Link } from 'wouter';
@@ -18,9 +18,21 @@ interface Finding {
   text: string;
 }
 
+interface ClusterNode {
+  name: string;
+  address: string;
+  zone: string;
+  health: 'up' | 'down' | 'unknown';
+  is_draining: boolean;
+  timelines: number;
+  tenants: number;
+}
+
 interface Cluster {
   id: string;
   version: string;
+  nodes: ClusterNode[];
+  node_findings: { is_problem: boolean; text: string }[];
   daemons: { name: string; is_up: boolean; address: string }[];
   redundancy: { target_copies: number; branches: number; findings: Finding[] };
   recovery_point: { has_object_store: boolean; wal_lag_seconds: number | null; state_lag_seconds: number | null };
@@ -50,7 +62,32 @@ export default function ClusterScreen() {
   );
 }
 
-function Report({ daemons, redundancy, recovery_point: recovery, operations }: Cluster) {
+function Nodes({ nodes }: { nodes: ClusterNode[] }) {
+  return (
+    <Card title="Nodes">
+      <List
+        items={nodes}
+        columns={[
+          { title: 'Name', cell: ({ name }) => <span className="strong">{name}</span> },
+          {
+            title: 'State',
+            cell: ({ health, is_draining }) => (
+              <Status tone={health === 'down' ? 'bad' : health === 'up' && !is_draining ? 'good' : 'warn'}>
+                {capitalize(is_draining ? `${health}, draining` : health)}
+              </Status>
+            ),
+          },
+          { title: 'Zone', cell: ({ zone }) => zone },
+          { title: 'Address', cell: ({ address }) => <code>{address}</code> },
+          { title: 'Branches', cell: ({ timelines }) => formatCount(timelines) },
+          { title: 'Projects', cell: ({ tenants }) => formatCount(tenants) },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Report({ nodes, node_findings, daemons, redundancy, recovery_point: recovery, operations }: Cluster) {
   const projects = useApi<{ projects: Project[] }>('projects?limit=400').data?.projects;
   const projectName = (id: string) => projects?.find((project) => project.id === id)?.name ?? id;
   const down = daemons.filter((daemon) => !daemon.is_up);
@@ -64,6 +101,11 @@ function Report({ daemons, redundancy, recovery_point: recovery, operations }: C
           Not running: {down.map(({ name }) => name).join(', ')}. <code>helium status</code> on the server shows more.
         </Note>
       )}
+      {node_findings.map(({ is_problem, text }) => (
+        <Note key={text} tone={is_problem ? 'bad' : 'warn'}>
+          {capitalize(text)}
+        </Note>
+      ))}
       {!recovery.has_object_store && (
         <Note tone="warn">This cluster has no object store, so its data exists only on its own disks.</Note>
       )}
@@ -90,6 +132,7 @@ function Report({ daemons, redundancy, recovery_point: recovery, operations }: C
           },
         ]}
       />
+      {nodes.length > 0 && <Nodes nodes={nodes} />}
       <div className="columns">
         <Card title="Daemons">
           <List

@@ -3,6 +3,7 @@
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
 #include "control/api/console/background.h"
+#include "control/api/console/node_overview.h"
 #include "control/api/views.h"
 #include "control/clients/health_check.h"
 #include "control/backup/state_upload.h"
@@ -77,11 +78,36 @@ json cluster_operation_views(const state::Cluster& cluster) {
   return views;
 }
 
+json node_views(const NodeOverview& overview) {
+  json views = json::array();
+  for (const NodeSummary& each : overview.nodes) {
+    views.push_back({{"name", each.config.name},
+                     {"address", each.config.host},
+                     {"zone", each.config.zone},
+                     {"roles", state::format_node_roles(each.config.roles)},
+                     {"health", each.health},
+                     {"is_draining", each.config.status == state::NodeStatus::kDraining},
+                     {"timelines", each.placement.timelines},
+                     {"tenants", each.placement.tenants}});
+  }
+  return views;
+}
+
+json node_finding_views(const NodeOverview& overview) {
+  json views = json::array();
+  for (const NodeFinding& each : overview.findings)
+    views.push_back({{"is_problem", each.is_problem}, {"text", each.text}});
+  return views;
+}
+
 json describe_cluster(Call& call) {
+  const NodeOverview overview = fetch_node_overview(call.cluster.config);
   const clients::StorageHealth health = clients::check_storage_health(call.cluster.config);
   return {{"id", call.cluster.config.cluster_id},
           {"version", HELIUM_VERSION},
           {"daemons", daemon_views(call.cluster, health)},
+          {"nodes", node_views(overview)},
+          {"node_findings", node_finding_views(overview)},
           {"redundancy", redundancy_view(health)},
           {"recovery_point", recovery_point_view(call.cluster)},
           {"operations", cluster_operation_views(call.cluster)}};

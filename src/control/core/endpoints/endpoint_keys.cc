@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "control/core/endpoints/endpoint_host.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
 #include "control/state/pgpass.h"
@@ -53,7 +54,8 @@ Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const 
   argv.insert(argv.end(), {"--credentials", file.string()});
   if (!cluster.config.pgpass || endpoint.pg_port == 0) return claims.number;
   const Status updated = state::change_pgpass([&](const std::string& text) {
-    return state::with_admin_password(text, {cluster.config.host, endpoint.pg_port}, keys.state().admin_password);
+    return state::with_admin_password(text, {endpoint_host(cluster.config), endpoint.pg_port},
+                                      keys.state().admin_password);
   });
   if (!updated)
     print_progress("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.",
@@ -95,7 +97,8 @@ void remove_credentials(const state::Cluster& cluster, const std::string& name) 
   const Result<Endpoint> endpoint = find_endpoint(cluster, name);
   if (!endpoint || !cluster.config.pgpass || endpoint->pg_port == 0) return;
   std::ignore = state::change_pgpass([&](const std::string& text) {
-    return state::without_admin_password(text, {cluster.config.host, endpoint->pg_port}, keys->state().admin_password);
+    return state::without_admin_password(text, {endpoint_host(cluster.config), endpoint->pg_port},
+                                         keys->state().admin_password);
   });
 }
 

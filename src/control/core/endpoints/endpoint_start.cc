@@ -7,6 +7,7 @@
 #include "control/state/branch_records.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
+#include "control/core/endpoints/endpoint_host.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/copies/copy_rules.h"
@@ -244,7 +245,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
     }
     // Retry if an outgoing connection took the port between the check and the launch.
     const bool port_was_taken = endpoint.pg_port != 0 && !find_compute(cluster, endpoint) &&
-                                !process::is_port_free({cluster.config.host, endpoint.pg_port});
+                                !process::is_port_free({endpoint_host(cluster.config), endpoint.pg_port});
     if (!port_was_taken || attempt == kPortAttempts) return ready;
   }
 }

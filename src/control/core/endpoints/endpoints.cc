@@ -14,6 +14,7 @@
 #include <thread>
 #include <tuple>
 
+#include "control/core/endpoints/endpoint_host.h"
 #include "control/node/disk_reserve.h"
 #include "common/base/failpoint.h"
 #include "control/state/names.h"
@@ -159,7 +160,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
            {"timeline_id", to_string(endpoint.timeline)},
            {"branch_name", endpoint.branch_name},
            {"pg_version", endpoint.pg_version},
-           {"host", config.host},
+           {"host", endpoint_host(config)},
            {"pg_port", endpoint.pg_port},
            {"http_port", endpoint.http_port},
            {"safekeepers", std::move(safekeepers)},
@@ -274,7 +275,7 @@ Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& en
 }
 
 Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster) {
-  const std::string& host = cluster.config.host;
+  const std::string host = endpoint_host(cluster.config);
   const auto is_usable = [&](uint16_t port) {
     return endpoints_with_port(cluster, port).empty() && !state::port_owner(cluster.config, port) &&
            process::is_port_free({host, port});
@@ -310,7 +311,7 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
 }
 
 Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
-  const std::string& host = cluster.config.host;
+  const std::string host = endpoint_host(cluster.config);
   const std::string hint =
       fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
                   "--pg-port PORT --http-port PORT'.",
@@ -330,7 +331,7 @@ Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
 }
 
 HostPort agent_address(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (endpoint.http_port != 0) return {cluster.config.host, endpoint.http_port};
+  if (endpoint.http_port != 0) return {endpoint_host(cluster.config), endpoint.http_port};
   return http::socket_address(cluster.endpoint_files(endpoint.name).dir / wire::kAgentHttpSocket);
 }
 
@@ -339,7 +340,7 @@ uint16_t socket_port(const Endpoint& endpoint) {
 }
 
 std::string postgres_address(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return endpoint.pg_port != 0 ? to_string(HostPort{cluster.config.host, endpoint.pg_port}) : "-";
+  return endpoint.pg_port != 0 ? to_string(HostPort{endpoint_host(cluster.config), endpoint.pg_port}) : "-";
 }
 
 std::string direct_uri(const state::Cluster& cluster, const Endpoint& endpoint, const std::string& user,

@@ -1,0 +1,33 @@
+// What the commands for a whole cluster need in order to work on a node. The functions block.
+
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+
+#include "control/state/cluster.h"
+
+namespace CLI {
+class App;
+}
+namespace helium::api {
+struct NodeOverview;
+}
+
+namespace helium::cli {
+
+// Fails with advice if this machine is a node without the control role. `command` is for the message.
+Status check_has_control_role(const state::ClusterConfig& config, const std::string& command);
+// The same for the command that `app` has parsed, unless that command concerns only this machine.
+Status check_command_runs_here(const CLI::App& app);
+// Fails in a cluster with nodes, where the control plane manages the storage daemons.
+Status check_manages_daemons_by_hand(const state::ClusterConfig& config);
+
+// Returns an error unless this node's latest report has reached the control plane.
+Status check_contact_with_control(const state::Cluster& cluster);
+// Waits for some seconds until all nodes have applied a change of the keys. Prints a warning if some have not.
+void warn_of_outdated_nodes(state::Cluster& cluster);
+
+nlohmann::json nodes_as_json(const api::NodeOverview& overview);
+std::string nodes_as_table(const api::NodeOverview& overview);
+
+}  // namespace helium::cli

@@ -1,0 +1,229 @@
+// Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`.
+
+#include <thread>
+
+#include "cli/nodes/local_node.h"
+#include "cli/nodes/node_commands.h"
+#include "cli/text.h"
+#include "common/base/output.h"
+#include "common/http/client.h"
+#include "control/api/console/node_overview.h"
+#include "control/clients/health_check.h"
+#include "control/node/front.h"
+#include "control/node/node_orders.h"
+#include "control/nodes/node_rules.h"
+#include "control/nodes/orders.h"
+#include "control/state/keys.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr Timeout kNodePollInterval{250};
+
+Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_TRY(check_has_nodes(cluster));
+  return nodes::find_node_by_name(cluster.config, name);
+}
+
+Result<state::NodeId> set_node_status(state::Cluster& cluster, const std::string& name, state::NodeStatus status) {
+  state::NodeId id = 0;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, name));
+    id = node.id;
+    config.find_node(id)->status = status;
+    return {};
+  }));
+  return id;
+}
+
+// Waits for a status that reflects everything that has been committed before the call.
+Result<placement::PlacementStatus> fetch_current_placement(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::Revision revision, cluster.state().records().revision());
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
+  for (; std::chrono::steady_clock::now() < deadline; std::this_thread::sleep_for(kNodePollInterval)) {
+    const Result<placement::PlacementStatus> status = api::fetch_placement_status(cluster.config);
+    if (!status)
+      return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + status.error().message,
+                  "Run 'helium start', and then this command again.");
+    if (status->revision >= static_cast<int64_t>(revision)) return status;
+  }
+  return fail(ErrorCode::kTimeout, "the control plane's status of the nodes is out of date", "Check 'helium logs'.");
+}
+
+Result<placement::NodePlacement> placement_of(const placement::PlacementStatus& status, state::NodeId id) {
+  const auto found = std::ranges::find(status.nodes, id, &placement::NodePlacement::id);
+  if (found == status.nodes.end()) return fail(ErrorCode::kNotFound, "the node has been removed");
+  return *found;
+}
+
+std::string describe_load(const placement::NodePlacement& node) {
+  const auto count = [](uint64_t number, const char* one, const char* several) {
+    return fmt::format("{} {}", number, number == 1 ? one : several);
+  };
+  return fmt::format("the WAL of {}, the pages of {}, and {}", count(node.timelines, "branch", "branches"),
+                     count(node.tenants, "project", "projects"), count(node.secondaries, "secondary", "secondaries"));
+}
+
+Status wait_until_drained(const state::Cluster& cluster, state::NodeId id) {
+  // The nodes that could take the data may only be starting, so a drain counts as blocked after this time.
+  constexpr auto kBlockedTimeout = std::chrono::seconds(10);
+  auto unblocked_at = std::chrono::steady_clock::now();
+  std::set<std::string> printed;
+  const auto print_once = [&](const std::string& text) {
+    if (printed.insert(text).second) print_progress("{} ...", text);
+  };
+  for (;; std::this_thread::sleep_for(kNodePollInterval)) {
+    HELIUM_ASSIGN(const placement::PlacementStatus status, fetch_current_placement(cluster));
+    HELIUM_ASSIGN(const placement::NodePlacement node, placement_of(status, id));
+    if (!node.is_draining) return fail(ErrorCode::kExists, "another command has ended the drain");
+    if (node.is_empty) return {};
+    print_once(fmt::format("Node '{}' still has {}", node.name, describe_load(node)));
+    for (const placement::MoveStatus& move : status.moves) {
+      if (!move.error.empty()) print_once(fmt::format("{}: retrying after the error: {}", move.message, move.error));
+    }
+    const auto blocked = std::ranges::find(status.violations, "drain_blocked", &placement::ViolationStatus::rule);
+    if (blocked == status.violations.end() || !status.moves.empty())
+      unblocked_at = std::chrono::steady_clock::now();
+    else if (std::chrono::steady_clock::now() - unblocked_at > kBlockedTimeout)
+      return fail(
+          ErrorCode::kUnavailable, blocked->message,
+          fmt::format("{} The node stays draining until you run 'helium node undrain {}'.", blocked->hint, node.name));
+  }
+}
+
+Status check_is_drained(const state::Cluster& cluster, const state::NodeConfig& node) {
+  HELIUM_ASSIGN(const placement::PlacementStatus status, fetch_current_placement(cluster));
+  HELIUM_ASSIGN(const placement::NodePlacement placed, placement_of(status, node.id));
+  if (placed.is_empty) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("node '{}' still has {}", node.name, describe_load(placed)),
+              fmt::format("Run 'helium node drain {}' first. If the machine is lost, use --force.", node.name));
+}
+
+Status request_renewal(const state::Cluster& cluster, const state::NodeConfig& node) {
+  if (node.id != cluster.config.own_node) {
+    HELIUM_TRY(check_has_control_role(cluster.config, "helium node renew-key " + node.name));
+    HELIUM_TRY(http::expect_ok(http::request({node.host, node.port}, "POST", "/v1/renew_key")));
+    return {};
+  }
+  if (!node::find_daemon(node::node_agent_daemon(cluster)))
+    return fail(ErrorCode::kUnavailable, "this node is not running", "Run 'helium start'.");
+  return node::request_key_renewal(cluster);
+}
+
+}  // namespace
+
+Status check_has_nodes(const state::Cluster& cluster) {
+  if (!cluster.config.nodes.empty()) return {};
+  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and has no nodes",
+              "Run 'helium cluster enable' to make this machine its first node.");
+}
+
+nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
+  nlohmann::json list = nlohmann::json::array();
+  for (const api::NodeSummary& each : overview.nodes) {
+    list.push_back(each.config);
+    list.back().update({{"health", each.health},
+                        {"timelines", each.placement.timelines},
+                        {"tenants", each.placement.tenants},
+                        {"secondaries", each.placement.secondaries},
+                        {"report", each.report}});
+  }
+  return list;
+}
+
+std::string nodes_as_table(const api::NodeOverview& overview) {
+  std::vector<std::vector<std::string>> rows;
+  for (const api::NodeSummary& each : overview.nodes) {
+    const auto count = [&](uint64_t number) { return each.placement.id == 0 ? "-" : std::to_string(number); };
+    const state::NodeConfig& node = each.config;
+    rows.push_back({node.name, node.host, node.zone,
+                    node.roles == state::all_node_roles() ? "all" : state::format_node_roles(node.roles),
+                    count(each.placement.timelines), count(each.placement.tenants), each.describe_state()});
+  }
+  return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "STATE"}, rows);
+}
+
+Status list_nodes(bool as_json) {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_has_nodes(cluster));
+  const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
+  fmt::print("{}", as_json ? nodes_as_json(overview).dump(2) + "\n" : nodes_as_table(overview));
+  return {};
+}
+
+Status drain_node(const std::string& name, bool waits) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::NodeId id, set_node_status(cluster, name, state::NodeStatus::kDraining));
+  if (!waits) {
+    print_line("Node '{}' is draining. Run 'helium node list' to see the progress.", name);
+    return {};
+  }
+  print_progress("Draining node '{}'. The drain continues if you interrupt this command ...", name);
+  HELIUM_TRY(wait_until_drained(cluster, id));
+  print_line("Node '{}' is drained.", name);
+  return {};
+}
+
+Status undrain_node(const std::string& name) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(set_node_status(cluster, name, state::NodeStatus::kActive));
+  print_line("Node '{}' takes data again.", name);
+  return {};
+}
+
+Status remove_node_command(const std::string& name, bool is_forced) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, name));
+  if (!is_forced && !node.has_role(state::NodeRole::kControl)) HELIUM_TRY(check_is_drained(cluster, node));
+  HELIUM_TRY(cluster.refresh());
+  std::set<std::pair<TimelineId, uint64_t>> copies;
+  for (const clients::BranchHealth& branch : clients::check_storage_health(cluster.config).branches) {
+    for (const auto& [safekeeper, copy] : branch.copies) {
+      if (copy == clients::WalCopy::State::kPresent) copies.emplace(branch.id.timeline, safekeeper);
+    }
+  }
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) {
+    return nodes::remove_node(config, node.id, [&](const TenantTimelineId& id, uint64_t safekeeper) {
+      return copies.contains({id.timeline, safekeeper});
+    });
+  }));
+  HELIUM_TRY(state::publish_trust(cluster));
+  warn_of_outdated_nodes(cluster);
+  print_line("Node '{}' was removed, and its key is revoked. On that machine, run 'helium stop', and delete the "
+             "cluster directory.",
+             name);
+  return {};
+}
+
+Status renew_node_key(const std::string& name) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(node::check_not_removed(cluster));
+  HELIUM_ASSIGN(
+      const state::NodeConfig before,
+      find_named_node(cluster, name.empty() ? cluster.config.find_node(cluster.config.own_node)->name : name));
+  HELIUM_TRY(request_renewal(cluster, before));
+  print_progress("Waiting until all nodes accept the new key of node '{}' ...", before.name);
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
+  for (; std::chrono::steady_clock::now() < deadline; std::this_thread::sleep_for(kNodePollInterval)) {
+    HELIUM_TRY(cluster.refresh());
+    HELIUM_ASSIGN(const state::NodeConfig current, find_named_node(cluster, before.name));
+    if (std::ranges::count(current.keys, before.keys.front()) > 0) continue;
+    if (cluster.config.runs_role(state::NodeRole::kControl)) {
+      HELIUM_TRY(state::publish_trust(cluster));
+      warn_of_outdated_nodes(cluster);
+    }
+    print_line("Node '{}' has a new key, and its old key is revoked.", before.name);
+    return {};
+  }
+  return fail(ErrorCode::kTimeout, fmt::format("node '{}' still uses its old key", before.name),
+              "The renewal continues by itself when all nodes are up. Run 'helium node list' on the first node.");
+}
+
+void warn_of_outdated_nodes(state::Cluster& cluster) {
+  if (const Status applied = nodes::wait_for_nodes(cluster, std::chrono::seconds(10)); !applied)
+    print_progress("warning: {}. Each node applies it when it reaches the control plane again.",
+                   applied.error().message);
+}
+
+}  // namespace helium::cli

@@ -1,0 +1,72 @@
+#include "control/api/console/node_overview.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "common/http/client.h"
+#include "control/node/node_messages.h"
+
+namespace helium::api {
+namespace {
+
+template <typename Message>
+Result<Message> get_from_control(const state::ClusterConfig& config, const std::string& path) {
+  const HostPort control{config.host, config.control.listen.http_port};
+  HELIUM_ASSIGN(const std::string body,
+                http::expect_ok(http::request(control, "GET", path, "", std::chrono::seconds(10))));
+  return node::decode_message<Message>(body);
+}
+
+// Adds the findings that are not violated rules of the placement.
+void add_report_findings(const NodeSummary& node, bool are_all_up, std::vector<NodeFinding>& findings) {
+  const std::string& name = node.config.name;
+  if (node.config.keys.size() > 1 && !are_all_up)
+    findings.push_back({false, fmt::format("node '{}' cannot finish renewing its key until all nodes are up", name)});
+  if (node.report.is_null()) return;
+  if (const std::string version = node.report.value("version", ""); version != HELIUM_VERSION)
+    findings.push_back({false, fmt::format("node '{}' runs Helium {}, but this one runs {}. Upgrade the older one.",
+                                           name, version, HELIUM_VERSION)});
+  if (const std::string error = node.report.value("disk_error", ""); !error.empty() && node.health == "down")
+    findings.push_back({true, fmt::format("node '{}' cannot write to its disk: {}", name, error)});
+}
+
+}  // namespace
+
+std::string NodeSummary::describe_state() const {
+  if (config.status != state::NodeStatus::kDraining) return health;
+  return health + (placement.is_draining && placement.is_empty ? ", drained" : ", draining");
+}
+
+Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterConfig& config) {
+  return get_from_control<placement::PlacementStatus>(config, "/v1/placement");
+}
+
+NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
+  NodeOverview overview;
+  if (config.nodes.empty()) return overview;
+  const auto reports = get_from_control<nlohmann::json>(config, "/v1/node/reports");
+  if (!reports)
+    overview.findings.push_back({false, "the health of the nodes is unknown, and nothing fails over, because the "
+                                        "control plane does not respond. Run 'helium start'."});
+  const auto status =
+      reports ? fetch_placement_status(config).value_or(placement::PlacementStatus()) : placement::PlacementStatus();
+  for (const state::NodeConfig& each : config.nodes) {
+    NodeSummary& node = overview.nodes.emplace_back(NodeSummary{.config = each});
+    if (const std::string id = std::to_string(each.id); reports && reports->contains(id)) {
+      node.report = reports->at(id).at("report");
+      if (reports->at(id).at("age_ms") < 5000) node.health = "up";  // The placement may not know the node yet.
+    }
+    const auto placed = std::ranges::find(status.nodes, each.id, &placement::NodePlacement::id);
+    if (placed == status.nodes.end()) continue;
+    node.placement = *placed;
+    node.health = placed->health;
+  }
+  for (const placement::ViolationStatus& each : status.violations)
+    overview.findings.push_back({each.is_error, each.message + (each.hint.empty() ? "" : ". " + each.hint)});
+  const bool are_all_up = std::ranges::all_of(overview.nodes, [](const auto& each) { return each.health == "up"; });
+  for (const NodeSummary& node : overview.nodes) add_report_findings(node, are_all_up, overview.findings);
+  return overview;
+}
+
+}  // namespace helium::api

@@ -1,0 +1,37 @@
+// Collects the state of a cluster's nodes for `helium node list`, `status` and `doctor`, and for the console.
+
+#pragma once
+
+#include <nlohmann/json.hpp>
+
+#include "control/placement/status.h"
+#include "control/state/config.h"
+
+namespace helium::api {
+
+struct NodeSummary {
+  state::NodeConfig config;
+  std::string health = "unknown";  // "up", "down" or "unknown".
+  placement::NodePlacement placement{};
+  nlohmann::json report{};  // Its latest report, or null.
+
+  // Returns the health, and whether it is draining or has been drained, such as "up, drained".
+  std::string describe_state() const;
+};
+
+struct NodeFinding {
+  bool is_problem = false;  // False for a warning.
+  std::string text;         // What is wrong, and what to do.
+};
+
+struct NodeOverview {
+  std::vector<NodeSummary> nodes;  // Empty in a cluster without nodes.
+  std::vector<NodeFinding> findings;
+};
+
+// These functions send requests to helium_control, and must run on a control node.
+Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterConfig& config);
+// Never fails. If helium_control does not respond, that is a finding.
+NodeOverview fetch_node_overview(const state::ClusterConfig& config);
+
+}  // namespace helium::api
