@@ -1,0 +1,60 @@
+"""Runs the guide docs/operations/several-machines.md on simulated hosts, and scripts/demo_cluster."""
+
+import importlib.util
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from harness.cluster import BIN, PG_BIN, ROOT
+from harness.nodes import virtual_hosts
+from s3_server import S3Server
+
+pytestmark = pytest.mark.long
+
+PRELUDE = """set -euo pipefail
+eventually() { for _ in $(seq 240); do "$@" && return; sleep 0.5; done; return 1; }
+lists() { helium node list | tr -s ' \\n' ' ' | grep -E "$1" >/dev/null; }
+"""
+
+
+def load_guide_parser():
+    spec = importlib.util.spec_from_file_location("guide_parser", ROOT / "tests/integration/docs/test_guides.py")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def test_the_guide(network):
+    """A block begins with "# On a" or "# On a, b and c". A hidden command may also be "copy FROM TO FILE" or "crash HOST"."""
+    guides = load_guide_parser()
+    hosts = {name: network.add_host(name) for name in "abcd"}
+    with S3Server(host=network.address) as s3:
+        variables = f"S3_ENDPOINT={s3.endpoint} KEY_ID={s3.key_id} SECRET={s3.secret} PATH={PG_BIN}:$PATH\n"
+        for step in guides.parse(guides.SEVERAL_MACHINES.read_text()):
+            match step.script.split():
+                case ["copy", source, target, name]:
+                    shutil.copy(hosts[source].disk / name, hosts[target].disk)
+                case ["crash", name]:
+                    hosts[name].crash()
+                case _:
+                    for name in re.findall(r"\b[a-d]\b", re.match("# On (.*)", step.script)[1]):
+                        output = hosts[name].run("bash", "-c", PRELUDE + variables + step.script, timeout=300).stdout
+                        assert step.output is None or guides.matches(step.output, output), f"line {step.line}:\n{output}"
+
+
+def test_the_demo_survives_a_crash():
+    if reason := virtual_hosts.unsupported_reason():
+        pytest.skip(reason)
+    commands = """a psql "$DATABASE_URL" -c 'CREATE TABLE t AS SELECT 41 AS x'
+crash b
+b helium status
+a psql "$DATABASE_URL" -Atc "UPDATE t SET x = x + 1 RETURNING 'x is ' || x"
+boot b
+b helium status
+stop
+"""
+    result = subprocess.run([ROOT / "scripts/demo_cluster", "--programs", BIN], input=commands, capture_output=True, text=True, timeout=400)
+    assert result.returncode == 0, result.stderr
+    assert re.search("b is down.*x is 42.*node +b, in zone b", result.stdout, re.S), result.stdout + result.stderr
