@@ -1,0 +1,1 @@
+add_component(placement DEPS base)

@@ -1,0 +1,114 @@
+// The input of plan(): the stored placement of a cluster, together with what is known about its health. Plain values.
+//
+// The id 0 means "none" for nodes and daemons.
+
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "control/placement/detector.h"
+
+namespace helium::placement {
+
+struct Move {
+  enum class Kind {
+    // These moves are stored before they begin, and removed when they have finished. A timeline or a tenant has at most
+    // one, so a new one supersedes the previous one.
+    kChangeMember,  // Replaces safekeeper `from` of the timeline with `to`. Without `from`, it only adds a member.
+    kFailOver,      // Attaches the tenant at pageserver `to`, without a request to `from`.
+    kMigrate,       // Moves the tenant from pageserver `from`, which serves it until `to` has caught up.
+    // These moves only change the stored state.
+    kSetSecondary,      // Makes pageserver `to` the tenant's secondary.
+    kAddSafekeeper,     // Adds a safekeeper with a new id on node `to`.
+    kRetireSafekeeper,  // Retires safekeeper `from`.
+    kRemovePageserver,  // Removes pageserver `from`, whose node has left the cluster.
+    kFinishFilling,     // Records that the new pageserver `to` has its share of the tenants.
+    // These moves are requests that can be repeated. plan() returns them until their effect is visible.
+    kCreateCopy,  // Creates the timeline on its member `to`, which has never had it.
+    kRemoveCopy,  // Deletes the timeline on its former member `from`.
+    kDropTenant,  // Makes pageserver `from` give up a tenant that has moved away.
+  };
+  // The reasons before kZones are urgent, and the others are gradual.
+  enum class Reason { kNone, kLost, kRemoved, kDown, kTooFew, kCalledOff, kDraining, kZones, kSurplus, kBalance };
+
+  Kind kind = Kind::kChangeMember;
+  Reason reason = Reason::kNone;
+  TenantId tenant{};
+  TimelineId timeline{};
+  uint64_t from = 0, to = 0;
+  // For kChangeMember: undo an unfinished change, and store the members that the safekeepers then report.
+  bool is_abort = false;
+  friend bool operator==(const Move&, const Move&) = default;
+
+  bool is_stored() const { return kind <= Kind::kMigrate; }
+  bool is_request() const { return kind >= Kind::kCreateCopy; }
+  bool is_gradual() const { return reason >= Reason::kZones; }
+};
+
+struct MoveInProgress {
+  Move move;
+  unsigned failed_attempts = 0;
+};
+
+struct NodeView {
+  uint64_t id = 0;
+  uint32_t zone = 0;  // Nodes of one zone have the same number.
+  bool is_draining = false;
+  Health health{};
+};
+
+// A safekeeper that is not retired, or a pageserver. If its node is not in the view, it has been removed.
+struct DaemonView {
+  uint64_t id = 0;
+  uint64_t node = 0;
+  Health health{};
+  bool is_spare = false;    // A safekeeper that gets no timelines.
+  bool is_filling = false;  // A new pageserver, which takes tenants from others until it has its share.
+};
+
+struct MemberView {
+  enum class Copy {
+    kUnknown,  // The safekeeper has not responded since the members changed, or is still loading the timeline.
+    kPresent,
+    kNotCreated,  // It has never confirmed the timeline's creation.
+    kLost,        // It had the timeline, and now lacks it or finds it damaged.
+  };
+  uint64_t id = 0;
+  Copy copy = Copy::kUnknown;
+};
+
+struct TimelineView {
+  TenantTimelineId id;
+  std::vector<MemberView> members{};
+  // Safekeepers that have been members or newcomers. They have or will get a tombstone, and can never join again.
+  std::vector<uint64_t> former_members{};
+  std::vector<uint64_t> stale_copies{};  // The former members that still have the timeline.
+  bool is_being_created = false;
+  bool is_running = false;
+  bool has_other_membership = false;  // True if a member reports an unfinished change, or one that the state lacks.
+  std::optional<MoveInProgress> in_progress{};
+};
+
+struct TenantView {
+  TenantId id;
+  uint64_t pageserver = 0, moving_to = 0, secondary = 0;
+  std::vector<uint64_t> left_at{};  // The pageservers that may still hold it from earlier.
+  bool is_busy = false;             // True while it is being created or deleted. Only a failure moves it then.
+  bool is_running = false;
+  std::optional<MoveInProgress> in_progress{};
+
+  // Returns the pageserver that has the tenant when the current move has finished.
+  uint64_t destination() const { return in_progress ? in_progress->move.to : moving_to != 0 ? moving_to : pageserver; }
+};
+
+struct ClusterView {
+  std::vector<NodeView> nodes;
+  std::vector<DaemonView> safekeepers, pageservers;  // Sorted by id.
+  std::vector<TimelineView> timelines;               // Only those that have members.
+  std::vector<TenantView> tenants;
+};
+
+}  // namespace helium::placement

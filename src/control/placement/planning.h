@@ -1,0 +1,45 @@
+// What the parts of plan() share. Each role has a function of its own, which appends to the plan.
+
+#pragma once
+
+#include "control/placement/plan.h"
+
+namespace helium::placement {
+
+struct Planning {
+  const ClusterView& cluster;
+  const MoveHistory& history;
+  Millis now;
+  const Policy& policy;
+  Plan result{};
+};
+
+// A daemon whose node is in the cluster.
+struct Site {
+  const DaemonView* daemon = nullptr;
+  const NodeView* node = nullptr;
+  size_t load = 0;  // The number of timelines or tenants that it has when all moves have finished.
+  size_t secondaries = 0;
+
+  uint64_t id() const { return daemon->id; }
+  const Health& health() const { return daemon->health; }
+  bool takes_work() const { return health().takes_work() && !node->is_draining; }
+};
+
+// The daemons of one role.
+class Sites {
+ public:
+  Sites(const ClusterView& cluster, const std::vector<DaemonView>& daemons);
+
+  Site* find(uint64_t id);  // Returns null for a daemon that has been removed.
+  bool is_up(uint64_t id);
+  // Returns true if more than half of the role's nodes look down, and have done so for less than the policy's delay.
+  bool is_mass_failure(const Policy& policy) const;
+
+  std::vector<Site> all;  // Sorted by id.
+};
+
+void plan_safekeepers(Planning& planning);
+void plan_pageservers(Planning& planning);
+
+}  // namespace helium::placement
