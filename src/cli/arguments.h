@@ -135,6 +135,7 @@ void add_layer_commands(CommandLine& line);
 void add_connect_commands(CommandLine& line);
 void add_backup_commands(CommandLine& line);
 void add_node_commands(CommandLine& line);
+void add_placement_command(CommandLine& line);
 void add_logs_command(CommandLine& line);
 void add_doctor_command(CommandLine& line);
 void add_service_commands(CommandLine& line);

@@ -17,6 +17,7 @@
 #include "control/core/operations/operation_store.h"
 #include "common/io/pg_distribution.h"
 #include "control/state/postgres_builds.h"
+#include "control/clients/placement/choice.h"
 #include "control/clients/load_status.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
@@ -100,7 +101,7 @@ Result<TenantTimelineId> create_new_tenant(state::Cluster& cluster, const Tenant
   HELIUM_TRY(check_ids_unused(cluster.config, id.tenant, options.timeline_id));
   HELIUM_ASSIGN(id.timeline, clients::choose_timeline_id(cluster.config, options.timeline_id));
   HELIUM_ASSIGN(const uint64_t pageserver,
-                options.pageserver ? *options.pageserver : clients::choose_pageserver(cluster.config));
+                options.pageserver ? *options.pageserver : clients::choose_pageserver_for_new_tenant(cluster));
   HELIUM_TRY(cluster.config.find_pageserver(pageserver));
   HELIUM_TRY(check_storage(cluster.config, pageserver));
   std::optional<TenantId> default_before;

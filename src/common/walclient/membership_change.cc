@@ -113,7 +113,8 @@ bool MembershipChange::is_goal(const wire::Membership& membership) const {
 
 bool MembershipChange::leads_to_goal(const wire::Membership& joint) const {
   wire::Membership before = joint;
-  return wire::is_in(joint.members, config_.remove) && ids(joint.new_members) == ids(target(before));
+  return (config_.remove == 0 || wire::is_in(joint.members, config_.remove)) &&
+         ids(joint.new_members) == ids(target(before));
 }
 
 std::vector<uint64_t> MembershipChange::added_members(const wire::Membership& joint) const {
@@ -225,7 +226,7 @@ void MembershipChange::validate_request(const wire::Membership& current) {
     }
     return check_added_members_exist(current);
   }
-  if (!wire::is_in(current.members, config_.remove)) {
+  if (config_.remove != 0 && !wire::is_in(current.members, config_.remove)) {
     return fail(fmt::format("safekeeper {} is not a member ({}); choose one of {}", config_.remove,
                             wire::to_string(current), list_ids(current.members)));
   }

@@ -35,7 +35,7 @@ class MembershipChange {
  public:
   struct Config {
     ChangerId id;
-    uint64_t remove = 0;              // Id of the member to remove.
+    uint64_t remove = 0;              // Id of the member to remove, or 0 to only add one.
     wire::Member add;                 // The member to add.
     bool abort = false;               // Revert an unfinished change to the old members.
     std::vector<wire::Member> known;  // The safekeepers to contact first. Others are learned from responses.

@@ -38,6 +38,7 @@
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
 #include "control/nodes/node_api.h"
+#include "control/controller/controller.h"
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
 
@@ -206,7 +207,9 @@ Status serve_cluster() {
   ControlMetrics metrics;
   control::Engine engine;
   nodes::NodeReports node_reports;
+  controller::Controller placement(engine, node_reports, *metrics.registry);
   http::Server status(metrics.registry);
+  placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
   add_endpoint_metrics_routes(status, engine);
   status.set_status([] { return R"({"status":"running"})"; });
@@ -254,6 +257,7 @@ Status serve_cluster() {
                 http::BasicServer::start(std::move(console_listener),
                                          {handler("console", serve_console), make_error, {}, {}, limits}));
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
+  placement.start();
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(dir, 100ms) == 0) {

@@ -1,3 +1,4 @@
+#include "control/clients/placement/choice.h"
 #include "control/clients/history_check.h"
 
 #include <fmt/format.h>
@@ -42,7 +43,7 @@ state::TimelineConfig with_assumed_members(const state::ClusterConfig& config, s
 // Returns true if the safekeepers were restored to a time before the timeline got its first WAL.
 bool majority_lacks_timeline(const state::ClusterConfig& config, const std::vector<uint64_t>& members,
                              const TenantTimelineId& id) {
-  const std::vector<uint64_t> reachable = reachable_safekeepers(config);
+  const std::vector<uint64_t> reachable = reachable_safekeepers(with_only_members(config, members));
   const auto lacks = [&](uint64_t member) {
     if (std::ranges::count(reachable, member) == 0) return false;
     const Result<std::string> response = get_from_safekeeper(config, member, timeline_path(id));

@@ -59,10 +59,11 @@ class MembershipChangeRunner {
         change_(std::move(request)),
         report_progress_(report_progress) {}
 
-  Result<wire::Membership> run() {
+  Result<wire::Membership> run(const std::stop_token& stop) {
     auto last_progress = Clock::now();
     std::string seen;
     while (!change_.is_finished()) {
+      if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the membership change was canceled");
       run_round();
       change_.advance();
       const std::string now = describe();
@@ -271,8 +272,9 @@ std::vector<wire::Member> known_members(const state::ClusterConfig& config) {
 
 Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,
                                                const state::TimelineConfig& timeline, MembershipChange::Config request,
-                                               const std::function<void(const std::string&)>& report_progress) {
-  return MembershipChangeRunner(config, tenant, timeline, std::move(request), report_progress).run();
+                                               const std::function<void(const std::string&)>& report_progress,
+                                               std::stop_token stop) {
+  return MembershipChangeRunner(config, tenant, timeline, std::move(request), report_progress).run(stop);
 }
 
 }  // namespace helium::clients

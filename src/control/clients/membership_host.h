@@ -8,6 +8,7 @@
 #pragma once
 
 #include <functional>
+#include <stop_token>
 #include <string>
 
 #include "common/base/result.h"
@@ -20,10 +21,11 @@ namespace helium::clients {
 std::vector<wire::Member> known_members(const state::ClusterConfig& config);
 
 // Runs the change and returns the final membership. `report_progress` is called with a line of text whenever the
-// progress changes.
+// progress changes. After a request on `stop`, it returns kClosed and leaves the change unfinished.
 Result<wire::Membership> run_membership_change(const state::ClusterConfig& config, const TenantId& tenant,
                                                const state::TimelineConfig& timeline,
                                                walclient::MembershipChange::Config request,
-                                               const std::function<void(const std::string&)>& report_progress);
+                                               const std::function<void(const std::string&)>& report_progress,
+                                               std::stop_token stop = {});
 
 }  // namespace helium::clients

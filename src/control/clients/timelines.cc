@@ -11,6 +11,8 @@
 #include "common/base/output.h"
 #include "control/state/suggest.h"
 #include "control/clients/pageserver_call.h"
+#include "control/clients/placement/choice.h"
+#include "control/clients/placement/missed_deletions.h"
 #include "control/clients/storage_api.h"
 #include "control/state/work_lock.h"
 
@@ -145,12 +147,14 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TimelineConfig* stored, find_recorded_timeline(cluster.config, id));
   state::TimelineConfig timeline = *stored;
+  // With nodes, a start does not wait for a member that is down. The placement controller creates its copy later.
+  if (!cluster.config.nodes.empty() && timeline.has_wal()) return {};
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
     // different list under the same membership generation number.
     HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
       HELIUM_ASSIGN(state::TimelineConfig * current, find_recorded_timeline(config, id));
-      if (current->members.empty()) current->members = config.safekeepers_for_new_timeline();
+      if (current->members.empty()) current->members = choose_safekeepers(config, load_avoided_daemons(cluster));
       timeline = *current;
       return {};
     }));
@@ -215,7 +219,8 @@ Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& conf
   return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
 }
 
-// Creates the timeline on a member that has not confirmed it.
+}  // namespace
+
 Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& id, uint64_t member) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
   HELIUM_TRY(cluster.refresh());
@@ -224,8 +229,6 @@ Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& i
   HELIUM_TRY(create_on_safekeeper(cluster.config, member, id.tenant, *timeline));
   return store_confirmations(cluster, id, {member});
 }
-
-}  // namespace
 
 Result<std::set<std::string>> promote_at_pageserver(const state::ClusterConfig& config, const TenantTimelineId& id) {
   const state::WaitNotice notice("the pageserver and the object store");
@@ -247,7 +250,7 @@ Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id) {
     HELIUM_ASSIGN(state::TimelineConfig * root, find_recorded_timeline(config, id));
     root->start_lsn = created.start_lsn;
     root->system_id = created.system_id;
-    if (root->members.empty()) root->members = config.safekeepers_for_new_timeline();
+    if (root->members.empty()) root->members = choose_safekeepers(config, load_avoided_daemons(cluster));
     return {};
   }));
   HELIUM_TRY(create_at_safekeepers(cluster, id));
@@ -262,7 +265,9 @@ Status finish_deletions(state::Cluster& cluster) {
   // Wait for requests that still create one of these timelines on a safekeeper. No further one can begin.
   for (const TenantTimelineId& id : deletions) HELIUM_TRY(state::lock_timeline(cluster, id.timeline));
   bool all_notified = true;
+  const std::set<uint64_t> down = load_avoided_daemons(cluster).down_safekeepers;
   for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
+    if (down.contains(safekeeper.id)) continue;
     const auto delete_succeeded = [&](const TenantTimelineId& id) {
       return delete_on_safekeeper(config, safekeeper.id, id).has_value();
     };
@@ -282,6 +287,7 @@ Status finish_deletions(state::Cluster& cluster) {
   });
   return cluster.update([&](state::ClusterConfig& current) -> Status {
     for (const TenantTimelineId& id : deletions) std::erase(current.deletions, id);
+    for (const uint64_t safekeeper : down) HELIUM_TRY(stage_missed_deletions(cluster, safekeeper, deletions));
     return {};
   });
 }

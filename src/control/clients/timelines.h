@@ -55,4 +55,7 @@ Status finish_deletions(state::Cluster& cluster);
 // rejected timeline, and returns the first error.
 Status create_missed_timelines(state::Cluster& cluster, uint64_t safekeeper_id);
 
+// Creates one timeline on a member, unless that member has already confirmed it.
+Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& id, uint64_t member);
+
 }  // namespace helium::clients

@@ -57,10 +57,11 @@ void log_job_failure(const Status& status) {
 }
 
 // Deletes purged timelines at the safekeepers, but only if all of them respond. A stopped safekeeper receives the
-// deletions when it is started.
+// deletions when it is started. With nodes, finish_deletions() skips the safekeepers that are down.
 Status finish_purges(state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
-  if (clients::reachable_safekeepers(config).size() < config.active_safekeepers().size()) return {};
+  if (config.nodes.empty() && clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
+    return {};
   return clients::finish_deletions(cluster);
 }
 

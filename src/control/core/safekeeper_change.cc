@@ -105,18 +105,7 @@ Status store_membership(state::Cluster& cluster, const TenantId& tenant, const T
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     state::TenantConfig* found = config.find_tenant(tenant);
     state::TimelineConfig* timeline = found == nullptr ? nullptr : found->find_timeline(id);
-    if (timeline == nullptr) return {};
-    std::vector<uint64_t> before = std::exchange(timeline->members, {});
-    for (const wire::Member& member : membership.members) timeline->members.push_back(member.id);
-    timeline->generation = membership.generation;
-    std::erase_if(timeline->confirmed_by, [&](uint64_t each) { return !wire::is_in(membership.members, each); });
-    for (const wire::Member& member : membership.members) {
-      // A new member has already received the timeline through the membership change. Add it to confirmed_by, so that
-      // it is never sent a request to create the timeline.
-      const bool is_new = std::ranges::find(before, member.id) == before.end();
-      const bool is_confirmed = std::ranges::find(timeline->confirmed_by, member.id) != timeline->confirmed_by.end();
-      if (is_new && !is_confirmed) timeline->confirmed_by.push_back(member.id);
-    }
+    if (timeline != nullptr) record_membership(*timeline, membership);
     return {};
   });
 }
@@ -232,6 +221,20 @@ Status retire_safekeeper(state::Cluster& cluster, uint64_t id) {
 }
 
 }  // namespace
+
+void record_membership(state::TimelineConfig& timeline, const wire::Membership& membership) {
+  std::vector<uint64_t> before = std::exchange(timeline.members, {});
+  for (const wire::Member& member : membership.members) timeline.members.push_back(member.id);
+  timeline.generation = membership.generation;
+  std::erase_if(timeline.confirmed_by, [&](uint64_t each) { return !wire::is_in(membership.members, each); });
+  for (const wire::Member& member : membership.members) {
+    // A new member has already received the timeline through the membership change. Add it to confirmed_by, so that
+    // it is never sent a request to create the timeline.
+    const bool is_new = std::ranges::find(before, member.id) == before.end();
+    const bool is_confirmed = std::ranges::find(timeline.confirmed_by, member.id) != timeline.confirmed_by.end();
+    if (is_new && !is_confirmed) timeline.confirmed_by.push_back(member.id);
+  }
+}
 
 Result<uint64_t> add_safekeeper(state::Cluster& cluster, const SafekeeperAddOptions& options) {
   uint64_t id = 1;

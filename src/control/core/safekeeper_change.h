@@ -10,9 +10,13 @@
 #include <optional>
 
 #include "common/base/result.h"
+#include "common/wire/membership.h"
 #include "control/state/cluster.h"
 
 namespace helium::control {
+
+// Copies the result of a finished membership change to the timeline's record. Does no I/O.
+void record_membership(state::TimelineConfig& timeline, const wire::Membership& membership);
 
 struct SafekeeperAddOptions {
   std::optional<uint16_t> pg_port, http_port;  // If unset, the next free ports are used.

@@ -9,6 +9,7 @@
 #include "control/api/views.h"
 #include "common/io/pg_distribution.h"
 #include "control/state/postgres_builds.h"
+#include "control/clients/placement/choice.h"
 #include "control/clients/pageserver_call.h"
 #include "common/wire/route.h"
 
@@ -133,7 +134,7 @@ void create_project(Call& call) {
                                    : fmt::format("must be {} on this server", fmt::join(installed, " or ")),
                                "The server's operator can install other versions with 'helium postgres install'.");
   }
-  const Result<uint64_t> pageserver = clients::choose_pageserver(config);
+  const Result<uint64_t> pageserver = clients::choose_pageserver_for_new_tenant(call.cluster);
   if (!pageserver) throw control::pageserver_outage(pageserver.error());
   if (const Status majority = clients::check_safekeeper_majority(config); !majority)
     throw control::safekeeper_outage(majority.error());

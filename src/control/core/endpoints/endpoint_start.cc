@@ -16,6 +16,7 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/usage.h"
+#include "control/clients/placement/choice.h"
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
@@ -32,8 +33,8 @@ constexpr Timeout kFencedExitTimeout = std::chrono::seconds(10);
 
 // Ensures that the endpoint's timeline exists at the safekeepers, unless the endpoint is static.
 Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
-  if (endpoint.is_primary()) HELIUM_TRY(clients::check_safekeeper_majority(cluster.config));
   const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
+  if (endpoint.is_primary()) HELIUM_TRY(clients::check_member_majority(cluster, id));
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr) {
     return fail(ErrorCode::kNotFound,

@@ -19,6 +19,7 @@
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
 #include "control/core/usage.h"
+#include "control/clients/placement/choice.h"
 #include "control/clients/assignment.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
@@ -44,8 +45,9 @@ void maybe_crash(std::string_view when, StepKind kind) {
 Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   // Wait for launches that began before the endpoints were closed or disabled.
   for (const Endpoint& endpoint : endpoints) HELIUM_TRY(state::lock_timeline(cluster, endpoint.timeline));
-  const bool can_commit =
-      running_among(cluster, endpoints).empty() || clients::check_safekeeper_majority(cluster.config);
+  const bool can_commit = std::ranges::all_of(running_among(cluster, endpoints), [&](const Endpoint& each) {
+    return clients::check_member_majority(cluster, {each.tenant, each.timeline}).has_value();
+  });
   if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
   Status stopped = stop_computes(cluster, endpoints, node::StopMode::kImmediate, kSuspendTimeout / 3);
   for (const Endpoint& endpoint : endpoints) {

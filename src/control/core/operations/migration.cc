@@ -68,11 +68,14 @@ Status check_may_leave(const state::ClusterConfig& config, const state::TenantCo
                                        tenant.pageserver)));
 }
 
-Status notify_computes(const state::Cluster& cluster, const TenantId& tenant) {
+Status notify_computes(state::Cluster& cluster, const TenantId& tenant,
+                       Timeout lock_timeout = state::kWorkLockTimeout) {
   Status first_error;
   for (const Endpoint& endpoint : endpoints_on(cluster, {tenant, {}})) {
     // Wait for a launch that has registered the previous addresses, so that its agent exists and is notified.
-    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline);
+    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, lock_timeout);
+    // Read the addresses under the lock, so that they cannot replace those of a failover that has happened since.
+    HELIUM_TRY(cluster.refresh());
     keep_first_error(first_error, lock ? send_pageserver_addresses(cluster, endpoint) : fail(lock.error()));
   }
   return first_error;
@@ -92,10 +95,57 @@ bool is_being_created(const state::TenantConfig& tenant) {
                              [](const state::TimelineConfig& timeline) { return timeline.creation.has_value(); });
 }
 
+Status store_target(state::Cluster& cluster, const TenantId& id, uint64_t target, const std::stop_token& stop) {
+  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+    if (stop.stop_requested()) return fail(ErrorCode::kClosed, "the move was canceled");
+    HELIUM_TRY(config.find_pageserver(target));
+    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
+    moved->begin_move(target);
+    return {};
+  });
+}
+
+// Applies `change` unless a failover has replaced the move to `target`.
+Status update_moving_tenant(state::Cluster& cluster, const TenantId& id, uint64_t target,
+                            const std::function<void(state::TenantConfig&)>& change) {
+  return cluster.update(id, [&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(state::TenantConfig * tenant, clients::find_tenant(config, to_string(id)));
+    if (tenant->moving_to.value_or(tenant->pageserver) != target)
+      return fail(ErrorCode::kExists, fmt::format("tenant {} has been moved to another pageserver", to_string(id)));
+    if (tenant->moving_to) change(*tenant);
+    return {};
+  });
+}
+
+Status end_move(state::Cluster& cluster, const TenantId& id, uint64_t target) {
+  return update_moving_tenant(cluster, id, target, [&](state::TenantConfig& moved) {
+    if (moved.pageserver == target) moved.moving_to.reset();
+  });
+}
+
+// Performs the rest of steps 2 and 3 in migration.h, directly after store_target().
+Status notify_and_attach(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+  const bool is_new = is_being_created(*tenant);
+  if (tenant->pageserver != target) {
+    // Launches that wait for a dead source must not delay the attach. They are notified after it.
+    const Timeout lock_timeout = source_serves ? state::kWorkLockTimeout : Timeout(0);
+    if (Status notified = notify_computes(cluster, id, lock_timeout); !notified && source_serves) return notified;
+  }
+  {
+    const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
+    const Status attached = clients::attach_tenant(cluster, id, target);
+    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_new)) return attached;
+  }
+  HELIUM_TRY(update_moving_tenant(cluster, id, target, &state::TenantConfig::finish_move));
+  return source_serves ? Status() : notify_computes(cluster, id);
+}
+
 // Records the migration, notifies the computes and attaches the tenant at the target pageserver (steps 2 and 3 in
 // migration.h). If the source pageserver is down (`source_serves` is false), a failure to notify a compute does not
 // stop the attach, and the computes are directed to the target right away instead of after it has caught up.
-Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves) {
+Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t target, bool source_serves,
+                        const std::stop_token& stop) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   // Let creations and deletions at the source finish first. If the source is down, they cannot, and are retried later.
   std::optional<state::WorkLock> timeline_list;
@@ -103,24 +153,8 @@ Status attach_at_target(state::Cluster& cluster, const TenantId& id, uint64_t ta
     HELIUM_ASSIGN(state::WorkLock lock, state::lock_timeline_list(cluster, id, state::WorkLock::Mode::kExclusive));
     timeline_list.emplace(std::move(lock));
   }
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    HELIUM_TRY(config.find_pageserver(target));
-    HELIUM_ASSIGN(state::TenantConfig * moved, clients::find_tenant(config, to_string(id)));
-    moved->begin_move(target);
-    return {};
-  }));
-  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
-  if (tenant->pageserver != target) {
-    if (Status notified = notify_computes(cluster, id); !notified && source_serves) return notified;
-  }
-  {
-    const state::WaitNotice notice(fmt::format("pageserver {} to attach the tenant", target));
-    const bool is_new = is_being_created(*tenant);
-    const Status attached = clients::attach_tenant(cluster, id, target);
-    if (!attached && !(attached.error().code == ErrorCode::kNotFound && is_new)) return attached;
-  }
-  HELIUM_TRY(update_tenant(cluster, id, &state::TenantConfig::finish_move));
-  return source_serves ? Status() : notify_computes(cluster, id);
+  HELIUM_TRY(store_target(cluster, id, target, stop));
+  return notify_and_attach(cluster, id, target, source_serves);
 }
 
 // Waits until the target pageserver has ingested as much WAL as the pageservers that the tenant is leaving (step 4 in
@@ -182,6 +216,54 @@ Status catch_up_remaining_branches(state::Cluster& cluster, const TenantId& id) 
   }
 }
 
+// Makes the computes use only the target (step 5 in migration.h).
+Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
+  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  if (tenant->pageserver != target || tenant->moving_to.value_or(target) != target)
+    return fail(ErrorCode::kExists,
+                fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
+  HELIUM_TRY(notify_computes(cluster, id));
+  return end_move(cluster, id, target);
+}
+
+}  // namespace
+
+Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target, std::stop_token stop) {
+  if (!cluster.object_store())
+    return fail(ErrorCode::kInvalid, "cannot migrate a tenant, because this cluster has no object store");
+  // The attach takes the tenant from any owner, so a copy of the cluster would take it from the original.
+  HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
+  HELIUM_TRY(clients::check_pageserver(cluster.config, target));
+  HELIUM_ASSIGN(const state::TenantConfig* before, clients::find_tenant(cluster.config, to_string(id)));
+  const bool source_serves = before->pageserver == target || upload_at_source(cluster.config, *before);
+  if (source_serves && before->pageserver != target) HELIUM_TRY(check_may_leave(cluster.config, *before));
+  Status status = attach_at_target(cluster, id, target, source_serves, stop);
+  if (status) status = catch_up_remaining_branches(cluster, id);
+  if (status) status = switch_to_target(cluster, id, target);
+  // The placement controller cleans up separately, so that its migrations do not wait for pageservers that are down.
+  if (status && !stop.stop_possible()) status = clean_up_moved_tenants(cluster);
+  if (status) print_line("tenant {} is on pageserver {}", to_string(id), target);
+  const state::TenantConfig* after = cluster.config.find_tenant(id);
+  if (status || after == nullptr || after->moving_to != target) return status;
+  Error error = std::move(status).error();
+  error.hint +=
+      fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
+                  "another --to to replace it.",
+                  error.hint.empty() ? "" : " ", to_string(id), target);
+  return fail(std::move(error));
+}
+
+Status fail_over_tenant(state::Cluster& cluster, TenantId id, uint64_t target, std::stop_token stop) {
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
+  if (tenant->pageserver == target && !tenant->moving_to) return {};
+  HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
+  HELIUM_TRY(store_target(cluster, id, target, stop));
+  HELIUM_TRY(notify_and_attach(cluster, id, target, /*source_serves=*/false));
+  return end_move(cluster, id, target);
+}
+
 Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t pageserver) {
   HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
   HELIUM_TRY(cluster.refresh());
@@ -209,45 +291,12 @@ Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t page
                    dropped.error().full_text());
     return {};
   }
-  return update_tenant(cluster, id, [&](state::TenantConfig& moved) { moved.left_at.erase(pageserver); });
-}
-
-// Makes the computes use only the target (step 5 in migration.h).
-Status switch_to_target(state::Cluster& cluster, const TenantId& id, uint64_t target) {
-  HELIUM_ASSIGN(const state::WorkLock placement, state::lock_placement(cluster, id));
-  HELIUM_TRY(cluster.refresh());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, to_string(id)));
-  if (tenant->pageserver != target || tenant->moving_to.value_or(target) != target)
-    return fail(ErrorCode::kExists,
-                fmt::format("another command has moved tenant {} to a different pageserver", to_string(id)));
-  HELIUM_TRY(notify_computes(cluster, id));
-  return update_tenant(cluster, id, [](state::TenantConfig& moved) { moved.moving_to.reset(); });
-}
-
-}  // namespace
-
-Status migrate_tenant(state::Cluster& cluster, TenantId id, uint64_t target) {
-  if (!cluster.object_store())
-    return fail(ErrorCode::kInvalid, "cannot migrate a tenant, because this cluster has no object store");
-  // The attach takes the tenant from any owner, so a copy of the cluster would take it from the original.
-  HELIUM_TRY(clients::check_store_is_not_foreign(cluster));
-  HELIUM_TRY(clients::check_pageserver(cluster.config, target));
-  HELIUM_ASSIGN(const state::TenantConfig* before, clients::find_tenant(cluster.config, to_string(id)));
-  const bool source_serves = before->pageserver == target || upload_at_source(cluster.config, *before);
-  if (source_serves && before->pageserver != target) HELIUM_TRY(check_may_leave(cluster.config, *before));
-  Status status = attach_at_target(cluster, id, target, source_serves);
-  if (status) status = catch_up_remaining_branches(cluster, id);
-  if (status) status = switch_to_target(cluster, id, target);
-  if (status) status = clean_up_moved_tenants(cluster);
-  if (status) print_line("tenant {} is on pageserver {}", to_string(id), target);
-  const state::TenantConfig* after = cluster.config.find_tenant(id);
-  if (status || after == nullptr || after->moving_to != target) return status;
-  Error error = std::move(status).error();
-  error.hint +=
-      fmt::format("{}The migration is unfinished. Run 'helium tenant migrate {} --to {}' to continue it, or pass "
-                  "another --to to replace it.",
-                  error.hint.empty() ? "" : " ", to_string(id), target);
-  return fail(std::move(error));
+  const state::TenantConfig* current = cluster.config.find_tenant(id);
+  const uint64_t assignment = current != nullptr ? current->assignment : 0;
+  return update_tenant(cluster, id, [&](state::TenantConfig& moved) {
+    // A failover may have taken the tenant there and away again in the meantime.
+    if (moved.assignment == assignment) moved.left_at.erase(pageserver);
+  });
 }
 
 Status finish_migrations(state::Cluster& cluster) {

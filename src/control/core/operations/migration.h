@@ -12,11 +12,22 @@
 
 #pragma once
 
+#include <stop_token>
+
 #include "control/core/endpoints/endpoints.h"
 
 namespace helium::control {
 
-Status migrate_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target);
+// After a request on `stop`, a migration that has not reached step 2 returns kClosed.
+Status migrate_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target, std::stop_token stop = {});
+
+// Makes `target` the tenant's pageserver with steps 2, 3 and 5. It sends no request to another pageserver, and does not
+// take lock_placement(), which a migration that waits for a dead pageserver may hold. The assignment number makes that
+// migration's late requests harmless. `stop` acts as above.
+Status fail_over_tenant(state::Cluster& cluster, TenantId tenant, uint64_t target, std::stop_token stop);
+
+// Performs step 6 for one tenant and pageserver. If the pageserver refuses, prints the error and returns success.
+Status drop_tenant_at(state::Cluster& cluster, const TenantId& id, uint64_t pageserver);
 
 // Resumes the interrupted migrations.
 Status finish_migrations(state::Cluster& cluster);

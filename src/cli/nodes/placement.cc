@@ -1,0 +1,71 @@
+// Implements `helium cluster placement`.
+
+#include "cli/arguments.h"
+#include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/http/client.h"
+#include "control/controller/records.h"
+
+namespace helium::cli {
+namespace {
+
+struct PlacementOptions {
+  std::string replace_after, return_delay;
+  bool pause = false, resume = false, as_json = false;
+};
+
+Status change_placement_time(const std::string& text, uint64_t& seconds) {
+  if (text.empty()) return {};
+  HELIUM_ASSIGN(seconds, parse_duration(text));
+  if (seconds > 365 * 86400) return fail(ErrorCode::kInvalid, fmt::format("'{}' is longer than a year", text));
+  return {};
+}
+
+Status configure_placement(state::Cluster& cluster, const PlacementOptions& options) {
+  if (cluster.config.nodes.empty())
+    return fail(ErrorCode::kInvalid, "this cluster runs on one machine, so nothing is placed on nodes",
+                "Run 'helium cluster enable' to make this machine its first node.");
+  controller::Settings settings;
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
+    HELIUM_ASSIGN(settings, controller::load_settings(cluster));
+    const state::Document before = controller::settings_document(settings);
+    HELIUM_TRY(change_placement_time(options.replace_after, settings.replace_after_seconds));
+    HELIUM_TRY(change_placement_time(options.return_delay, settings.return_delay_seconds));
+    if (options.pause || options.resume) settings.is_paused = options.pause;
+    if (state::Document after = controller::settings_document(settings); after != before)
+      cluster.stage(std::move(after));
+    return {};
+  }));
+  if (options.as_json) {
+    const HostPort control{cluster.config.host, cluster.config.control.listen.http_port};
+    const Result<std::string> status = http::expect_ok(http::request(control, "GET", "/v1/placement"));
+    if (!status)
+      return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + status.error().message,
+                  "Start it with 'helium start'.");
+    print_line("{}", *status);
+    return {};
+  }
+  print_line("automatic moves  {}", settings.is_paused ? "paused" : "on");
+  print_line("replace after    {}", format_duration(settings.replace_after_seconds));
+  print_line("return delay     {}", format_duration(settings.return_delay_seconds));
+  return {};
+}
+
+}  // namespace
+
+void add_placement_command(CommandLine& line) {
+  static PlacementOptions options;
+  CLI::App* command = add_action(line, *line.app.get_subcommand("cluster"), "placement",
+                                 "Show or change how a cluster with nodes reacts to failures.",
+                                 [] { return with_open_cluster(configure_placement, options); });
+  command->add_option("--replace-after", options.replace_after,
+                      "Time after which a safekeeper or a secondary that is down is replaced, such as 5m.");
+  command->add_option("--return-delay", options.return_delay,
+                      "Time for which a node gets no work after it has returned. It doubles with each recent failure.");
+  CLI::Option* pause = command->add_flag("--pause", options.pause, "Begin no further moves or failovers.");
+  command->add_flag("--resume", options.resume, "End a pause.")->excludes(pause);
+  command->add_flag("--json", options.as_json,
+                    "Print the nodes, the moves in progress and the violated rules as JSON.");
+}
+
+}  // namespace helium::cli

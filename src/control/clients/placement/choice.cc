@@ -1,0 +1,93 @@
+#include "control/clients/placement/choice.h"
+
+#include <algorithm>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <tuple>
+
+#include "control/clients/health.h"
+#include "control/clients/storage_api.h"
+
+namespace helium::clients {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(AvoidedDaemons, safekeepers, pageservers, down_safekeepers)
+
+namespace {
+
+constexpr const char* kAvoidedDaemonsId = "avoided_daemons";
+
+}  // namespace
+
+state::Document avoided_daemons_document(const AvoidedDaemons& avoided) {
+  return {kPlacementKind, kAvoidedDaemonsId, "", nlohmann::json(avoided).dump()};
+}
+
+AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) try {
+  if (cluster.config.nodes.empty()) return {};
+  const Result<state::Document> found = cluster.state().find(kPlacementKind, kAvoidedDaemonsId);
+  return found ? nlohmann::json::parse(found->body).get<AvoidedDaemons>() : AvoidedDaemons();
+} catch (const nlohmann::json::exception&) {
+  return {};
+}
+
+std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided) {
+  std::vector<uint64_t> candidates = config.active_safekeepers(), chosen;
+  if (config.nodes.empty()) return candidates;
+  const auto node_of = [&](uint64_t id) { return config.find_node(config.find_safekeeper(id)->node); };
+  std::erase_if(candidates, [&](uint64_t id) { return node_of(id) == nullptr; });
+  std::map<state::NodeId, uint64_t> newest;
+  for (const uint64_t id : candidates) newest[node_of(id)->id] = std::max(newest[node_of(id)->id], id);
+  std::map<uint64_t, size_t> loads;
+  for (const state::TenantConfig& tenant : config.tenants) {
+    for (const state::TimelineConfig& timeline : tenant.timelines) {
+      for (const uint64_t id : timeline.members) ++loads[id];
+    }
+  }
+  const auto rank = [&](uint64_t id) {
+    const state::NodeConfig* node = node_of(id);
+    const auto in_zone = std::ranges::count(chosen, node->zone, [&](uint64_t other) { return node_of(other)->zone; });
+    // The first two members must create the timeline now. The third can do so when it returns.
+    const bool prevents_creation = avoided.down_safekeepers.contains(id) && chosen.size() + 1 < kTargetWalCopies;
+    return std::tuple(prevents_creation, std::ranges::count(chosen, node, node_of),
+                      node->status == state::NodeStatus::kDraining, avoided.safekeepers.contains(id), in_zone,
+                      id != newest[node->id], loads[id]);
+  };
+  while (chosen.size() < kTargetWalCopies && !candidates.empty()) {
+    const auto best = std::ranges::min_element(candidates, {}, rank);
+    chosen.push_back(*best);
+    candidates.erase(best);
+  }
+  std::ranges::sort(chosen);
+  return chosen;
+}
+
+Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  if (config.nodes.empty()) return choose_pageserver(config);
+  const AvoidedDaemons avoided = load_avoided_daemons(cluster);
+  for (const uint64_t id : config.pageservers_by_tenant_count()) {
+    const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
+    if (node != nullptr && node->status == state::NodeStatus::kActive && !avoided.pageservers.contains(id) &&
+        check_pageserver(config, id))
+      return id;
+  }
+  return choose_pageserver(config);
+}
+
+state::ClusterConfig with_only_members(const state::ClusterConfig& config, const std::vector<uint64_t>& members) {
+  state::ClusterConfig reduced{.host = config.host, .safekeepers = config.safekeepers};
+  if (config.nodes.empty() || members.empty()) return reduced;
+  for (state::SafekeeperConfig& each : reduced.safekeepers) {
+    const bool is_member = std::ranges::count(members, each.id) > 0;
+    each.role = is_member ? state::SafekeeperRole::kActive : state::SafekeeperRole::kSpare;
+  }
+  return reduced;
+}
+
+Status check_member_majority(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline == nullptr || timeline->members.empty()) return check_safekeeper_majority(cluster.config);
+  return check_safekeeper_majority(with_only_members(cluster.config, timeline->members));
+}
+
+}  // namespace helium::clients

@@ -1,0 +1,229 @@
+#include "control/controller/controller.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "common/base/output.h"
+#include "control/clients/placement/choice.h"
+#include "control/clients/placement/missed_deletions.h"
+#include "control/controller/moves.h"
+
+namespace helium::controller {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr size_t kRunningRequestsMax = 16;
+constexpr placement::Millis kRequestInterval = 5s;  // A survey shows a request's effect within this time.
+constexpr unsigned kRetrySecondsMax = 10;
+
+// Stores which daemons should get no new timelines or tenants. A daemon whose health is unknown keeps its entries.
+Status store_avoided_daemons(state::Cluster& cluster, const placement::ClusterView& view) {
+  const clients::AvoidedDaemons before = clients::load_avoided_daemons(cluster);
+  const auto select = [](const std::vector<placement::DaemonView>& daemons, const std::set<uint64_t>& previous,
+                         bool only_down) {
+    std::set<uint64_t> ids;
+    for (const placement::DaemonView& each : daemons) {
+      if (each.health.is_up() ? !only_down && !each.health.takes_work()
+                              : each.health.is_down() || previous.contains(each.id))
+        ids.insert(each.id);
+    }
+    return ids;
+  };
+  const clients::AvoidedDaemons after{select(view.safekeepers, before.safekeepers, false),
+                                      select(view.pageservers, before.pageservers, false),
+                                      select(view.safekeepers, before.down_safekeepers, true)};
+  return after == before ? Status() : cluster.state().put({clients::avoided_daemons_document(after)});
+}
+
+void log_health_changes(const placement::PlacementStatus& before, const placement::PlacementStatus& after) {
+  for (const placement::NodePlacement& node : after.nodes) {
+    const auto previous = std::ranges::find(before.nodes, node.id, &placement::NodePlacement::id);
+    if (previous != before.nodes.end() && previous->health != node.health)
+      log::info("the health of a node has changed", {{"node", node.name}, {"health", node.health}});
+  }
+}
+
+}  // namespace
+
+void Controller::start() {
+  const auto repeat = [this](placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
+    tasks_.emplace_back(interval, PeriodicTask::FirstRun::kImmediately, [this, task, last = std::string()]() mutable {
+      const auto cluster = engine_.borrow_cluster();
+      if (!cluster || (*cluster)->config.nodes.empty()) return;
+      const Status done = (this->*task)(**cluster);
+      const std::string error = done ? "" : done.error().message;
+      if (std::exchange(last, error) != error && !done)
+        log::info("a placement task failed and will be retried", {{"error", done.error()}});
+    });
+  };
+  // `helium cluster enable` restarts the daemon, so one machine needs none of these threads.
+  if (const auto cluster = engine_.borrow_cluster(); cluster && (*cluster)->config.nodes.empty()) return;
+  repeat(200ms, &Controller::detect);
+  repeat(500ms, &Controller::plan_and_act);
+  repeat(2s, &Controller::survey);
+  repeat(2s, &Controller::maintain);
+}
+
+placement::PlacementStatus Controller::status() const {
+  const MutexLock lock(mutex_);
+  return status_;
+}
+
+void Controller::add_routes(http::Server& server) {
+  server.route("GET", "/v1/placement",
+               [this](const http::Request&) { return http::Response{200, node::encode_message(status())}; });
+}
+
+placement::Detector Controller::detector() const {
+  const MutexLock lock(mutex_);
+  return detector_;
+}
+
+Status Controller::detect(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const Settings settings, load_settings(cluster));
+  const MutexLock lock(mutex_);
+  update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
+  return {};
+}
+
+Status Controller::survey(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const Records records, load_records(cluster));
+  auto result = std::make_shared<const Survey>(survey_safekeepers(cluster.config, records, detector()));
+  const MutexLock lock(mutex_);
+  survey_ = std::move(result);
+  return {};
+}
+
+Status Controller::maintain(state::Cluster& cluster) {
+  const placement::Detector health = detector();
+  const std::set<uint64_t> down = clients::load_avoided_daemons(cluster).down_safekeepers;
+  HELIUM_TRY(clients::resume_missed_deletions(cluster, [&](uint64_t id) {
+    return !down.contains(id) && agreed_health(health, {placement::Subject::Kind::kSafekeeper, id}).is_up();
+  }));
+  // Read the records first, so that a timeline which they name and the state lacks has really been deleted.
+  HELIUM_ASSIGN(const Records records, load_records(cluster));
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_TRY(remove_outdated_records(cluster, records));
+  return configure_secondaries(cluster.config, records, health);
+}
+
+Status Controller::plan_and_act(state::Cluster& cluster) {
+  const MutexLock jobs_lock(jobs_mutex_);
+  HELIUM_ASSIGN(const state::Revision revision, cluster.state().records().revision());
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(Records records, load_records(cluster));
+  std::set<TenantTimelineId> running;
+  for (const control::Endpoint& each : running_endpoints_.list(cluster)) running.insert({each.tenant, each.timeline});
+  const std::shared_ptr<const Survey> survey = [&] {
+    const MutexLock lock(mutex_);
+    return survey_;
+  }();
+  placement::ClusterView view = build_view(cluster.config, records, detector(), *survey, running);
+  std::map<TenantTimelineId, std::string> errors;
+  const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {
+    const auto job = each ? stored_jobs_.find(key_of(each->move)) : stored_jobs_.end();
+    if (job == stored_jobs_.end() || job->second->move != each->move) return;
+    each->failed_attempts = job->second->failed_attempts;
+    errors[job->first] = job->second->error;
+  };
+  for (placement::TenantView& each : view.tenants) add_attempts(each.in_progress);
+  for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
+
+  const placement::Policy policy = policy_of(cluster.config, records.settings);
+  const placement::Plan plan = placement::plan(view, history_, monotonic_now(), policy);
+  placement::PlacementStatus status = describe_placement(cluster.config, view, plan, errors);
+  status.revision = revision;
+
+  Status first_error = store_avoided_daemons(cluster, view);
+  for (const placement::Move& move : plan.moves) {
+    if (move.is_request()) continue;
+    const Status committed = commit(cluster, move, policy);
+    if (committed && move.is_stored()) records.moves[key_of(move)] = move;
+    if (!committed && committed.error().code != ErrorCode::kExists) keep_first_error(first_error, committed);
+  }
+  run_stored_moves(records);
+  run_requests(plan, survey);
+  metrics_.publish(status);
+  const MutexLock lock(mutex_);
+  log_health_changes(status_, status);
+  status_ = std::move(status);
+  return first_error;
+}
+
+Status Controller::commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy) {
+  // Stop the move that this one supersedes first, so that it cannot change the state afterwards.
+  if (const auto job = stored_jobs_.find(key_of(move)); move.is_stored() && job != stored_jobs_.end())
+    job->second->stop.request_stop();
+  const std::string description = describe_move(cluster.config, move);
+  HELIUM_TRY(commit_move(cluster, move));
+  log::info("placement has changed", {{"move", description}});
+  history_.record(move, monotonic_now(), policy);
+  if (!move.is_stored()) metrics_.count_move(move.kind, "finished");
+  return {};
+}
+
+void Controller::run_stored_moves(const Records& records) {
+  for (auto each = stored_jobs_.begin(); each != stored_jobs_.end();) {
+    Job& job = *each->second;
+    if (!records.moves.contains(each->first)) job.stop.request_stop();
+    // An abort waits until the change has stopped, which takes seconds. A failover waits for nothing.
+    const bool must_wait = job.is_running && job.move.kind == placement::Move::Kind::kChangeMember;
+    each = job.stop.stop_requested() && !must_wait ? stored_jobs_.erase(each) : std::next(each);
+  }
+  for (const auto& [key, move] : records.moves) {
+    std::shared_ptr<Job>& job = stored_jobs_[key];
+    if (job == nullptr) job = std::make_shared<Job>(Job{move});
+    start_attempt(job, std::make_shared<const Survey>());
+  }
+}
+
+void Controller::run_requests(const placement::Plan& plan, const std::shared_ptr<const Survey>& survey) {
+  const placement::Millis now = monotonic_now();
+  std::erase_if(request_jobs_,
+                [&](const auto& each) { return !each.second->is_running && each.second->retry_at <= now; });
+  auto running = static_cast<size_t>(
+      std::ranges::count_if(request_jobs_, [](const auto& each) { return each.second->is_running; }));
+  for (const placement::Move& move : plan.moves) {
+    const RequestKey key(move.kind, key_of(move), move.from, move.to);
+    if (!move.is_request() || running >= kRunningRequestsMax || request_jobs_.contains(key)) continue;
+    ++running;
+    start_attempt(request_jobs_[key] = std::make_shared<Job>(Job{move}), survey);
+  }
+}
+
+void Controller::start_attempt(const std::shared_ptr<Job>& job, std::shared_ptr<const Survey> survey) {
+  if (job->is_running || job->retry_at > monotonic_now()) return;
+  Result<std::thread> thread = start_thread([this, job, survey = std::move(survey)] { attempt(*job, *survey); });
+  job->is_running = thread.has_value();
+  if (thread) thread->detach();
+}
+
+void Controller::attempt(Job& job, const Survey& survey) {
+  const placement::Move& move = job.move;
+  const auto cluster = engine_.borrow_cluster();
+  const Result<std::optional<wire::Membership>> performed =
+      cluster ? perform_move(**cluster, move, survey, job.stop.get_token()) : fail(cluster.error());
+  const MutexLock lock(jobs_mutex_);
+  job.is_running = false;
+  job.retry_at = monotonic_now() + kRequestInterval;
+  if (job.stop.stop_requested()) return;
+  Status done = performed ? Status() : fail(performed.error());
+  if (done && move.is_stored()) done = finish_move(**cluster, move, *performed);
+  metrics_.count_move(move.kind, done ? "finished" : "failed");
+  const std::string description = cluster ? describe_move((*cluster)->config, move) : kind_name(move.kind);
+  if (done) {
+    if (move.is_stored()) log::info("a move has finished", {{"move", description}});
+    job.stop.request_stop();
+    return;
+  }
+  ++job.failed_attempts;
+  if (move.is_stored())
+    job.retry_at = monotonic_now() + std::chrono::seconds(std::min(job.failed_attempts, kRetrySecondsMax));
+  if (std::exchange(job.error, done.error().description()) != done.error().description())
+    log::info("a move failed and will be retried", {{"move", description}, {"error", done.error()}});
+}
+
+}  // namespace helium::controller

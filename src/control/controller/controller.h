@@ -1,0 +1,77 @@
+// Controller runs failure detection and placement in helium_control (docs/concepts/placement.md).
+//
+// It does nothing in a cluster without nodes. A move that takes time is stored first and then runs on a thread of its
+// own, so a restarted daemon continues it. Those threads may wait for a dead node for long and are never joined, so a
+// Controller that has been started must live until the process exits. The public functions are thread safe.
+
+#pragma once
+
+#include <memory>
+#include <stop_token>
+
+#include "common/base/threads/periodic_task.h"
+#include "common/http/server.h"
+#include "control/controller/observation.h"
+#include "control/controller/report.h"
+#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/operations/engine.h"
+
+namespace helium::controller {
+
+class Controller {
+ public:
+  Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
+      : engine_(engine), reports_(reports), metrics_(registry) {}
+
+  void start();
+  // Returns the status at the last plan.
+  placement::PlacementStatus status() const;
+  // Adds GET /v1/placement, which returns status().
+  void add_routes(http::Server& server);
+
+ private:
+  // The attempts to perform a stored move or a request.
+  struct Job {
+    placement::Move move;
+    std::stop_source stop{};
+    bool is_running = false;
+    unsigned failed_attempts = 0;
+    std::string error{};
+    placement::Millis retry_at{};
+  };
+  using RequestKey = std::tuple<placement::Move::Kind, TenantTimelineId, uint64_t, uint64_t>;
+
+  // The periodic tasks. Each has a thread, so that a slow daemon delays neither detection nor planning.
+  Status detect(state::Cluster& cluster);
+  Status survey(state::Cluster& cluster);
+  Status maintain(state::Cluster& cluster);
+  Status plan_and_act(state::Cluster& cluster);
+
+  placement::Detector detector() const;
+  Status commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy)
+      REQUIRES(jobs_mutex_);
+  void run_stored_moves(const Records& records) REQUIRES(jobs_mutex_);
+  void run_requests(const placement::Plan& plan, const std::shared_ptr<const Survey>& survey) REQUIRES(jobs_mutex_);
+  void start_attempt(const std::shared_ptr<Job>& job, std::shared_ptr<const Survey> survey) REQUIRES(jobs_mutex_);
+  void attempt(Job& job, const Survey& survey);
+
+  control::Engine& engine_;
+  const nodes::NodeReports& reports_;
+  PlacementMetrics metrics_;
+
+  mutable Mutex mutex_;
+  placement::Detector detector_ GUARDED_BY(mutex_);
+  std::shared_ptr<const Survey> survey_ GUARDED_BY(mutex_) = std::make_shared<Survey>();
+  placement::PlacementStatus status_ GUARDED_BY(mutex_);
+
+  // Also protects the fields of each Job, and keeps a move from finishing while a plan is made. Take it before mutex_.
+  Mutex jobs_mutex_;
+  std::map<TenantTimelineId, std::shared_ptr<Job>> stored_jobs_ GUARDED_BY(jobs_mutex_);
+  std::map<RequestKey, std::shared_ptr<Job>> request_jobs_ GUARDED_BY(jobs_mutex_);
+  placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);
+  control::RunningEndpoints running_endpoints_ GUARDED_BY(jobs_mutex_);
+
+  std::vector<PeriodicTask> tasks_;
+};
+
+}  // namespace helium::controller

@@ -1,0 +1,233 @@
+#include "control/controller/moves.h"
+
+#include <algorithm>
+#include <future>
+
+#include "common/base/failpoint.h"
+#include "common/base/threads/periodic_task.h"
+#include "common/http/client.h"
+#include "control/backup/state_upload.h"
+#include "common/base/output.h"
+#include "control/clients/membership_host.h"
+#include "control/clients/pageserver_call.h"
+#include "control/clients/secondaries.h"
+#include "control/clients/timelines.h"
+#include "control/core/endpoints/fence.h"
+#include "control/core/endpoints/old_primaries.h"
+#include "control/core/operations/migration.h"
+#include "control/core/safekeeper_change.h"
+#include "control/state/keys.h"
+#include "control/state/work_lock.h"
+
+namespace helium::controller {
+namespace {
+
+using placement::Move;
+using MoveKind = Move::Kind;
+
+Status outdated_move() { return fail(ErrorCode::kExists, "the state has changed since the move was planned"); }
+
+bool is_member_of(const state::TimelineConfig& timeline, uint64_t safekeeper) {
+  return std::ranges::count(timeline.members, safekeeper) > 0;
+}
+
+Status retire_unused_safekeeper(state::ClusterConfig& config, uint64_t id) {
+  for (const state::TenantConfig& tenant : config.tenants) {
+    if (std::ranges::any_of(tenant.timelines, [&](const auto& each) { return is_member_of(each, id); }))
+      return outdated_move();
+  }
+  config.find_safekeeper(id)->role = state::SafekeeperRole::kRetired;
+  return {};
+}
+
+Status remove_unused_pageserver(state::ClusterConfig& config, uint64_t id) {
+  const auto needs_it = [&](const state::TenantConfig& each) { return each.pageserver == id || each.moving_to == id; };
+  if (config.pageservers.size() == 1 || std::ranges::any_of(config.tenants, needs_it)) return outdated_move();
+  for (state::TenantConfig& tenant : config.tenants) tenant.left_at.erase(id);
+  std::erase_if(config.pageservers, [&](const state::PageserverConfig& each) { return each.id == id; });
+  return {};
+}
+
+Status apply_to_state(state::Cluster& cluster, const Move& move) {
+  state::ClusterConfig& config = cluster.config;
+  const state::TenantConfig* tenant = config.find_tenant(move.tenant);
+  if (move.tenant.is_valid() && tenant == nullptr) return outdated_move();
+  switch (move.kind) {
+    case MoveKind::kAddSafekeeper: return add_safekeeper_to_node(config, move.to);
+    case MoveKind::kRetireSafekeeper: return retire_unused_safekeeper(config, move.from);
+    case MoveKind::kRemovePageserver: return remove_unused_pageserver(config, move.from);
+    case MoveKind::kFinishFilling: return stage_filled_pageserver(cluster, move.to);
+    case MoveKind::kSetSecondary: stage_secondary(cluster, move.tenant, move.to); return {};
+    case MoveKind::kMigrate:
+      if (tenant->pageserver != move.from || tenant->moving_to) return outdated_move();
+      break;
+    case MoveKind::kFailOver:
+      // A pageserver that has failed is no longer new, so it takes no tenants back.
+      if (move.reason == Move::Reason::kDown) HELIUM_TRY(stage_filled_pageserver(cluster, move.from));
+      break;
+    default:
+      if (config.find_timeline(key_of(move)) == nullptr) return outdated_move();
+  }
+  stage_move(cluster, move);
+  return {};
+}
+
+// A change can wait for an election (docs/protocols/membership.md). Without a primary, a fence provides one.
+Status hold_election_if_idle(const state::Cluster& cluster, const TenantTimelineId& id) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
+  const std::vector<control::Endpoint> running = control::running_among(cluster, control::endpoints_on(cluster, id));
+  if (control::is_primary_lock_held(cluster, id.timeline) ||
+      std::ranges::any_of(running, &control::Endpoint::is_primary))
+    return {};
+  return control::fence_timeline(cluster, id);
+}
+
+Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move, const std::stop_token& stop) {
+  // A restored state must name a safekeeper that still has the timeline. So only a repair may run ahead of the backup.
+  while (move.reason >= Move::Reason::kDraining && !move.is_abort && !backup::upload_state(cluster)) {
+    if (!sleep_unless_stopped(stop, std::chrono::seconds(5))) break;
+  }
+  const state::TimelineConfig* stored = cluster.config.find_timeline(key_of(move));
+  if (stored == nullptr) return fail(ErrorCode::kNotFound, "the timeline has been deleted");
+  const state::TimelineConfig timeline = *stored;
+  walclient::MembershipChange::Config request;
+  request.id = random_id<ChangerId>();
+  request.abort = move.is_abort;
+  for (const wire::Member& member : clients::known_members(cluster.config)) {
+    if (member.id == move.to || is_member_of(timeline, member.id)) request.known.push_back(member);
+    if (member.id == move.to && !move.is_abort) request.add = member;
+  }
+  if (!move.is_abort) request.remove = move.from;
+  if (!move.is_abort && request.add.id == 0) return fail(ErrorCode::kInvalid, "the new member does not exist");
+  Result<wire::Membership> changed = clients::run_membership_change(
+      cluster.config, move.tenant, timeline, std::move(request), [](const std::string&) {}, stop);
+  if (!changed && changed.error().code == ErrorCode::kTimeout) (void)hold_election_if_idle(cluster, key_of(move));
+  return changed;
+}
+
+Status remove_stale_copy(const state::ClusterConfig& config, const Move& move, const TimelineSurvey& survey) {
+  const state::TimelineConfig* timeline = config.find_timeline(key_of(move));
+  if (timeline == nullptr || is_member_of(*timeline, move.from)) return {};
+  // The newcomer of an aborted change may be the only one that has seen that change's generation.
+  const uint32_t generation = std::max(survey.generation, survey.other_copies.at(move.from));
+  const Result<std::string> response =
+      http::expect_ok(http::request(config.direct_address(*config.find_safekeeper(move.from)).http(), "DELETE",
+                                    fmt::format("{}?generation={}", clients::timeline_path(key_of(move)), generation)));
+  return response || response.error().code == ErrorCode::kNotFound ? Status() : fail(response.error());
+}
+
+Status configure_secondaries_at(const state::ClusterConfig& config, const Records& records, uint64_t pageserver) {
+  std::set<TenantId> wanted, wanted_heat_maps;
+  for (const auto& [id, secondary] : records.secondaries) {
+    const state::TenantConfig* tenant = config.find_tenant(id);
+    if (tenant == nullptr || tenant->pageserver == secondary) continue;
+    if (secondary == pageserver) wanted.insert(id);
+    if (tenant->pageserver == pageserver) wanted_heat_maps.insert(id);
+  }
+  HELIUM_ASSIGN(const auto listed, clients::list_secondaries(config, pageserver));
+  Status first_error;
+  for (const auto& each : listed.secondaries) {
+    // A pageserver that a tenant is moving to keeps what it has downloaded.
+    const auto move = records.moves.find({each.tenant, {}});
+    if (wanted.erase(each.tenant) == 0 && (move == records.moves.end() || move->second.to != pageserver))
+      keep_first_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
+  }
+  for (const TenantId& id : wanted) {
+    if (!records.moves.contains({id, {}}))
+      keep_first_error(first_error, clients::add_secondary(config, pageserver, id));
+  }
+  for (const TenantId& id : listed.heat_maps) {
+    if (wanted_heat_maps.erase(id) == 0)
+      keep_first_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
+  }
+  for (const TenantId& id : wanted_heat_maps)
+    keep_first_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
+  return first_error;
+}
+
+}  // namespace
+
+Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node) {
+  state::SafekeeperConfig added{.node = node};
+  std::set<uint16_t> used;
+  for (const state::SafekeeperConfig& each : config.safekeepers) {
+    added.id = std::max(added.id, each.id + 1);
+    if (each.node != node) continue;
+    // The ports of retired safekeepers are not used again, because old memberships still name them.
+    used.insert({each.pg_port, each.http_port});
+    added.pg_port = std::max(added.pg_port, each.pg_port);
+    added.http_port = std::max(added.http_port, each.http_port);
+  }
+  const state::NodeConfig* host = config.find_node(node);
+  if (host == nullptr || used.empty()) return outdated_move();
+  used.insert(host->port);
+  for (const state::PageserverConfig& each : config.pageservers) {
+    if (each.node == node) used.insert({each.port, each.http_port});
+  }
+  for (uint16_t* port : {&added.pg_port, &added.http_port}) {
+    while (*port != 0 && (used.contains(*port) || (node == config.own_node && state::port_owner(config, *port))))
+      ++*port;
+    if (*port == 0) return fail(ErrorCode::kInvalid, fmt::format("node '{}' has no port for a safekeeper", host->name));
+    used.insert(*port);
+  }
+  added.advertised = {host->host, added.pg_port, added.http_port};
+  config.safekeepers.push_back(std::move(added));
+  return {};
+}
+
+Status commit_move(state::Cluster& cluster, const Move& move) {
+  const auto apply = [&](state::ClusterConfig&) { return apply_to_state(cluster, move); };
+  HELIUM_TRY(move.tenant.is_valid() ? cluster.update(move.tenant, apply) : cluster.update(apply));
+  const bool changes_safekeepers = move.kind == MoveKind::kAddSafekeeper || move.kind == MoveKind::kRetireSafekeeper;
+  return changes_safekeepers ? state::publish_trust(cluster) : Status();
+}
+
+Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, const Move& move, const Survey& survey,
+                                                     const std::stop_token& stop) {
+  Status done;
+  switch (move.kind) {
+    case MoveKind::kChangeMember: {
+      HELIUM_ASSIGN(wire::Membership membership, change_member(cluster, move, stop));
+      return std::optional(std::move(membership));
+    }
+    case MoveKind::kFailOver: done = control::fail_over_tenant(cluster, move.tenant, move.to, stop); break;
+    case MoveKind::kMigrate: done = control::migrate_tenant(cluster, move.tenant, move.to, stop); break;
+    case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, key_of(move), move.to); break;
+    case MoveKind::kRemoveCopy: done = remove_stale_copy(cluster.config, move, survey.at(key_of(move))); break;
+    case MoveKind::kDropTenant: done = control::drop_tenant_at(cluster, move.tenant, move.from); break;
+    default: break;
+  }
+  HELIUM_TRY(done);
+  return std::optional<wire::Membership>();
+}
+
+Status finish_move(state::Cluster& cluster, const Move& move, const std::optional<wire::Membership>& membership) {
+  static const Failpoint failpoint("HELIUM_CONTROL_DIES_AT");
+  failpoint.hit(fmt::format("after {}", kind_name(move.kind)));
+  return cluster.update(move.tenant, [&](state::ClusterConfig& config) -> Status {
+    if (state::TimelineConfig* timeline = config.find_timeline(key_of(move)); timeline != nullptr && membership) {
+      std::set<uint64_t> former(timeline->members.begin(), timeline->members.end());
+      if (move.to != 0) former.insert(move.to);
+      for (const wire::Member& member : membership->previous) former.insert(member.id);
+      for (const wire::Member& member : membership->members) former.erase(member.id);
+      HELIUM_TRY(stage_former_members(cluster, key_of(move), former));
+      control::record_membership(*timeline, *membership);
+    }
+    stage_end_of_move(cluster, key_of(move));
+    return {};
+  });
+}
+
+Status configure_secondaries(const state::ClusterConfig& config, const Records& records,
+                             const placement::Detector& detector) {
+  std::vector<std::future<Status>> requests;
+  for (const state::PageserverConfig& each : config.pageservers) {
+    if (agreed_health(detector, {placement::Subject::Kind::kPageserver, each.id}).is_up())
+      requests.push_back(std::async(configure_secondaries_at, std::cref(config), std::cref(records), each.id));
+  }
+  Status first_error;
+  for (std::future<Status>& request : requests) keep_first_error(first_error, request.get());
+  return first_error;
+}
+
+}  // namespace helium::controller

@@ -1,0 +1,37 @@
+// Executes the moves that placement::plan() returns.
+//
+// The functions block and reload the cluster. The caller must not hold the cluster lock. Each can be repeated after an
+// error or a crash.
+
+#pragma once
+
+#include <optional>
+#include <stop_token>
+
+#include "common/wire/membership.h"
+#include "control/controller/observation.h"
+
+namespace helium::controller {
+
+// Commits a move that is not a request. It stores a move that takes time, and performs one that only changes the state.
+// Returns kExists, and changes nothing, if the state no longer allows the move.
+Status commit_move(state::Cluster& cluster, const placement::Move& move);
+
+// Performs a stored move or a request. For a change of members, it returns the final membership. A request on `stop`
+// ends a move that has been superseded. `survey` is the one on which a request was planned.
+Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, const placement::Move& move,
+                                                     const Survey& survey, const std::stop_token& stop);
+
+// Stores the result of a stored move and removes the move, in one commit.
+Status finish_move(state::Cluster& cluster, const placement::Move& move,
+                   const std::optional<wire::Membership>& membership);
+
+// Adds a safekeeper with a new id and unused ports to a node that has one. Does no I/O.
+Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node);
+
+// Makes each pageserver that is up keep the secondaries that `records` assigns to it, and upload the heat maps of its
+// tenants that have one. Returns the first error.
+Status configure_secondaries(const state::ClusterConfig& config, const Records& records,
+                             const placement::Detector& detector);
+
+}  // namespace helium::controller

@@ -1,0 +1,46 @@
+// The documents in which the placement controller keeps its state (docs/formats/control_db.md).
+//
+// Errors: kCorrupt, and those of the state.
+
+#pragma once
+
+#include <map>
+#include <set>
+
+#include "control/placement/cluster_view.h"
+#include "control/state/cluster.h"
+
+namespace helium::controller {
+
+// What `helium cluster placement` changes.
+struct Settings {
+  uint64_t replace_after_seconds = 300, return_delay_seconds = 60;
+  bool is_paused = false;
+};
+Result<Settings> load_settings(const state::Cluster& cluster);
+state::Document settings_document(const Settings& settings);
+
+struct Records {
+  Settings settings;
+  std::set<uint64_t> filled_pageservers;  // The pageservers that are no longer new.
+  std::map<TenantTimelineId, std::vector<uint64_t>> former_members;
+  std::map<TenantId, uint64_t> secondaries;
+  std::map<TenantTimelineId, placement::Move> moves;  // The key of a tenant's move has no timeline.
+};
+Result<Records> load_records(const state::Cluster& cluster);
+
+inline TenantTimelineId key_of(const placement::Move& move) { return {move.tenant, move.timeline}; }
+const char* kind_name(placement::Move::Kind kind);
+const char* reason_name(placement::Move::Reason reason);
+
+// The following functions queue documents. Call them within Cluster::update().
+void stage_move(state::Cluster& cluster, const placement::Move& move);
+void stage_end_of_move(state::Cluster& cluster, const TenantTimelineId& key);
+void stage_secondary(state::Cluster& cluster, const TenantId& tenant, uint64_t pageserver);
+Status stage_filled_pageserver(state::Cluster& cluster, uint64_t pageserver);
+Status stage_former_members(state::Cluster& cluster, const TenantTimelineId& id, const std::set<uint64_t>& added);
+
+// Removes the documents of timelines that no longer exist. Those of a tenant are deleted together with it.
+Status remove_outdated_records(state::Cluster& cluster, const Records& records);
+
+}  // namespace helium::controller

@@ -1,0 +1,36 @@
+// Describes placement for the operator and for Prometheus. The code does no I/O.
+
+#pragma once
+
+#include <prometheus/counter.h>
+#include <prometheus/gauge.h>
+#include <prometheus/registry.h>
+
+#include "control/controller/records.h"
+#include "control/placement/plan.h"
+#include "control/placement/status.h"
+
+namespace helium::controller {
+
+// Returns a line such as "moving project 'shop' from pageserver 1 (node 'a') to pageserver 2 (node 'b'), because ...".
+std::string describe_move(const state::ClusterConfig& config, const placement::Move& move);
+
+// `errors` has the last error of each stored move that has failed. The caller sets the revision.
+placement::PlacementStatus describe_placement(const state::ClusterConfig& config, const placement::ClusterView& view,
+                                              const placement::Plan& plan,
+                                              const std::map<TenantTimelineId, std::string>& errors);
+
+// The metrics of docs/reference/metrics.md. count_move() is thread safe, and only one thread may call publish().
+class PlacementMetrics {
+ public:
+  explicit PlacementMetrics(prometheus::Registry& registry) : registry_(registry) {}
+
+  void count_move(placement::Move::Kind kind, const char* outcome);
+  void publish(const placement::PlacementStatus& status);
+
+ private:
+  prometheus::Registry& registry_;
+  std::map<prometheus::Gauge*, prometheus::Family<prometheus::Gauge>*> published_;
+};
+
+}  // namespace helium::controller
