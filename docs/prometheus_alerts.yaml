@@ -1,0 +1,73 @@
+# Prometheus alert rules for Helium. reference/metrics.md describes the metrics.
+groups:
+  - name: helium
+    rules:
+      - alert: HeliumCommitsWait
+        expr: helium_control_branch_wal_quorum == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Commits to branch {{ $labels.branch }} wait, because most of its safekeepers are unavailable."
+      - alert: HeliumTooFewWalCopies
+        expr: helium_control_branch_wal_copies < 3
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Branch {{ $labels.branch }} has fewer than three copies of its WAL."
+      - alert: HeliumIngestStalled
+        expr: helium_control_branch_ingest_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The pageserver of branch {{ $labels.branch }} is down or makes no progress."
+      - alert: HeliumStorageDaemonDown
+        expr: helium_control_storage_daemon_up == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.daemon }} with the id {{ $labels.id }} does not respond."
+      - alert: HeliumBackupLate
+        expr: helium_control_recovery_point_late == 1 or helium_control_state_upload_lag_seconds > 30
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Recent changes are not in the object store."
+      - alert: HeliumNodeDown
+        expr: helium_control_node_up == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} in zone {{ $labels.zone }} is down."
+      - alert: HeliumFailoverBlocked
+        expr: helium_control_placement_violations{rule="tenant_unavailable"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A pageserver is down, and its projects have not failed over. Run 'helium doctor'."
+      - alert: HeliumPlacementRuleViolated
+        expr: helium_control_placement_violations{rule=~"wrong_clock|shared_zone|no_secondary|drain_blocked|paused"} > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The placement rule {{ $labels.rule }} is violated. Run 'helium doctor'."
+      - alert: HeliumMoveFailing
+        expr: helium_control_placement_moves{state="failing"} > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A move keeps failing. Run 'helium cluster placement --json' to see its error."
+      - alert: HeliumNodeFlapping
+        expr: changes(helium_control_node_up[30m]) >= 6
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} has failed at least three times in 30 minutes."
