@@ -15,6 +15,7 @@ namespace {
 using nlohmann::json;
 
 constexpr Timeout kPeerTimeout{2000};
+constexpr Timeout kRemainingSafekeepersTimeout{300};  // Counted from the response that completes a majority.
 
 // Sends a GET request. Returns an empty object if there is no valid response.
 json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& token) {
@@ -98,32 +99,49 @@ std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const 
 }
 
 void Peers::poll_safekeepers() {
+  MutexLock lock(mutex_);
+  const std::vector<SafekeeperAddress> members = members_;
+  std::erase_if(wal_service_.responding, [&](const Safekeeper& each) {
+    return std::ranges::count(members, each.id, &SafekeeperAddress::id) == 0;
+  });
+  for (const SafekeeperAddress& member : members)
+    if (being_polled_.insert(member.id).second) poll_threads_.submit([this, member] { poll_safekeeper(member); });
+  const auto all_ended = [&]() REQUIRES(mutex_) { return being_polled_.empty(); };
+  polled_.wait_for(lock, kPeerTimeout, [&]() REQUIRES(mutex_) {
+    const auto has_responded = [&](const Safekeeper& each)
+                                   REQUIRES(mutex_) { return !being_polled_.contains(each.id); };
+    return all_ended() || 2 * std::ranges::count_if(wal_service_.responding, has_responded) > std::ssize(members);
+  });
+  polled_.wait_for(lock, kRemainingSafekeepersTimeout, all_ended);
+}
+
+void Peers::poll_safekeeper(const SafekeeperAddress& safekeeper) {
   const std::string path =
       fmt::format("/v1/tenant/{}/timeline/{}", to_string(timeline_.tenant), to_string(timeline_.timeline));
-  std::vector<Safekeeper> responding;
-  MutexLock lock(mutex_);
-  for (const SafekeeperAddress& safekeeper : std::vector(members_)) {
-    lock.unlock();
-    json status = get_json(safekeeper.http, path, auth::own_client_token());
-    if (status["filling"] != true)
-      check_term_history(status["term_history"], lsn_or_none(status["commit_lsn"]),
-                         fmt::format("safekeeper {}", safekeeper.id));
-    lock.lock();
-    const Lsn start_lsn = lsn_or_none(status["start_lsn"]),
-              commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
-    if (!start_lsn.is_valid()) continue;
-    responding.push_back({safekeeper.id, safekeeper.wal, commit_lsn});
-    wal_service_.start_lsn = start_lsn;
-    wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
-    const Result<wire::Membership> membership = wire::decode_membership_json(status["membership"].dump());
-    if (!membership || membership->generation <= generation_) continue;
-    generation_ = membership->generation;
-    members_.clear();
-    for (const wire::Member& each : membership->members)
-      members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
-  }
-  std::ranges::sort(responding, std::greater(), &Safekeeper::commit_lsn);
-  wal_service_.responding = std::move(responding);
+  json status = get_json(safekeeper.http, path, auth::own_client_token());
+  if (status["filling"] != true)
+    check_term_history(status["term_history"], lsn_or_none(status["commit_lsn"]),
+                       fmt::format("safekeeper {}", safekeeper.id));
+  const MutexLock lock(mutex_);
+  being_polled_.erase(safekeeper.id);
+  polled_.notify_all();
+  std::vector<Safekeeper>& responding = wal_service_.responding;
+  std::erase_if(responding, [&](const Safekeeper& each) { return each.id == safekeeper.id; });
+  const Lsn start_lsn = lsn_or_none(status["start_lsn"]),
+            commit_lsn = std::max(lsn_or_none(status["commit_lsn"]), start_lsn);
+  if (!start_lsn.is_valid()) return;
+  responding.push_back({safekeeper.id, safekeeper.wal, commit_lsn});
+  std::ranges::sort(responding, [](const Safekeeper& a, const Safekeeper& b) {
+    return a.commit_lsn != b.commit_lsn ? a.commit_lsn > b.commit_lsn : a.id < b.id;
+  });
+  wal_service_.start_lsn = start_lsn;
+  wal_service_.commit_lsn = std::max(wal_service_.commit_lsn, commit_lsn);
+  const Result<wire::Membership> membership = wire::decode_membership_json(status["membership"].dump());
+  if (!membership || membership->generation <= generation_) return;
+  generation_ = membership->generation;
+  members_.clear();
+  for (const wire::Member& each : membership->members)
+    members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
 }
 
 void Peers::advance_commit_lsn(Lsn commit_lsn) {

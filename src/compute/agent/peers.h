@@ -10,10 +10,12 @@
 
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "common/base/lsn.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/thread_pool.h"
 #include "compute/agent/endpoint_spec.h"
 #include "common/wire/term_history.h"
 
@@ -60,7 +62,8 @@ class Peers {
     Lsn start_lsn;                       // where the timeline's own WAL begins
     Lsn commit_lsn;                      // The highest commit LSN reported so far.
   };
-  // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses.
+  // Requests the status of every safekeeper, and updates wal_service() and the membership from the responses. Once a
+  // majority has responded, it waits only briefly for the others, whose responses are still used when they arrive.
   void poll_safekeepers();
   // Records that WAL is committed at least up to `commit_lsn`.
   void advance_commit_lsn(Lsn commit_lsn);
@@ -74,6 +77,8 @@ class Peers {
   Status check_histories_agree() const;
 
  private:
+  void poll_safekeeper(const SafekeeperAddress& safekeeper);
+
   const TenantTimelineId timeline_;
 
   mutable Mutex mutex_;  // Never held during a request.
@@ -87,6 +92,9 @@ class Peers {
   TermHistory history_ GUARDED_BY(mutex_);
   Lsn history_end_lsn_ GUARDED_BY(mutex_);
   Status history_conflict_ GUARDED_BY(mutex_);
+  std::set<uint64_t> being_polled_ GUARDED_BY(mutex_);  // The safekeepers with an outstanding status request.
+  CondVar polled_;
+  ThreadPool poll_threads_{16};  // Declared last, because its tasks use the other members.
 };
 
 }  // namespace helium::agent

@@ -5,11 +5,13 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <utility>
 
 #include "common/auth/transport.h"
 #include "common/base/log.h"
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/thread.h"
 
 namespace helium::agent {
 namespace {
@@ -19,6 +21,8 @@ using std::chrono::milliseconds;
 constexpr Backoff kReconnectBackoff{milliseconds(5), milliseconds(500)};
 constexpr milliseconds kConnectTimeout{2000};
 constexpr milliseconds kHandshakeTimeout{2000};
+// While the tenant is moving, the client tries the other pageserver when one has been silent for this long.
+constexpr milliseconds kSilenceTimeout{250};
 constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
 constexpr uint16_t kVersionWithoutProgress = 2;
@@ -64,6 +68,13 @@ void PageClient::stop() {
   if (reader_.joinable()) reader_.join();
   if (sender_.joinable()) sender_.join();
   fail_all(Error{ErrorCode::kCanceled, "the compute is stopping"});
+  std::list<Attempt> attempts;
+  {
+    const MutexLock lock(mutex_);
+    attempts.swap(attempts_);
+  }
+  for (Attempt& each : attempts)
+    if (each.thread.joinable()) each.thread.join();
 }
 
 PageClient::Metrics PageClient::metrics() const {
@@ -83,8 +94,11 @@ std::optional<PageClient::OutstandingRequest> PageClient::oldest_outstanding() c
 
 void PageClient::set_pageservers(std::vector<HostPort> pageservers) {
   const MutexLock lock(mutex_);
+  has_new_addresses_ |= pageservers_ != pageservers;
   pageservers_ = std::move(pageservers);
   disconnect_if_obsolete();
+  if (socket_ && connected_to_ == pageservers_.front() && pageservers_.size() == 1) abandon_attempts();
+  changed_.notify_all();
 }
 
 void PageClient::disconnect_if_obsolete() {
@@ -168,6 +182,10 @@ void PageClient::run_sender() {
         if (pending.waits_for_retry) next_retry = std::min(next_retry.value_or(pending.retry_at), pending.retry_at);
       }
     }
+    if (socket_ && pageservers_.size() > 1 && connected_to_ != pageservers_.back()) {
+      leave_if_silent();
+      next_retry = std::min(next_retry.value_or(Clock::time_point::max()), silence_check_.at + kSilenceTimeout);
+    }
     if (!socket_ || unsent_.empty()) {
       if (next_retry) {
         changed_.wait_until(lock, *next_retry);
@@ -188,23 +206,94 @@ void PageClient::run_sender() {
 
 // ---- Receiving
 
+PageClient::Attempt& PageClient::attempt_for(const HostPort& pageserver) {
+  // A thread that has set its result needs the mutex no more, so it can be joined while the mutex is held.
+  attempts_.remove_if([](Attempt& each) {
+    if (each.is_abandoned && each.result && each.thread.joinable()) each.thread.join();
+    return each.is_abandoned && each.result;
+  });
+  for (Attempt& each : attempts_)
+    if (!each.is_abandoned && each.pageserver == pageserver) return each;
+  Attempt& attempt = attempts_.emplace_back(Attempt{pageserver, Clock::now()});
+  Result<std::thread> thread = start_thread([this, &attempt, pageserver] {
+    Result<Connection> link = connect_with_any_version(pageserver);
+    const MutexLock lock(mutex_);
+    attempt.result = attempt.is_abandoned ? Connection() : std::move(link);
+    changed_.notify_all();
+  });
+  if (thread)
+    attempt.thread = std::move(*thread);
+  else
+    attempt.result = fail(thread.error());
+  return attempt;
+}
+
+Result<PageClient::Connection> PageClient::take_result(Attempt& attempt) {
+  attempt.is_abandoned = true;
+  return std::exchange(*attempt.result, Connection());
+}
+
+void PageClient::abandon_attempts() {
+  for (Attempt& each : attempts_) {
+    each.is_abandoned = true;
+    if (each.result) each.result = Connection();  // This closes its connection.
+  }
+}
+
+// Closes the connection to the first pageserver if that has left a request without any response for kSilenceTimeout,
+// and the second one has accepted a handshake. The client never leaves the second one for being slow. Otherwise it
+// could alternate between the two without ever completing a long request.
+void PageClient::leave_if_silent() {
+  if (Clock::now() < silence_check_.at + kSilenceTimeout) return;
+  const SilenceCheck now{Clock::now(), pending_.empty() ? 0 : pending_.begin()->first, responses_.load()};
+  const SilenceCheck before = std::exchange(silence_check_, now);
+  if (now.oldest_id == 0 || now.oldest_id != before.oldest_id || now.responses != before.responses)
+    return abandon_attempts();
+  Attempt& attempt = attempt_for(pageservers_.back());
+  if (!attempt.result) return;
+  if (*attempt.result) return shutdown_socket(socket_->fd());  // The reader thread takes the new connection.
+  attempt.is_abandoned = true;
+  attempt_for(pageservers_.back());
+}
+
 // Tries each pageserver in turn and returns the first connection. If all fail, it prefers to return a temporary error,
 // so that the error is a permanent refusal only if every pageserver refused permanently. A fatal error, such as being
-// fenced, is returned at once.
+// fenced, is returned at once. An attempt that has no result in time continues, and the next call looks at it again.
 Result<PageClient::Connection> PageClient::connect_any() {
   MutexLock lock(mutex_);
+  if (std::exchange(has_new_addresses_, false)) {
+    for (Attempt& each : attempts_) {
+      if (std::ranges::count(pageservers_, each.pageserver) > 0) continue;
+      each.is_abandoned = true;
+      if (each.result) each.result = Connection();
+    }
+  }
+  for (Attempt& each : attempts_)
+    if (!each.is_abandoned && each.result && *each.result) return take_result(each);
   const std::vector<HostPort> pageservers = pageservers_;
-  lock.unlock();
   std::optional<Error> best_error;
   for (const HostPort& pageserver : pageservers) {
-    Result<Connection> link = connect(pageserver, wire::kPageServiceVersion);
-    for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
-      if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
+    Attempt& attempt = attempt_for(pageserver);
+    const auto has_ended = [&]() REQUIRES(mutex_) { return attempt.result || stopping_ || has_new_addresses_; };
+    if (pageservers.size() == 1)
+      changed_.wait(lock, has_ended);
+    else
+      changed_.wait_until(lock, attempt.started_at + kSilenceTimeout, has_ended);
+    if (stopping_) return fail(ErrorCode::kCanceled, "the compute is stopping");
+    if (has_new_addresses_) return fail(ErrorCode::kUnavailable, "the pageserver's address has changed");
+    Result<Connection> link = attempt.result ? take_result(attempt) : fail(ErrorCode::kTimeout, "no response yet");
     if (link || is_fatal(link.error())) return link;
     if (!best_error || is_permanent_refusal(best_error->code))
       best_error = std::move(link).error().context("pageserver at " + to_string(pageserver));
   }
   return fail(std::move(*best_error));
+}
+
+Result<PageClient::Connection> PageClient::connect_with_any_version(const HostPort& pageserver) {
+  Result<Connection> link = connect(pageserver, wire::kPageServiceVersion);
+  for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
+    if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
+  return link;
 }
 
 Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver, uint16_t version) {
@@ -244,6 +333,8 @@ void PageClient::use_connection(const Connection& link) {
   connected_to_ = link.pageserver;
   may_request_progress_ = link.version > kVersionWithoutProgress;
   progress_ = {};
+  silence_check_ = {};
+  abandon_attempts();
   unsent_.clear();
   for (auto& [id, pending] : pending_) {
     pending.waits_for_retry = false;
@@ -254,9 +345,10 @@ void PageClient::use_connection(const Connection& link) {
   changed_.notify_all();
 }
 
-bool PageClient::wait_unless_stopping(milliseconds time) {
+bool PageClient::wait_before_reconnect(milliseconds time) {
   MutexLock lock(mutex_);
-  return !changed_.wait_for(lock, time, [&]() REQUIRES(mutex_) { return stopping_; });
+  changed_.wait_for(lock, time, [&]() REQUIRES(mutex_) { return stopping_ || has_new_addresses_; });
+  return !stopping_;
 }
 
 void PageClient::run_reader() {
@@ -288,6 +380,7 @@ void PageClient::run_reader() {
     } else {
       const Error& error = connection.error();
       if (is_fatal(error)) return report_fatal_error(error);
+      if (error.code == ErrorCode::kCanceled && !wait_before_reconnect(milliseconds(0))) return;
       bool first = false;
       {
         const MutexLock lock(mutex_);
@@ -301,7 +394,7 @@ void PageClient::run_reader() {
       }
     }
     backoff = kReconnectBackoff.next(backoff);
-  } while (wait_unless_stopping(backoff));
+  } while (wait_before_reconnect(backoff));
 }
 
 // Reads and dispatches responses until the connection ends, and returns the reason as an error.

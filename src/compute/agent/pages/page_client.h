@@ -5,6 +5,10 @@
 // (kUnavailable, kTimeout, kCanceled) are retried here and never reach the caller. While the tenant is moving, there
 // are two pageservers to choose from. Both return the same data, because each read names its LSN.
 //
+// A pageserver can vanish without closing its connections. Each connection attempt therefore has its own thread, and
+// the client does not wait for it once there is another address to try. While the tenant is moving, the client also
+// changes to the second pageserver if the first one stops responding.
+//
 // Ownership: the client keeps each callback until it calls it, exactly once. stop() completes outstanding requests with
 // kCanceled.
 // Errors that callers see:
@@ -23,6 +27,7 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -158,7 +163,20 @@ class PageClient {
     HostPort pageserver;
     uint16_t version = 0;
   };
+  struct Attempt {
+    HostPort pageserver;
+    Clock::time_point started_at;
+    std::thread thread = {};
+    std::optional<Result<Connection>> result = {};  // Set by the thread, as its last action.
+    bool is_abandoned = false;                      // If true, the result is discarded.
+  };
+  // Returns the attempt for this pageserver whose result nobody has taken yet, and starts one if there is none.
+  Attempt& attempt_for(const HostPort& pageserver) REQUIRES(mutex_);
+  Result<Connection> take_result(Attempt& attempt) REQUIRES(mutex_);
+  void abandon_attempts() REQUIRES(mutex_);
+  void leave_if_silent() REQUIRES(mutex_);
   Result<Connection> connect_any();
+  Result<Connection> connect_with_any_version(const HostPort& pageserver);
   Result<Connection> connect(const HostPort& pageserver, uint16_t version);
   Status handshake(auth::Channel& socket, uint16_t version);
   Status read_responses(auth::Channel& socket);
@@ -169,7 +187,7 @@ class PageClient {
   bool is_fatal(const Error& error) const;
   void report_fatal_error(const Error& error);
   void fail_all(const Error& error);
-  bool wait_unless_stopping(std::chrono::milliseconds time);
+  bool wait_before_reconnect(std::chrono::milliseconds time);  // Returns false if the client is stopping.
 
   void run_sender();
   void queue_due_retries() REQUIRES(mutex_);
@@ -196,6 +214,14 @@ class PageClient {
   Clock::time_point progress_at_ GUARDED_BY(mutex_);
   bool was_connected_ GUARDED_BY(mutex_) = false;
   std::string connect_error_ GUARDED_BY(mutex_);
+  bool has_new_addresses_ GUARDED_BY(mutex_) = false;  // True if they have changed since connect_any() read them.
+  std::list<Attempt> attempts_ GUARDED_BY(mutex_);
+  // What leave_if_silent() saw at its previous check. `oldest_id` is 0 if no request was outstanding.
+  struct SilenceCheck {
+    Clock::time_point at;
+    uint64_t oldest_id, responses;
+  };
+  SilenceCheck silence_check_ GUARDED_BY(mutex_) = {};
 
   std::thread reader_;
   std::thread sender_;

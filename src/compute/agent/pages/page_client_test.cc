@@ -161,6 +161,48 @@ TEST(PageClient, SwitchesToANewPageserverAndResetsTheProgress) {
   EXPECT_EQ(client.progress().received_lsn, Lsn());
 }
 
+TEST(PageClient, LeavesASilentPageserverForTheNextOne) {
+  FakePageserver silent([](const Fd& socket, int) {
+    handshake(socket);
+    while (FakePageserver::receive(socket)) continue;
+  });
+  // The next pageserver has not attached the tenant at first.
+  FakePageserver next([](const Fd& socket, int connection) {
+    if (connection > 1) return responding_with(2)(socket, connection);
+    FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kUnavailable, "only a secondary"}});
+  });
+  PageClient client(options_for(silent));
+  while (!client.connected()) std::this_thread::sleep_for(milliseconds(1));
+  client.set_pageservers({silent.address(), next.address()});
+  EXPECT_EQ(responder(client), 2u);
+}
+
+TEST(PageClient, DoesNotWaitForAHandshakeWithTheOldAddress) {
+  const auto switches_before_the_timeout = [](bool keeps_old_address) {
+    std::atomic<bool> has_hello{false}, has_given_up{false};
+    FakePageserver two(responding_with(2));
+    auto silent = std::make_unique<FakePageserver>([&](const Fd& socket, int) {
+      has_hello = true;
+      FakePageserver::receive(socket);  // This returns when the client's handshake times out.
+      has_given_up = true;
+    });
+    PageClient client(options_for(*silent));
+    while (!has_hello) std::this_thread::sleep_for(milliseconds(1));
+    client.set_pageservers(keeps_old_address ? std::vector{silent->address(), two.address()}
+                                             : std::vector{two.address()});
+    EXPECT_EQ(responder(client), 2u);
+    const bool is_early = !has_given_up;
+    silent.reset();
+    return is_early;
+  };
+  // On a busy machine the timeout can come first by chance. A client that waits for it never succeeds.
+  for (const bool keeps_old_address : {false, true}) {
+    int attempts = 10;
+    while (attempts > 0 && !switches_before_the_timeout(keeps_old_address)) --attempts;
+    EXPECT_GT(attempts, 0) << keeps_old_address;
+  }
+}
+
 TEST(PageClient, APageserverThatLacksTheTenantIsSkipped) {
   FakePageserver one(
       [](const Fd& socket, int) { FakePageserver::reply(socket, wire::ErrorReply{0, {ErrorCode::kNotFound, "no"}}); });

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
 
 #include "common/base/threads/mutex.h"
@@ -13,28 +14,70 @@ namespace {
 
 constexpr Timeout kLeaseTimeout{5000};  // Also limits how long a request can delay a stop.
 constexpr Timeout kLeaseRetry{100};
+constexpr Timeout kLeaseWaitDuringMove{500};  // How long one silent pageserver may delay the use of the other.
 // The intervals between renewals of a lease, which lasts ten minutes. A static endpoint renews rarely, because each
 // renewal makes the pageserver upload to the object store. A standby renews often, because its leased LSN advances with
 // its replay.
 constexpr std::chrono::seconds kStaticRenewal{60}, kStandbyRenewal{1};
 
+bool is_final_lease_error(ErrorCode code) {
+  return code == ErrorCode::kLsnTooOld || code == ErrorCode::kNotFound || code == ErrorCode::kInvalid;
+}
+
 }  // namespace
+
+// Each request has its own thread, so that the caller need not wait for a pageserver that has vanished. A request that
+// has no response in time continues, and a later call with the same body uses its response.
+std::vector<Result<std::string>> Lease::send_to_pageservers(const std::string& body) {
+  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant),
+                                       to_string(spec_.timeline.timeline));
+  const std::vector<HostPort> apis = peers_.pageserver_apis();
+  MutexLock lock(mutex_);
+  std::erase_if(calls_, [&](const auto& each) {
+    return each.second.response && (each.second.body != body || std::ranges::count(apis, each.first) == 0);
+  });
+  for (const HostPort& api : apis) {
+    if (!calls_.try_emplace(api, Call{body}).second) continue;
+    threads_.submit([this, api, path, body] {
+      Result<std::string> response = http::expect_ok(http::request(api, "POST", path, body, kLeaseTimeout));
+      const MutexLock response_lock(mutex_);
+      calls_.at(api).response = std::move(response);
+      responded_.notify_all();
+    });
+  }
+  const auto deadline = std::chrono::steady_clock::now() + (apis.size() > 1 ? kLeaseWaitDuringMove : kLeaseTimeout);
+  const auto all_responded = [&]() REQUIRES(mutex_) {
+    for (const HostPort& api : apis)
+      if (!calls_.at(api).response) return false;
+    return true;
+  };
+  while (!responded_.wait_for(lock, kLeaseRetry, all_responded))
+    if (std::chrono::steady_clock::now() >= deadline || peers_.pageserver_apis() != apis) break;
+  std::vector<Result<std::string>> responses;
+  for (const HostPort& api : apis) {
+    const auto call = calls_.find(api);
+    if (call != calls_.end() && call->second.response && call->second.body == body)
+      responses.push_back(std::move(*calls_.extract(call).mapped().response));
+    else
+      responses.push_back(fail(ErrorCode::kTimeout, "the pageserver at " + to_string(api) + " has not responded yet"));
+  }
+  return responses;
+}
 
 // Sends one lease request. While the tenant is moving, it goes to both pageservers.
 Result<Lsn> Lease::request_lease(Lsn lsn) {
   using nlohmann::json;
   const bool is_standby = spec_.mode == EndpointMode::kStandby;
-  const std::string path = fmt::format("/v1/tenant/{}/timeline/{}/lsn_lease", to_string(spec_.timeline.tenant),
-                                       to_string(spec_.timeline.timeline));
   json request{{"lsn", to_string(lsn)}};
   if (is_standby)
     request["standby"] = spec_.name;
   else if (!valid_until().empty())
     request["renewal"] = true;  // Keeps the pageserver from rounding the already leased LSN down again.
   Result<Lsn> granted = fail(ErrorCode::kUnavailable, "no pageserver has granted a lease");
-  for (const HostPort& api : peers_.pageserver_apis()) {
-    const Result<std::string> text = http::expect_ok(http::request(api, "POST", path, request.dump(), kLeaseTimeout));
-    if (!text && !granted) granted = fail(text.error());
+  bool may_retry = false;  // A refusal is final only if every pageserver refuses.
+  for (const Result<std::string>& text : send_to_pageservers(request.dump())) {
+    if (!text && !granted && !may_retry) granted = fail(text.error());
+    if (!text && !is_final_lease_error(text.error().code)) may_retry = true;
     json response = json::parse(text.value_or(""), nullptr, false);
     if (!response.is_object() || !response["lsn"].is_string() || !response["valid_until"].is_string()) continue;
     granted = parse_lsn(response["lsn"].get<std::string>());
@@ -53,9 +96,7 @@ Result<Lsn> Lease::request_lease(Lsn lsn) {
 Result<Lsn> Lease::acquire(Lsn lsn, const std::stop_token& stop) {
   do {
     Result<Lsn> granted = request_lease(lsn);
-    if (granted) return granted;
-    const ErrorCode code = granted.error().code;
-    if (code == ErrorCode::kLsnTooOld || code == ErrorCode::kNotFound || code == ErrorCode::kInvalid) return granted;
+    if (granted || is_final_lease_error(granted.error().code)) return granted;
   } while (sleep_unless_stopped(stop, kLeaseRetry));
   return fail(ErrorCode::kCanceled, "the compute is stopping");
 }

@@ -8,10 +8,13 @@
 
 #pragma once
 
+#include <map>
+#include <optional>
 #include <stop_token>
 #include <string>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/thread_pool.h"
 #include "compute/agent/peers.h"
 #include "compute/agent/storage_watch.h"
 
@@ -33,6 +36,8 @@ class Lease {
 
  private:
   Result<Lsn> request_lease(Lsn lsn);
+  // Sends `body` to each pageserver, and returns one response or error for each.
+  std::vector<Result<std::string>> send_to_pageservers(const std::string& body);
 
   const EndpointSpec& spec_;
   Peers& peers_;
@@ -41,6 +46,13 @@ class Lease {
   mutable Mutex mutex_;
   std::string valid_until_ GUARDED_BY(mutex_);
   std::string last_error_ GUARDED_BY(mutex_);
+  struct Call {
+    std::string body;
+    std::optional<Result<std::string>> response = {};
+  };
+  std::map<HostPort, Call> calls_ GUARDED_BY(mutex_);  // The requests whose responses have not been used yet.
+  CondVar responded_;
+  ThreadPool threads_{8};  // Declared last, because its tasks use the other members.
 };
 
 }  // namespace helium::agent
