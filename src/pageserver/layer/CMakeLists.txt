@@ -2,7 +2,7 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 add_component(layer HOT DEPS base io pg object_store LIBS PkgConfig::LZ4 PkgConfig::ZSTD fmt::fmt EXCLUDE testing
-              FUZZED format/data_block.cc format/index_page.cc format/key_filter.cc files/layer_file.cc format/layer_header.cc files/layer_reader.cc format/layout.cc format/timeline_index.cc)
+              FUZZED format/data_block.cc format/index_page.cc format/key_filter.cc files/layer_file.cc format/layer_header.cc files/layer_reader.cc format/layout.cc format/timeline_index.cc format/heat_map.cc)
 
 # The model runs a thousand schedules, so it is built separately from the tests, which are not optimized.
 add_library(layer_model STATIC EXCLUDE_FROM_ALL testing/schedule.cc)

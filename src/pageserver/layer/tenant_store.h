@@ -5,6 +5,7 @@
 //   <dir>/timelines/TIMELINE.deleted/  a deleted timeline that may still have objects in the object store
 //   <dir>/config                       the caller's opaque settings; used if the object store has none
 //   <dir>/shared_until                 Unix time, in decimal, until which an earlier owner may still read
+//   <dir>/warm/                        the files of a secondary (remote/warm_copy.h), until attach() has used them
 //
 // load() needs only the local disk, so timelines serve reads and ingest WAL while the object store is unavailable.
 // attach() registers this pageserver in the object store as the tenant's owner. From then on the stores upload, and
@@ -29,8 +30,20 @@ namespace helium::layer {
 // new owner removes no layers from the object store during that time.
 inline constexpr UnixSeconds kHandoverPeriod = 600;
 
+// After a takeover, each timeline must upload an index before it is used. These functions let the caller of attach()
+// serve the first timelines while the others still do that. They are optional, and run on the caller's thread.
+struct TakeoverEvents {
+  std::function<void()> on_opened = {};  // All stores are open, and none has uploaded its index yet.
+  // Returns the timelines that clients are waiting for. They and their ancestors upload next.
+  std::function<std::set<TimelineId>()> awaited = {};
+  // These timelines and all their ancestors have uploaded their indexes.
+  std::function<void(const std::vector<TimelineId>&)> on_ready = {};
+};
+
 class TenantStore {
  public:
+  static constexpr std::string_view kWarmDir = "warm";
+
   // One timeline of the tenant.
   struct Member {
     TimelineId id;
@@ -60,7 +73,7 @@ class TenantStore {
   // disk, all stores are stopped and loaded again, even if the call then fails.
   // `assignment` is the number of the control plane's order. If the current claim does not yield to it, the call
   // returns kFenced. Without a number, the new claim repeats the number of the current one.
-  Status attach(AttachMode mode, std::optional<uint64_t> assignment = std::nullopt);
+  Status attach(AttachMode mode, std::optional<uint64_t> assignment = std::nullopt, const TakeoverEvents& events = {});
   Status check_attached() const;                     // always succeeds without an object store
   bool was_deleted() const { return was_deleted_; }  // true if attach() found that the tenant was deleted
   const std::shared_ptr<RemoteTenant>& remote() const { return options_.remote; }
@@ -116,10 +129,12 @@ class TenantStore {
   Status upload_affected_timelines(const Member& branch);
   Status finish_promotion(Member root, const OnReplaced& on_replaced);
   Status reopen_subtrees(std::set<TimelineId> roots, const OnReplaced& on_replaced);
-  // The next four functions are defined in tenant_store_attach.cc.
+  // The next six functions are defined in tenant_store_attach.cc.
   Status claim(AttachMode mode, std::optional<uint64_t> assignment);
   Status record_handover_period(bool with_earlier_owner);
-  Status download_newer_indexes(const Listing& listing);
+  Status download_newer_indexes(const Listing& listing, const WarmCopy* warm);
+  Status upload_after_takeover(const Listing& listing, const TakeoverEvents& events);
+  Status for_each_concurrently(size_t count, const std::function<Status(size_t)>& work) const;
   Status put_local_index(const TimelineIndex& index);
 
   const std::filesystem::path dir_;

@@ -2,16 +2,29 @@
 // and enables uploads.
 
 #include <algorithm>
+#include <atomic>
 #include <cstdlib>
 
 #include "common/base/log.h"
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/thread.h"
+#include "pageserver/layer/remote/warm_copy.h"
 #include "pageserver/layer/tenant_store.h"
 #include "pageserver/layer/partial_dir.h"
 
 namespace helium::layer {
 namespace {
+
+constexpr size_t kAttachThreads = 16;
+
+// An index in the object store that is newer than the local one.
+struct NewerIndex {
+  TimelineId id;
+  IndexVersion version;
+  Result<TimelineIndex> index = {};
+  bool is_in_warm_copy = false;
+};
 
 // After an interrupted upload, a directory-backed object store may list a name that is not durable. Requesting the size
 // of one object makes all names in that directory durable. A listed layer may be missing, because a timeline that was
@@ -35,27 +48,89 @@ Status TenantStore::check_attached() const {
               "the tenant is waiting for the object store " + options_.remote->store()->describe(), "Try again later.");
 }
 
-Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment) {
+Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment, const TakeoverEvents& events) {
   if (!options_.remote || is_attached_ || options_.remote->is_lost()) return check_attached();
   RemoteTenant& remote = *options_.remote;
   if (remote.generation() == 0) HELIUM_TRY(claim(mode, assignment));
   HELIUM_ASSIGN(Listing listing, remote.list());
   HELIUM_TRY(remote.confirm_ownership());  // ensures that the listing has no objects of a later owner
-  HELIUM_TRY(download_newer_indexes(listing));
-  for (const Member& member : members()) {
-    if (!member.store) continue;
-    const RemoteObjects& remote_objects = listing[member.id];
+  std::optional<WarmCopy> warm;
+  if (options_.disk->exists(dir_ / kWarmDir)) warm.emplace(options_.disk, dir_ / kWarmDir);
+  HELIUM_TRY(download_newer_indexes(listing, warm ? &*warm : nullptr));
+  const std::vector<Member> all = members();
+  for (const Member& member : all) listing[member.id];
+  std::atomic<uint64_t> adopted_bytes = 0;
+  HELIUM_TRY(for_each_concurrently(all.size(), [&](size_t i) -> Status {
+    const Member& member = all[i];
+    if (!member.store) return {};
+    const RemoteObjects& remote_objects = listing.at(member.id);
     if (remote_objects.newest() != member.loaded_version)
       HELIUM_TRY(make_names_durable(remote, member.id, remote_objects));
+    if (warm) adopted_bytes += member.store->remote().adopt_layers(*warm, remote_objects);
     member.store->remote().begin_uploads(remote_objects, remove_not_before_);
-    // After a takeover, upload an index before the timeline is used. The previous owner may still have a deletion
-    // marker (tombstone) for this timeline in flight, and our index supersedes it because it has a higher generation.
-    const Status uploaded =
-        remove_not_before_ != 0 && !remote_objects.indexes.empty() ? member.store->remote().upload() : Status();
-    if (!uploaded && uploaded.error().code != ErrorCode::kCorrupt) return uploaded;
-  }
+    return {};
+  }));
+  if (warm)
+    log::info("took over the files of the secondary", {{"path", dir_.string()}, {"bytes", adopted_bytes.load()}});
+  if (remove_not_before_ != 0) HELIUM_TRY(upload_after_takeover(listing, events));
+  if (warm) (void)options_.disk->remove_tree(dir_ / kWarmDir);  // The next attach removes what remains.
   is_attached_ = true;
   options_.disk_budget->enforce();
+  return {};
+}
+
+// Calls `work` for each number below `count`, and stops at the first error. The calls mostly wait for the object store
+// or for a sync, so several threads make them, unless the stores have no background threads.
+Status TenantStore::for_each_concurrently(size_t count, const std::function<Status(size_t)>& work) const {
+  Mutex mutex;
+  Status first_error;
+  size_t next = 0;
+  const auto run = [&] {
+    MutexLock lock(mutex);
+    while (first_error && next < count) {
+      const size_t index = next++;
+      lock.unlock();
+      Status status = work(index);
+      lock.lock();
+      if (first_error) first_error = std::move(status);
+    }
+  };
+  std::vector<std::thread> threads;
+  for (size_t i = 1; options_.scheduler && i < std::min(count, kAttachThreads); ++i)
+    if (auto thread = start_thread(run)) threads.push_back(std::move(*thread));
+  run();
+  for (std::thread& thread : threads) thread.join();
+  return first_error;
+}
+
+// Uploads an index of each timeline before it is used. The previous owner may still have a deletion marker (tombstone)
+// for the timeline in flight, and our index supersedes it because it has a higher generation.
+Status TenantStore::upload_after_takeover(const Listing& listing, const TakeoverEvents& events) {
+  if (events.on_opened) events.on_opened();
+  const std::vector<Member> all = members();
+  std::map<TimelineId, const Member*> remaining;
+  for (const Member& member : all) remaining[member.id] = &member;
+  for (auto next = all.begin(); !remaining.empty();) {
+    std::vector<const Member*> batch;
+    std::vector<TimelineId> ids;
+    const auto add_with_ancestors = [&](const TimelineId& id) {
+      for (auto each = remaining.extract(id); each;
+           each = remaining.extract(each.mapped()->ancestor_id.value_or(TimelineId()))) {
+        batch.push_back(each.mapped());
+        ids.push_back(each.key());
+      }
+    };
+    for (const TimelineId& id : events.awaited ? events.awaited() : std::set<TimelineId>())
+      if (batch.size() < kAttachThreads) add_with_ancestors(id);
+    for (; next != all.end() && batch.size() < kAttachThreads; ++next) add_with_ancestors(next->id);
+    HELIUM_TRY(for_each_concurrently(batch.size(), [&](size_t i) {
+      const Member& member = *batch[i];
+      const bool must_upload = member.store && !listing.at(member.id).indexes.empty();
+      const Status uploaded = must_upload ? member.store->remote().upload() : Status();
+      return uploaded || uploaded.error().code == ErrorCode::kCorrupt ? Status() : uploaded;
+    }));
+    if (events.on_ready) events.on_ready(ids);
+  }
   return {};
 }
 
@@ -113,8 +188,8 @@ Status TenantStore::claim(AttachMode mode, std::optional<uint64_t> assignment) {
 
 // Replaces each local index for which the object store has a newer one. The comparison uses the version that the local
 // index had when it was loaded, because anything flushed on top of a stale index is stale too.
-Status TenantStore::download_newer_indexes(const Listing& listing) {
-  std::vector<TimelineIndex> newer_indexes;
+Status TenantStore::download_newer_indexes(const Listing& listing, const WarmCopy* warm) {
+  std::vector<NewerIndex> newer;
   std::vector<TimelineId> deleted;
   const auto removals = pending_removals();
   bool must_load = std::exchange(was_interrupted_, true);
@@ -139,23 +214,36 @@ Status TenantStore::download_newer_indexes(const Listing& listing) {
       tombstones_.insert(id);
       continue;
     }
-    Result<TimelineIndex> index = options_.remote->get_index(id, remote_objects.newest());
-    const ErrorCode code = index ? ErrorCode() : index.error().code;
-    if (index)
-      newer_indexes.push_back(std::move(*index));
-    else if (code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew)
-      unreadable_.emplace(id, index.error());
-    else
-      return fail(std::move(index).error());
+    newer.push_back({id, remote_objects.newest()});
     must_load = true;
   }
+  HELIUM_TRY(for_each_concurrently(newer.size(), [&](size_t i) -> Status {
+    NewerIndex& each = newer[i];
+    std::optional<TimelineIndex> copied = warm != nullptr ? warm->index(each.id, each.version) : std::nullopt;
+    each.is_in_warm_copy = copied.has_value();
+    each.index = copied ? std::move(*copied) : options_.remote->get_index(each.id, each.version);
+    if (each.index) return {};
+    const ErrorCode code = each.index.error().code;
+    const bool is_unreadable =
+        code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
+    return is_unreadable ? Status() : fail(each.index.error());
+  }));
+  for (const NewerIndex& each : newer)
+    if (!each.index) unreadable_.emplace(each.id, each.index.error());
+  std::erase_if(newer, [](const NewerIndex& each) { return !each.index; });
   if (must_load) stop();
-  Status status;
-  for (size_t i = 0; i < newer_indexes.size() && status; ++i) status = put_local_index(newer_indexes[i]);
+  Status status = for_each_concurrently(newer.size(), [&](size_t i) {
+    // Moving the secondary's directory into place is faster than writing the index, because it is already synced.
+    const NewerIndex& each = newer[i];
+    return each.is_in_warm_copy && !options_.disk->exists(dir_of(each.id))
+               ? options_.disk->rename(warm->timeline_dir(each.id), dir_of(each.id))
+               : put_local_index(*each.index);
+  });
+  if (status && warm != nullptr) status = options_.disk->sync_dir(dir_ / "timelines");
   for (size_t i = 0; i < deleted.size() && status; ++i) status = mark_deleted(deleted[i]);
-  if (!newer_indexes.empty())
+  if (!newer.empty())
     log::info("downloaded timeline indexes from the object store",
-              {{"path", dir_.string()}, {"timelines", newer_indexes.size()}});
+              {{"path", dir_.string()}, {"timelines", newer.size()}});
   if (must_load) HELIUM_TRY(load());
   was_interrupted_ = false;
   return status;

@@ -327,6 +327,7 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
                [&tenants](const http::Request& request) { return json_response(catch_up(tenants, request), 202); });
   add_engine_routes(server, tenants);
   add_change_routes(server, tenants);
+  add_secondary_routes(server, tenants);
   constexpr const char* kVerifyPath = "/v1/tenant/:tenant_id/timeline/:timeline_id/verify";
   server.route("POST", kVerifyPath, [&verifications](const http::Request& request) {
     return json_response(start_verification(verifications, request), 202);

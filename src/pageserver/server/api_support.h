@@ -37,7 +37,8 @@ inline Result<TenantTimelineId> parse_path_ids(const http::Request& request) {
   return id;
 }
 
-void add_engine_routes(http::Server& server, Tenants& tenants);  // Defined in api_engine.cc.
-void add_change_routes(http::Server& server, Tenants& tenants);  // Defined in api_changes.cc.
+void add_engine_routes(http::Server& server, Tenants& tenants);     // Defined in api_engine.cc.
+void add_change_routes(http::Server& server, Tenants& tenants);     // Defined in api_changes.cc.
+void add_secondary_routes(http::Server& server, Tenants& tenants);  // Defined in api_secondary.cc.
 
 }  // namespace helium::pageserver

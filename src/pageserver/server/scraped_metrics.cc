@@ -8,6 +8,7 @@
 #include "pageserver/layer/files/layer_bytes.h"
 #include "pageserver/layer/files/version_cache.h"
 #include "pageserver/metrics.h"
+#include "pageserver/tenant/secondaries.h"
 
 namespace helium::pageserver {
 namespace {
@@ -66,6 +67,24 @@ struct MetricsBuilder {
     add_value("pageserver_layer_file_bytes", "Size of all layer files", stats.layer_file_bytes, labels);
   }
 
+  void add_secondary_metrics(const Secondaries& secondaries) {
+    const std::vector<SecondaryStatus> all = secondaries.list();
+    uint64_t warm = 0, wanted_bytes = 0, resident_bytes = 0;
+    for (const SecondaryStatus& each : all) {
+      warm += each.is_warm;
+      wanted_bytes += each.wanted_bytes;
+      resident_bytes += each.resident_bytes;
+    }
+    add_value("pageserver_secondaries", "Tenants of which this pageserver is a secondary", all.size());
+    add_value("pageserver_warm_secondaries", "Secondaries that have all of their heat map that fits on the disk", warm);
+    add_value("pageserver_secondary_wanted_bytes", "Bytes of layer files that the secondaries' heat maps list",
+              wanted_bytes);
+    add_value("pageserver_secondary_resident_bytes", "Bytes of layer files that the secondaries have on the local disk",
+              resident_bytes);
+    add_value("pageserver_secondary_downloaded_bytes_total",
+              "Bytes of layer files that the secondaries have downloaded", secondaries.downloaded_bytes());
+  }
+
   void add_process_metrics(const TenantsOptions& options) {
     const layer::CacheStats cache = options.store.version_cache->stats();
     const layer::StoreCounters& counters = *options.store.counters;
@@ -110,6 +129,7 @@ void append_scraped_metrics(const Tenants& tenants, std::vector<prometheus::Metr
                     "has taken over",
                     unattached_tenants);
   builder.add_value("pageserver_broken_timelines", "Timelines that could not be loaded", broken_timelines);
+  builder.add_secondary_metrics(tenants.secondaries());
   builder.add_process_metrics(tenants.options());
 }
 

@@ -83,6 +83,10 @@ Status Maintenance::maintain_tenant(Tenant& tenant, std::optional<layer::UnixSec
   if (status) {
     if (history_now) status = tenant.expire_history(*history_now);
     if (history_now && status) status = confirm_unreported_uploads(tenant);
+    if (tenant.is_heat_map_due()) {
+      const Result<bool> uploaded = tenant.upload_heat_map();
+      if (!uploaded) log::info("could not upload the heat map", {{"tenant", tenant.id()}, {"error", uploaded.error()}});
+    }
     // kUnavailable, for example from a lagging ancestor, is retried in the next period.
     return status || status.error().code == ErrorCode::kUnavailable ? Status() : status;
   }

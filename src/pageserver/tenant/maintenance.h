@@ -3,7 +3,7 @@
 // - The first thread runs five times a second and never blocks. It expires LSN waiters, freezes old in-memory layers,
 //   lets WAL receivers check their sources, and enforces the memory budget.
 // - The second thread runs once a second and may block. It discovers and attaches tenants and completes deletions. Once
-//   per gc_period it advances the GC cutoffs.
+//   per gc_period it advances the GC cutoffs, and once a minute it uploads the heat maps.
 //
 // An error is logged when it first occurs or changes. The constructor waits up to three seconds for the second thread's
 // first round.

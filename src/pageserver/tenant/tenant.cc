@@ -14,6 +14,7 @@ namespace {
 
 constexpr std::string_view kTenantMarker = "helium tenant 1\n";
 constexpr std::chrono::seconds kFirstAttachTimeout{10};
+constexpr size_t kMaxAwaitedTimelines = 10'000;
 
 layer::StoreOptions store_options_of(const TenantsOptions& options, const TenantId& tenant) {
   layer::StoreOptions store = options.store;
@@ -61,7 +62,8 @@ Tenant::Tenant(const TenantId& id, const TenantsOptions& options, AttachMode att
       attach_mode_(attach_mode),
       assignment_(assignment),
       loaded_at_(options.store.clock()),
-      stores_(dir(options, id), store_options_of(options, id), options.owner) {
+      stores_(dir(options, id), store_options_of(options, id), options.owner),
+      heat_map_(dir(options, id), options.store) {
   const Status loaded = load();
   if (loaded) return;
   broken_reason_ = loaded.error().full_text();
@@ -152,7 +154,7 @@ Status Tenant::run_pending_work() {
   active = stores_.check_attached();
   if (!active) {
     active = check_may_claim();
-    if (active) active = stores_.attach(attach_mode_, assignment_);
+    if (active) active = attach();
     loaded_at_ = options_.store.clock();
     sync_timelines_with_stores();
     const MutexLock lock(mutex_);
@@ -166,6 +168,42 @@ Status Tenant::run_pending_work() {
   if (stores_.check_no_promotion()) return configured;
   const Status promoted = stores_.finish_promotions([this] { sync_timelines_with_stores(); });
   return configured ? promoted : configured;
+}
+
+// All timelines are opened together, because an ancestor must know all its branch points before it ingests or compacts.
+Status Tenant::attach() {
+  layer::TakeoverEvents events;
+  events.on_opened = [this] {
+    const std::vector<layer::TenantStore::Member> members = stores_.members();
+    {
+      const MutexLock lock(mutex_);
+      for (const layer::TenantStore::Member& member : members)
+        if (!timelines_.contains(member.id)) not_ready_.insert(member.id);
+    }
+    sync_timelines_with_stores();
+  };
+  events.awaited = [this] {
+    const MutexLock lock(mutex_);
+    return awaited_;
+  };
+  bool is_first_batch = true;
+  events.on_ready = [&](const std::vector<TimelineId>& ids) {
+    {
+      const MutexLock lock(mutex_);
+      for (const TimelineId& id : ids) {
+        not_ready_.erase(id);
+        awaited_.erase(id);
+      }
+    }
+    // From here on, a primary may start on a timeline that is ready.
+    if (std::exchange(is_first_batch, false) && !is_compared_with_store()) load_offloaded_wal_ends();
+  };
+  const Status attached = stores_.attach(attach_mode_, assignment_, events);
+  // After a failure, the timelines are served like those that were loaded from the disk without the object store.
+  const MutexLock lock(mutex_);
+  not_ready_.clear();
+  awaited_.clear();
+  return attached;
 }
 
 // An old image of the machine has the owner's name, so the claims alone would let it take the tenant from the original.
@@ -219,7 +257,7 @@ void Tenant::load_offloaded_wal_ends() {
   if (!ends) return log::info("could not list the WAL in the object store", {{"tenant", id_}, {"error", ends.error()}});
   offloaded_wal_ends_ = std::move(*ends);
   for (const auto& [id, end_lsn] : offloaded_wal_ends_)
-    if (const auto timeline = find(id)) (*timeline)->note_committed(end_lsn);
+    if (const auto entry = find_entry(id); entry && entry->timeline) entry->timeline->note_committed(end_lsn);
   has_listed_wal_ = true;
   write_attach_stamp(dir(options_, id_));
 }
@@ -350,7 +388,15 @@ Result<TimelineEntry> Tenant::find_entry(const TimelineId& id) const {
 }
 
 Result<std::shared_ptr<Timeline>> Tenant::find(const TimelineId& id) const {
-  HELIUM_ASSIGN(const TimelineEntry entry, find_entry(id));
+  Result<TimelineEntry> found = find_entry(id);
+  {
+    const MutexLock lock(mutex_);
+    if (not_ready_.contains(id))
+      found = fail(ErrorCode::kUnavailable, fmt::format("timeline {} is being attached", id));
+    if (!found && found.error().code == ErrorCode::kUnavailable && awaited_.size() < kMaxAwaitedTimelines)
+      awaited_.insert(id);
+  }
+  HELIUM_ASSIGN(const TimelineEntry entry, std::move(found));
   if (!entry.timeline)
     return fail(ErrorCode::kCorrupt, fmt::format("timeline {} is broken: {}", id, entry.broken_reason));
   if (entry.timeline->is_closed())
@@ -411,6 +457,23 @@ Status Tenant::finish_deletions() {
                ? layer::remove_objects(*options_.object_store, wal_prefix(id_) + to_string(timeline) + "/")
                : Status();
   });
+}
+
+// --- Heat maps ---
+
+Status Tenant::set_heat_map_uploads(bool is_enabled) {
+  if (is_enabled && !stores_.remote()) return fail(ErrorCode::kInvalid, "a heat map needs an object store");
+  if (is_enabled) HELIUM_TRY(check_active());
+  return heat_map_.set_enabled(is_enabled);
+}
+
+Result<bool> Tenant::upload_heat_map() {
+  if (!stores_.remote()) return fail(ErrorCode::kInvalid, "a heat map needs an object store");
+  HELIUM_TRY(check_active());
+  // The lock keeps the upload from following the tenant's deletion, which would leave the object behind.
+  const std::shared_lock lock(tree_mutex_);
+  HELIUM_TRY(check_active());
+  return heat_map_.upload(stores_);
 }
 
 // --- History retention ---

@@ -19,6 +19,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/tenant_store.h"
+#include "pageserver/tenant/heat_map_uploader.h"
 #include "pageserver/tenant/tenant_config.h"
 #include "pageserver/tenant/timeline.h"
 #include "pageserver/wal/wal_expiry.h"
@@ -122,7 +123,8 @@ class Tenant {
 
   // Returns kNotFound for an unknown timeline, or kUnavailable if it may still be loaded from the object store.
   Result<TimelineEntry> find_entry(const TimelineId& id) const;
-  // Like find_entry(), but returns kCorrupt for a broken timeline.
+  // Like find_entry(), but returns kCorrupt for a broken timeline, and kUnavailable for one that a running takeover has
+  // not reached yet. The takeover then handles that timeline next.
   Result<std::shared_ptr<Timeline>> find(const TimelineId& id) const;
   std::vector<TimelineEntry> timelines() const;
   // Reports that `safekeeper` has the timeline's WAL up to `upto`.
@@ -164,6 +166,12 @@ class Tenant {
   // timelines, or just `only_timeline`. Continues after an error and returns the first one.
   Status expire_history(layer::UnixSeconds now, std::optional<TimelineId> only_timeline = std::nullopt);
 
+  // Heat maps are uploaded only for a tenant that has a secondary.
+  bool uploads_heat_map() const { return heat_map_.is_enabled(); }
+  Status set_heat_map_uploads(bool is_enabled);
+  bool is_heat_map_due() const { return heat_map_.is_due(); }
+  Result<bool> upload_heat_map();  // Returns false if it has not changed, and so was not uploaded.
+
  private:
   using TreeLock = std::unique_lock<std::shared_mutex>;
   // Locks tree_mutex_ exclusively. It never waits for an import, because the caller's thread and locks also serve other
@@ -173,6 +181,7 @@ class Tenant {
   Status load();
   Status load_config();
   Status check_may_claim();
+  Status attach();  // Requires an exclusive lock on tree_mutex_.
   bool is_compared_with_store() const { return !stores_.remote() || has_listed_wal_; }
   void load_offloaded_wal_ends();  // Fills offloaded_wal_ends_. Requires an exclusive lock on tree_mutex_.
   void close();
@@ -207,6 +216,7 @@ class Tenant {
   // std::shared_mutex has no annotations, so the thread-safety analysis does not check this lock.
   std::shared_mutex tree_mutex_;
   layer::TenantStore stores_;
+  HeatMapUploader heat_map_;
   WalExpiry wal_expiry_;
   // For each timeline, the LSN up to which the object store had its committed WAL when the tenant was attached. Guarded
   // by tree_mutex_.
@@ -214,6 +224,9 @@ class Tenant {
 
   mutable Mutex mutex_;  // Only held briefly.
   std::map<TimelineId, TimelineEntry> timelines_ GUARDED_BY(mutex_);
+  // During a takeover: the timelines that must not be served yet, and the timelines that find() has refused.
+  std::set<TimelineId> not_ready_ GUARDED_BY(mutex_);
+  mutable std::set<TimelineId> awaited_ GUARDED_BY(mutex_);
   std::string attach_error_ GUARDED_BY(mutex_);
   Status marker_refusal_ GUARDED_BY(mutex_);  // An error while the marker keeps the tenant from being claimed.
   Result<TenantConfig> config_ GUARDED_BY(mutex_) =

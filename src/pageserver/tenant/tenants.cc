@@ -4,20 +4,33 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/partial_dir.h"
 #include "pageserver/tenant/maintenance.h"
+#include "pageserver/tenant/secondaries.h"
 #include "pageserver/format.h"
 
 namespace helium::pageserver {
 namespace {
+
 constexpr size_t kMaxSavedBrokerUpdates = 100'000;
+
+Error secondary_error(const TenantId& id) {
+  return {.code = ErrorCode::kUnavailable,
+          .message = fmt::format("this pageserver is only a secondary of tenant {}", id),
+          .hint = "Try again at the pageserver that 'helium tenant list' shows."};
 }
+
+}  // namespace
 
 using layer::Claim;
 
-Tenants::Tenants(TenantsOptions options) : options_(std::move(options)), has_discovered_(!options_.object_store) {}
+Tenants::Tenants(TenantsOptions options)
+    : options_(std::move(options)),
+      secondaries_(std::make_unique<Secondaries>(options_)),
+      has_discovered_(!options_.object_store) {}
 
 Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
   std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
   HELIUM_TRY(tenants->load());
+  tenants->secondaries_->start();
   tenants->maintenance_ = std::make_unique<Maintenance>(*tenants);
   if (tenants->options_.broker) {
     tenants->broker_ = std::make_unique<broker::BrokerClient>(*tenants->options_.broker);
@@ -32,11 +45,13 @@ Tenants::~Tenants() { stop(); }
 void Tenants::stop() {
   broker_.reset();  // No broker updates arrive after this.
   maintenance_.reset();
+  secondaries_->stop();
   for (const auto& tenant : tenants()) tenant->stop();
 }
 
 Status Tenants::load() {
-  lifecycle_mutex_.assume_held();  // Only open() calls this, before any other thread can use the object.
+  // Only open() calls this, before any other thread can use the object, so it takes no lifecycle mutex.
+  HELIUM_TRY(secondaries_->load());
   Disk& disk = *options_.store.disk;
   const std::filesystem::path root = options_.data_dir / "tenants";
   HELIUM_TRY(disk.make_dirs(root));
@@ -61,9 +76,17 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
   const auto before = tenant(id);
   if (before) (*before)->stop();
   if (!options_.store.disk->exists(Tenant::dir(options_, id))) HELIUM_TRY(Tenant::make_dir(options_, id));
+  {
+    const MutexLock lock(mutex_);
+    being_added_.insert(id);
+  }
+  // Without the secondary's files the tenant is only slower, so an error here does not stop the attach.
+  if (Status moved = secondaries_->hand_over(id, Tenant::dir(options_, id) / layer::TenantStore::kWarmDir); !moved)
+    log::warn("could not take over the files of the secondary", {{"tenant", id}, {"error", moved.error()}});
   auto added = std::make_shared<Tenant>(id, options_, attach_mode, assignment,
                                         [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
   const MutexLock lock(mutex_);
+  being_added_.erase(id);
   return tenants_[id] = std::move(added);
 }
 
@@ -90,7 +113,7 @@ Result<Claim> Tenants::read_newest_claim(const TenantId& id) const {
 
 Status Tenants::create_tenant(const TenantId& id) {
   if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
-  const MutexLock exclusive_lock(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
   if (tenant(id)) return fail(ErrorCode::kExists, fmt::format("tenant {} already exists", id));
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.generation > 0)
@@ -102,7 +125,7 @@ Status Tenants::create_tenant(const TenantId& id) {
 }
 
 Status Tenants::attach_tenant(const TenantId& id, std::optional<uint64_t> assignment) {
-  const MutexLock exclusive_lock(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   const auto known = tenant(id);
   if (claim.owner == Claim::kDeleted || (claim.generation == 0 && !known))
@@ -126,14 +149,14 @@ Status Tenants::release_ownership(Tenant& tenant, std::string_view successor) {
 }
 
 Status Tenants::detach_tenant(const TenantId& id) {
-  const MutexLock exclusive_lock(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const auto known, tenant(id));
   HELIUM_TRY(release_ownership(*known, Claim::kNobody));
   return remove(id);
 }
 
 Status Tenants::forget_tenant(const TenantId& id) {
-  const MutexLock exclusive_lock(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
   const auto known = tenant(id);
   if (!known) return {};
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
@@ -147,9 +170,11 @@ Status Tenants::forget_tenant(const TenantId& id) {
 }
 
 Status Tenants::delete_tenant(const TenantId& id) {
-  const MutexLock exclusive_lock(lifecycle_mutex_);
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
   HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
   if (claim.owner != Claim::kDeleted) {
+    if (claim.generation > 0 && secondaries_->contains(id)) return fail(secondary_error(id));
+    if (claim.generation == 0) HELIUM_TRY(secondaries_->remove(id));
     if (claim.generation > 0 && !tenant(id))
       return fail(ErrorCode::kExists, fmt::format("tenant {} is not attached to this pageserver", id),
                   "Attach it first with 'helium tenant attach'.");
@@ -160,6 +185,7 @@ Status Tenants::delete_tenant(const TenantId& id) {
     HELIUM_TRY(layer::RemoteTenant(options_.object_store, id).remove_all());
     HELIUM_TRY(layer::remove_objects(*options_.object_store, wal_prefix(id)));
   }
+  HELIUM_TRY(secondaries_->remove(id));
   // Remove the local directory last. After a crash, it makes the next startup load the tenant and finish the deletion.
   return remove(id);
 }
@@ -168,7 +194,7 @@ Status Tenants::discover() {
   if (has_discovered_) return {};
   HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
   const auto add_if_owned = [&](const TenantId& id) -> Status {
-    const MutexLock exclusive_lock(lifecycle_mutex_);
+    const MutexLock exclusive_lock(lifecycle_mutex(id));
     if (tenant(id)) return {};
     HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
@@ -181,11 +207,23 @@ Status Tenants::discover() {
   return first_error;
 }
 
+Status Tenants::add_secondary(const TenantId& id) {
+  if (!id.is_valid()) return fail(ErrorCode::kInvalid, "the tenant id must not be zero");
+  const MutexLock exclusive_lock(lifecycle_mutex(id));
+  if (tenant(id))
+    return fail(ErrorCode::kExists, fmt::format("tenant {} is on this pageserver, so it cannot be a secondary", id),
+                "Move the tenant to another pageserver first.");
+  return secondaries_->add(id);
+}
+
 // --- Lookup ---
 
 Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
+  // The lock is held throughout, so that a secondary that is being attached is found as one or the other.
   const MutexLock lock(mutex_);
   if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
+  if (being_added_.contains(id)) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id));
+  if (secondaries_->contains(id)) return fail(secondary_error(id));
   if (has_discovered_)
     return fail(ErrorCode::kNotFound, fmt::format("there is no tenant {} on this pageserver", id),
                 "If the tenant is detached, run 'helium tenant attach'.");

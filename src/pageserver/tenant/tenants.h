@@ -9,6 +9,8 @@
 
 #pragma once
 
+#include <array>
+
 #include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 #include "pageserver/tenant/tenant.h"
@@ -16,6 +18,7 @@
 namespace helium::pageserver {
 
 class Maintenance;
+class Secondaries;
 
 class Tenants {
  public:
@@ -43,6 +46,11 @@ class Tenants {
   // unknown tenant returns kUnavailable.
   Status discover();
 
+  // Makes this pageserver a secondary of the tenant, until it is attached here. Returns kExists if the tenant is here.
+  Status add_secondary(const TenantId& id);
+  Secondaries& secondaries() const { return *secondaries_; }
+
+  // Returns kUnavailable for a tenant of which this pageserver is a secondary, because callers take kNotFound as final.
   Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
   std::vector<std::shared_ptr<Tenant>> tenants() const;
   std::vector<TimelineEntry> all_timelines() const;
@@ -66,21 +74,27 @@ class Tenants {
  private:
   explicit Tenants(TenantsOptions options);
   Status load();
+  Mutex& lifecycle_mutex(const TenantId& id) { return lifecycle_mutexes_[id.bytes.back() % lifecycle_mutexes_.size()]; }
+  // The next three functions require the tenant's lifecycle_mutex().
   Result<std::shared_ptr<Tenant>> add(const TenantId& id,
                                       Tenant::AttachMode attach_mode = Tenant::AttachMode::kOnlyIfOwner,
-                                      std::optional<uint64_t> assignment = std::nullopt) REQUIRES(lifecycle_mutex_);
-  Status release_ownership(Tenant& tenant, std::string_view successor) REQUIRES(lifecycle_mutex_);
-  Status remove(const TenantId& id) REQUIRES(lifecycle_mutex_);
+                                      std::optional<uint64_t> assignment = std::nullopt);
+  Status release_ownership(Tenant& tenant, std::string_view successor);
+  Status remove(const TenantId& id);
 
   void on_progress(const broker::TimelineProgress& progress);
   void replay_broker_updates(const TimelineEntry& entry) const;
 
   const TenantsOptions options_;
-  Mutex lifecycle_mutex_;  // Serializes adding and removing tenants. Locked before mutex_.
+  // Serializes adding and removing one tenant. There are many, so that a failover attaches tenants concurrently. Locked
+  // before mutex_.
+  std::array<Mutex, 256> lifecycle_mutexes_;
+  const std::unique_ptr<Secondaries> secondaries_;
   std::atomic<bool> has_discovered_;
 
   mutable Mutex mutex_;
   std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
+  std::set<TenantId> being_added_ GUARDED_BY(mutex_);
   struct BrokerUpdate {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;

@@ -191,8 +191,12 @@ void WalReceiver::run() {
 
 Status WalReceiver::stream(const HostPort& source) {
   HELIUM_ASSIGN(const Lsn start, timeline_->start_ingest());
-  HELIUM_ASSIGN(std::unique_ptr<WalFeed> connected,
-                WalFeed::connect(source, timeline_->id(), start, std::chrono::seconds(3)));
+  Timeout timeout{};
+  {
+    const MutexLock lock(mutex_);
+    timeout = sources_.connect_timeout(source);
+  }
+  HELIUM_ASSIGN(std::unique_ptr<WalFeed> connected, WalFeed::connect(source, timeline_->id(), start, timeout));
   std::shared_ptr<WalFeed> feed(std::move(connected));
   {
     MutexLock lock(mutex_);

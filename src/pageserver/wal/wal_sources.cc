@@ -54,6 +54,12 @@ std::optional<HostPort> WalSources::choose(Lsn ingested_lsn, Clock::time_point n
   return best ? std::optional(*best) : std::nullopt;
 }
 
+std::chrono::seconds WalSources::connect_timeout(const HostPort& address) const {
+  const auto source = sources_.find(address);
+  const bool has_failed = source != sources_.end() && source->second.backoff.count() > 0;
+  return std::chrono::seconds(sources_.size() > 1 && !has_failed ? 1 : 3);
+}
+
 std::vector<HostPort> WalSources::addresses_by_commit_lsn() const {
   std::vector<HostPort> addresses;
   for (const auto& [address, source] : sources_) addresses.push_back(address);

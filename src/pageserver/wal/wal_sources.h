@@ -37,6 +37,9 @@ class WalSources {
   // Readers wait for WAL up to `awaited_lsn`. If that exceeds `ingested_lsn`, a source is tried even without an update,
   // because the broker may be down. The source whose backoff ended earliest is tried first.
   std::optional<HostPort> choose(Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn()) const;
+  // Returns how long to wait for a connection to `address`. The first attempt is short if there are other sources,
+  // because a safekeeper that has vanished still seems to have the most WAL.
+  std::chrono::seconds connect_timeout(const HostPort& address) const;
   // Returns all sources, the one with the most WAL first.
   std::vector<HostPort> addresses_by_commit_lsn() const;
   // Returns true if a source other than `current` has WAL after `ingested_lsn`, or may have WAL that readers wait for.

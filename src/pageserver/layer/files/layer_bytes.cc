@@ -1,6 +1,7 @@
 #include "pageserver/layer/files/layer_bytes.h"
 
 #include <algorithm>
+#include <ctime>
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
@@ -10,7 +11,13 @@
 namespace helium::layer {
 
 void DiskBudget::enforce() {
-  if (used_bytes_ > limit_bytes_) shrink_to(limit_bytes_ - limit_bytes_ / 10);
+  const uint64_t limit = limit_bytes_ - std::min(limit_bytes_, secondary_bytes_.load());
+  if (used_bytes_ > limit) shrink_to(limit - limit / 10);
+}
+
+void DiskBudget::set_secondary_bytes(uint64_t bytes) {
+  secondary_bytes_ = bytes;
+  enforce();
 }
 
 void DiskBudget::evict_bytes(uint64_t bytes) {
@@ -37,6 +44,7 @@ LayerBytes::LayerBytes(std::shared_ptr<const LayerContext> layer_context, std::s
       name_(std::move(name)),
       size_(size),
       last_use_(++layer_context_->budget->use_counter_),
+      used_at_(std::time(nullptr)),
       is_complete_(is_complete) {
   if (is_complete) layer_context_->budget->used_bytes_ += local_bytes_ = size;
   const MutexLock lock(layer_context_->budget->mutex_);
@@ -68,6 +76,7 @@ Result<Bytes> LayerBytes::read(uint64_t offset, size_t size, const Decode& decod
     return bytes;
   };
   last_use_ = ++layer_context_->budget->use_counter_;
+  used_at_.store(std::time(nullptr), std::memory_order_relaxed);
   // A thread that must not wait for the disk tries the kernel's page cache. It does so without taking mutex_, which
   // other threads hold while they write to the disk.
   if (!ReadTierLimit::includes(ReadTier::kDisk) && local_bytes_ == size_) {
@@ -176,6 +185,30 @@ Status LayerBytes::save_extents_locked(Extents extents, ByteView bytes) {
   local_copy_id_ = BlockCache::new_file_id();
   is_complete_ = is_uploaded_ = true;
   return {};
+}
+
+std::vector<bool> LayerBytes::local_extents() {
+  const MutexLock lock(mutex_);
+  return has_extent_.empty() ? std::vector<bool>(extents_of(0, size_).end, is_complete_) : has_extent_;
+}
+
+// The file must have the first extent, which holds the header. The header is read before anything else, so a file with
+// the content of another layer is noticed and removed before any of its blocks is used.
+bool LayerBytes::adopt(const std::string& file, const std::vector<bool>& extents) {
+  const MutexLock lock(mutex_);
+  if (is_complete_ || !has_extent_.empty()) return false;
+  if (extents.empty() || extents.size() != extents_of(0, size_).end || !extents.front()) return false;
+  uint64_t bytes = 0;
+  for (size_t i = 0; i < extents.size(); ++i)
+    if (extents[i]) bytes += std::min(layer_context_->extent_bytes, size_ - i * layer_context_->extent_bytes);
+  local_copy_id_ = BlockCache::new_file_id();
+  if (!layer_context_->disk->rename(file, bytes == size_ ? path() : part_path())) return false;
+  if (bytes == size_)
+    is_complete_ = is_uploaded_ = true;
+  else
+    has_extent_ = extents;
+  layer_context_->budget->used_bytes_ += local_bytes_ = bytes;
+  return true;
 }
 
 void LayerBytes::remove_local_copy_locked() {

@@ -37,7 +37,10 @@ class DiskBudget {
   // If the limit is exceeded, evicts layers until 90 % of it is in use.
   void enforce();
   void evict_bytes(uint64_t bytes);  // Tries to evict `bytes` regardless of the limit. Called when the disk is full.
+  // Records the space that the secondaries use. It counts towards the limit, but is not part of used_bytes().
+  void set_secondary_bytes(uint64_t bytes);
 
+  uint64_t limit_bytes() const { return limit_bytes_; }
   uint64_t used_bytes() const { return used_bytes_; }
   uint64_t fetched_bytes() const { return fetched_bytes_; }
   uint64_t evictions() const { return evictions_; }
@@ -47,7 +50,7 @@ class DiskBudget {
   void shrink_to(uint64_t bytes);
 
   const uint64_t limit_bytes_;
-  std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0};
+  std::atomic<uint64_t> used_bytes_{0}, fetched_bytes_{0}, evictions_{0}, use_counter_{0}, secondary_bytes_{0};
   std::atomic<bool> store_is_unavailable_{false};  // the last fetch found the object store unavailable
   Mutex probe_mutex_;                              // Serializes fetches while the object store is unavailable.
   Mutex mutex_;                                    // lock it before the mutex of a layer
@@ -78,6 +81,9 @@ class LayerBytes {
   const std::string& name() const { return name_; }
   std::string path() const { return layer_context_->dir + "/" + name_; }
   uint64_t local_bytes() const { return local_bytes_; }
+  std::vector<bool> local_extents();  // Returns one flag per extent, which is true if the local disk has it.
+  // Returns the Unix time of the latest read, or of the construction if there was none.
+  int64_t used_at() const { return used_at_; }
 
   // Reads a byte range and passes it through `decode`. If the local bytes cannot be read or `decode` rejects them, they
   // are fetched from the object store. If the fetched bytes are valid, the local copy is removed.
@@ -90,6 +96,10 @@ class LayerBytes {
   Status link_or_copy_to(const LayerContext& other, const std::string& name) const;
   // Downloads the whole file to the local disk. The disk budget may evict it again.
   Status download(const std::atomic<bool>& canceled);
+
+  // Moves `file`, which has the given extents of this layer, into place as the local copy. The object store must have
+  // the whole layer. Returns false and changes nothing if there is a local copy already, or if the file is not usable.
+  bool adopt(const std::string& file, const std::vector<bool>& extents);
 
   // True if the object store is known to have the whole file.
   bool is_uploaded() const { return is_uploaded_; }
@@ -119,6 +129,7 @@ class LayerBytes {
   const uint64_t size_;
   std::atomic<bool> is_uploaded_{false}, is_retired_{false};
   std::atomic<uint64_t> last_use_, local_bytes_{0};
+  std::atomic<int64_t> used_at_;
 
   // This mutex is held while extents are written, but never during an object store request.
   Mutex mutex_;

@@ -202,4 +202,15 @@ Status RemoteTenant::put_config(ByteView config) {
   return confirm_ownership();
 }
 
+Result<HeatMap> RemoteTenant::get_heat_map() const {
+  HELIUM_ASSIGN(const Bytes bytes, store_->get(prefix() + "heat_map"));
+  return decode_heat_map(bytes);
+}
+
+// A late upload by an earlier owner can replace a newer heat map. That only makes the secondary less warm.
+Status RemoteTenant::put_heat_map(const HeatMap& map) {
+  HELIUM_TRY(confirm_ownership());
+  return store_->put(prefix() + "heat_map", encode_heat_map(map), PutMode::kReplace);
+}
+
 }  // namespace helium::layer

@@ -4,6 +4,7 @@
 //   tenants/TENANT/index/TIMELINE/GENERATION-SEQUENCE  the highest is current; sequence kTombstone marks a deletion
 //   tenants/TENANT/layers/TIMELINE/NAME
 //   tenants/TENANT/config/GENERATION                   the highest is current
+//   tenants/TENANT/heat_map                            what a secondary should download; replaced in place
 //
 // A pageserver becomes the owner by writing a claim object with the next generation number, and does so again after
 // each restart. Any process may upload objects. An irreversible action, such as a deletion or an acknowledgement to a
@@ -20,6 +21,7 @@
 #include <optional>
 #include <set>
 
+#include "pageserver/layer/format/heat_map.h"
 #include "pageserver/layer/format/timeline_index.h"
 #include "common/object_store/object_store.h"
 
@@ -90,6 +92,9 @@ class RemoteTenant {
 
   Result<Bytes> get_config() const;  // returns no bytes if there is no configuration
   Status put_config(ByteView config);
+
+  Result<HeatMap> get_heat_map() const;  // returns kNotFound if there is none
+  Status put_heat_map(const HeatMap& map);
 
  private:
   std::string prefix() const { return "tenants/" + tenant_ + "/"; }

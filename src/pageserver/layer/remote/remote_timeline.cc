@@ -1,5 +1,7 @@
 #include "pageserver/layer/remote/remote_timeline.h"
 
+#include "pageserver/layer/remote/warm_copy.h"
+
 namespace helium::layer {
 
 RemoteTimeline::RemoteTimeline(StoreState& state, const StoreOptions& options, const std::atomic<bool>& stopping,
@@ -48,6 +50,36 @@ Result<NextStep> RemoteTimeline::upload_step() {
 void RemoteTimeline::evict() {
   const std::shared_ptr<const LayerMap> map = state_.map();
   for (const auto& [identity, file] : map->files) file->bytes().evict();
+}
+
+TimelineHeat RemoteTimeline::heat() const {
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  TimelineHeat heat{map->index.version, {}};
+  if (map->index.is_archived()) return heat;
+  for (const auto& [identity, file] : map->files) {
+    LayerBytes& bytes = file->bytes();
+    // The name of a layer without an id does not determine its content, so a copy of it could be outdated.
+    if (bytes.is_uploaded() && file->desc().id != 0)
+      heat.layers[bytes.name()] = {file->desc().file_size, bytes.used_at(), bytes.local_extents()};
+  }
+  return heat;
+}
+
+uint64_t RemoteTimeline::adopt_layers(const WarmCopy& copy, const RemoteObjects& remote_objects) {
+  if (copy.resident().extent_bytes != options_.extent_bytes) return 0;
+  const std::shared_ptr<const LayerMap> map = state_.map();
+  uint64_t adopted_bytes = 0;
+  for (const auto& [identity, file] : map->files) {
+    const std::string& name = file->bytes().name();
+    const LayerHeat* copied = copy.resident().find(map->index.timeline_id, name);
+    const auto object = remote_objects.layers.find(name);
+    if (copied == nullptr || file->desc().id == 0 || copied->file_size != file->desc().file_size ||
+        object == remote_objects.layers.end() || object->second != copied->file_size)
+      continue;
+    if (file->bytes().adopt(copy.layer_path(map->index.timeline_id, name), copied->extents))
+      adopted_bytes += copied->listed_bytes(options_.extent_bytes);
+  }
+  return adopted_bytes;
 }
 
 Status RemoteTimeline::archive() {

@@ -13,6 +13,8 @@
 
 namespace helium::layer {
 
+class WarmCopy;  // pageserver/layer/remote/warm_copy.h
+
 class RemoteTimeline {
  public:
   RemoteTimeline(StoreState& state, const StoreOptions& options, const std::atomic<bool>& stopping,
@@ -34,6 +36,11 @@ class RemoteTimeline {
   Status archive();
   // Ends the archived state, and downloads the layers that reads at the end of the timeline need.
   Status unarchive();
+  // Lists the uploaded layers, each with the extents that are on the local disk.
+  TimelineHeat heat() const;
+  // Takes those layer files out of a secondary's copy that the index and the object store have too. Returns their
+  // bytes.
+  uint64_t adopt_layers(const WarmCopy& copy, const RemoteObjects& remote_objects);
 
  private:
   friend class TimelineStore;
