@@ -57,6 +57,7 @@ struct Arguments {
   uint64_t disk_reserve_bytes = 0;
   std::string fsck_tenant, backup_tenant;
   ClusterIdentity cluster;
+  uint64_t marker_node = 0;
   std::string credentials;
 };
 
@@ -137,7 +138,7 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
                 open_store(arguments.object_store, [](const Error&) {}));
   if (arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
     Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
-    marker.node = auth::own_claims().value_or(auth::Claims()).node;
+    marker.node = arguments.marker_node;
     options.check_marker = std::bind_front(&Marker::check, std::make_shared<Marker>(options.object_store, marker));
   }
   return {};
@@ -268,6 +269,7 @@ int main(int argc, char** argv) {
                  "clusters are refused");
   app.add_option("--cluster-folder", arguments.cluster.dir,
                  "Directory of the cluster. With --cluster-id, its marker must allow claiming tenants");
+  app.add_option("--marker-node", arguments.marker_node, "Use the marker of this node instead of the cluster's");
   CLI11_PARSE(app, argc, argv);
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)

@@ -33,6 +33,7 @@ struct Arguments {
   uint64_t evict_idle_after = 15 * 60;
   uint64_t wal_upload_interval = 60;
   ClusterIdentity cluster;
+  uint64_t marker_node = 0;
   std::string credentials;
 };
 
@@ -72,6 +73,7 @@ Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
                  "Id of the cluster. Connections from processes of other clusters are refused");
   app.add_option("--cluster-folder", arguments.cluster.dir,
                  "Directory of the cluster. With --cluster-id, its marker must allow each change to the object store");
+  app.add_option("--marker-node", arguments.marker_node, "Use the marker of this node instead of the cluster's");
   help_exit_code = -1;
   try {
     app.parse(argc, argv);
@@ -113,7 +115,7 @@ Status run(const Arguments& arguments) {
   WalBackup::Options backup{.interval = std::chrono::seconds(arguments.wal_upload_interval)};
   if (environment.store && arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
     Marker::Options options = Marker::options_for(arguments.cluster, arguments.object_store);
-    options.node = auth::own_claims().value_or(auth::Claims()).node;
+    options.node = arguments.marker_node;
     options.interval = std::min(options.interval, backup.interval);
     backup.marker = std::make_shared<Marker>(environment.store, options);
     environment.store = fenced_store(environment.store, backup.marker);

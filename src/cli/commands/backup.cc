@@ -2,7 +2,10 @@
 
 #include "cli/commands/backup.h"
 
+#include <unistd.h>
+
 #include <chrono>
+#include <cstring>
 #include <filesystem>
 
 #include "cli/arguments.h"
@@ -55,6 +58,9 @@ Status run_cluster_restore(ClusterRestoreArguments arguments) {
   Result<backup::ClusterKey> key = backup::parse_cluster_key(key_text);
   if (!key) return fail(std::move(key).error().context(fmt::format("read '{}'", arguments.key_file)));
   options.key = *key;
+  char host_name[256] = {};
+  ::gethostname(host_name, sizeof(host_name) - 1);
+  if (options.node.name.empty()) options.node.name = std::string(host_name, std::strcspn(host_name, "."));
   // The daemons run in other working directories.
   const auto make_absolute = [](std::string& path) {
     if (path.empty()) return;
@@ -141,6 +147,13 @@ void add_cluster_restore_command(CommandLine& line, CLI::App& group) {
                     "Restore what is intact although objects are missing or damaged.");
   command->add_option("--pg-distrib-dir", machine.pg_distrib_dir,
                       "Directory with the PostgreSQL installations on this machine. Default: that of the original.");
+  state::NodeConfig& node = arguments.options.node;
+  command->add_option(
+      "--address", node.host,
+      "Host name or IP address at which the surviving nodes reach this machine. It is required if other "
+      "nodes have survived.");
+  command->add_option("--name", node.name, "Name of this machine as a node. Default: its host name.");
+  command->add_option("--zone", node.zone, "Zone of this machine. Default: that of the lost first node.");
   command
       ->add_option("--port-offset", machine.port_offset,
                    "Number to add to all ports of the cluster, for a drill on the original's machine.")

@@ -7,6 +7,7 @@
 #include "cli/commands/transfer.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
+#include "control/node/node_marker.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -223,6 +224,7 @@ Status print_next_steps() {
 Status start_cluster(bool with_endpoints) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(backup::check_restore_is_finished(cluster));
+  HELIUM_TRY(node::check_marker_allows_start(cluster));
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return start_storage_node(cluster);
   const bool has_nodes = !cluster.config.nodes.empty();
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted

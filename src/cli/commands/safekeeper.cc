@@ -13,6 +13,7 @@
 #include "common/base/output.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "control/node/node_marker.h"
 #include "control/state/work_lock.h"
 
 namespace helium::cli {
@@ -146,6 +147,7 @@ Status inspect_files(const char* command, const SafekeeperOptions& options) {
 
 Status start_safekeeper(uint64_t id) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(node::check_marker_allows_start(cluster));
   {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
     HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));

@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "common/auth/base64.h"
+#include "common/auth/signature.h"
 #include "common/base/check.h"
 
 namespace helium::auth {
@@ -40,18 +41,31 @@ std::optional<Bytes> token_bytes(std::string_view token) {
   return bytes && bytes->size() == signed_size + kSignatureSize ? bytes : std::nullopt;
 }
 
-bool is_signed_by(const PublicKey& key, ByteView token) {
-  if (std::memcmp(key.bytes.data(), token.data(), kKeyIdSize) != 0) return false;
+bool is_valid_signature(const PublicKey& key, std::string_view text, ByteView signature) {
   const Evp<EVP_PKEY> verifier(
       EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, nullptr, key.bytes.data(), key.bytes.size()));
   const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
-  const std::string text = signed_part(token.first(token.size() - kSignatureSize));
-  const bool is_valid = verifier && context &&
-                        EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
-                        EVP_DigestVerify(context.get(), octets(token.last(kSignatureSize).data()), kSignatureSize,
-                                         octets(text.data()), text.size()) == 1;
+  const bool is_valid =
+      verifier && context && EVP_DigestVerifyInit(context.get(), nullptr, nullptr, nullptr, verifier.get()) == 1 &&
+      EVP_DigestVerify(context.get(), octets(signature.data()), signature.size(), octets(text.data()), text.size()) ==
+          1;
   ERR_clear_error();
   return is_valid;
+}
+
+bool is_signed_by(const PublicKey& key, ByteView token) {
+  return std::memcmp(key.bytes.data(), token.data(), kKeyIdSize) == 0 &&
+         is_valid_signature(key, signed_part(token.first(token.size() - kSignatureSize)), token.last(kSignatureSize));
+}
+
+std::array<uint8_t, kSignatureSize> signature_of(const SecretKey& key, std::string_view text) {
+  const Evp<EVP_PKEY> pair = key_pair(key);
+  const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
+  std::array<uint8_t, kSignatureSize> signature;
+  size_t size = signature.size();
+  CHECK(context && EVP_DigestSignInit(context.get(), nullptr, nullptr, nullptr, pair.get()) == 1);
+  CHECK(EVP_DigestSign(context.get(), signature.data(), &size, octets(text.data()), text.size()) == 1);
+  return signature;
 }
 
 }  // namespace
@@ -72,14 +86,18 @@ std::string sign_token(const SecretKey& key, const Claims& claims) {
   out.raw(std::as_bytes(std::span(claims.timeline.timeline.bytes)));
   if (claims.node != 0) out.u64(claims.node);
   const std::string text = signed_part(out.view());
-  const Evp<EVP_PKEY> pair = key_pair(key);
-  const Evp<EVP_MD_CTX> context(EVP_MD_CTX_new());
-  uint8_t signature[kSignatureSize];
-  size_t size = sizeof signature;
-  CHECK(context && EVP_DigestSignInit(context.get(), nullptr, nullptr, nullptr, pair.get()) == 1);
-  CHECK(EVP_DigestSign(context.get(), signature, &size, octets(text.data()), text.size()) == 1);
-  out.raw(signature, sizeof signature);
+  out.raw(signature_of(key, text).data(), kSignatureSize);
   return text.substr(0, kTokenPrefix.size()) + to_base64(out.view(), Base64::kUrl);
+}
+
+std::string sign_message(const SecretKey& key, std::string_view message) {
+  const std::array<uint8_t, kSignatureSize> signature = signature_of(key, message);
+  return to_base64(std::as_bytes(std::span(signature)));
+}
+
+bool is_message_signed_by(const PublicKey& key, std::string_view message, std::string_view signature) {
+  const std::optional<Bytes> bytes = from_base64(signature);
+  return bytes && bytes->size() == kSignatureSize && is_valid_signature(key, message, *bytes);
 }
 
 std::optional<Claims> unverified_claims(std::string_view token) {

@@ -1,6 +1,8 @@
 #include "common/base/cluster_identity.h"
 
 #include <filesystem>
+#include <fstream>
+#include <iterator>
 
 #include "common/base/text/percent_encoding.h"
 
@@ -12,6 +14,12 @@ ClusterIdentity& identity_of_this_process() {
   return identity;
 }
 
+// Returns the content of the file that identifies a node (common/auth/node_identity.h), or an empty string.
+std::string node_identity_in(const std::string& dir) {
+  std::ifstream file(dir + "/keys/node");
+  return {std::istreambuf_iterator<char>(file), {}};
+}
+
 bool is_different_dir(const std::string& local, const std::string& peer) {
   if (local == peer || local.empty() || peer.empty()) return false;
   // Report the directories as different only if this process can access both. An inaccessible path might be another
@@ -21,7 +29,10 @@ bool is_different_dir(const std::string& local, const std::string& peer) {
     if (!std::filesystem::exists(dir, error) || error) return false;
   }
   const bool is_same = std::filesystem::equivalent(local, peer, error);
-  return !error && !is_same;
+  if (error || is_same) return false;
+  // The peer of a node may be on another machine, and its path may name an unrelated directory on this one.
+  const std::string node = node_identity_in(local);
+  return node.empty() || node == node_identity_in(peer);
 }
 
 std::string describe_cluster(const ClusterIdentity& cluster) {

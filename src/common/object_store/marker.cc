@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <charconv>
+#include <set>
 
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
@@ -22,9 +23,13 @@ constexpr std::string_view kMarkerHeader = "helium marker 1\n";
 constexpr size_t kRetainedMarkerRecords = 4;
 constexpr int kMarkerReadAttempts = 3;
 
-std::string marker_owner(const Marker::Options& options) {
-  return options.node > 1 ? fmt::format("{}-node-{}", options.cluster.id, options.node) : options.cluster.id;
+constexpr std::string_view kRevokedIdentity = "revoked";  // The dir_identity of a record that no directory owns.
+
+std::string marker_owner(const std::string& cluster_id, uint64_t node) {
+  return node != 0 ? fmt::format("{}-node-{}", cluster_id, node) : cluster_id;
 }
+
+std::string marker_owner(const Marker::Options& options) { return marker_owner(options.cluster.id, options.node); }
 
 std::string marker_prefix(const std::string& cluster_id) { return "markers/" + cluster_id + "/"; }
 
@@ -183,11 +188,12 @@ Result<MarkerRecord> decode_marker(std::string_view text) {
   return record;
 }
 
-Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id) {
+Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node) {
+  const std::string owner = marker_owner(cluster_id, node);
   for (int attempt = 1;; ++attempt) {
-    HELIUM_ASSIGN(const std::vector<MarkerVersion> versions, list_marker_versions(store, cluster_id));
+    HELIUM_ASSIGN(const std::vector<MarkerVersion> versions, list_marker_versions(store, owner));
     if (versions.empty()) return std::nullopt;
-    const std::string key = marker_prefix(cluster_id) + marker_name(versions.back());
+    const std::string key = marker_prefix(owner) + marker_name(versions.back());
     const Result<Bytes> content = store.get(key);
     // The record may have been superseded and removed since the listing.
     if (!content && content.error().code == ErrorCode::kNotFound && attempt < kMarkerReadAttempts) continue;
@@ -195,6 +201,26 @@ Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::s
     if (!record) return fail(std::move(record).error().context(fmt::format("read '{}' in {}", key, store.describe())));
     return std::optional(std::move(*record));
   }
+}
+
+Result<std::vector<uint64_t>> list_node_markers(ObjectStore& store, const std::string& cluster_id) {
+  const std::string prefix = fmt::format("markers/{}-node-", cluster_id);
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> objects, store.list("markers/"));
+  std::set<uint64_t> nodes;
+  for (const ObjectInfo& object : objects) {
+    if (object.key.starts_with(prefix)) nodes.insert(leading_number<uint64_t>(object.key.substr(prefix.size()), 10));
+  }
+  nodes.erase(0);
+  return std::vector(nodes.begin(), nodes.end());
+}
+
+Status revoke_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node) {
+  // A node never changes its incarnation, so the last one is above all of its records, including later ones.
+  const MarkerRecord record{
+      .version = {UINT32_MAX, 1}, .dir_identity = std::string(kRevokedIdentity), .time = marker_clock_now()};
+  const Status put = store.put(marker_prefix(marker_owner(cluster_id, node)) + marker_name(record.version),
+                               as_bytes(encode_marker(record)), PutMode::kIfAbsent);
+  return put || put.error().code == ErrorCode::kExists ? Status() : put;
 }
 
 std::chrono::milliseconds marker_silence_timeout(const MarkerRecord& record) {
@@ -249,12 +275,15 @@ Result<std::optional<MarkerRecord>> Marker::newest_local() const {
 
 Result<std::optional<MarkerRecord>> Marker::read_if_owner() const {
   // Read the store before the disk. Each of our records is on the disk before it is in the store.
-  HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, marker_owner(options_)));
+  HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, options_.cluster.id, options_.node));
   if (!current) {
     HELIUM_ASSIGN(const std::vector<MarkerVersion> own, local_versions());
-    if (own.empty() && !options_.is_store_inside) HELIUM_TRY(check_claims_name_no_other_dir(*store_, options_.cluster));
+    // The claims name the directories of other nodes, and no earlier release had nodes.
+    if (own.empty() && !options_.is_store_inside && options_.node == 0)
+      HELIUM_TRY(check_claims_name_no_other_dir(*store_, options_.cluster));
     return current;
   }
+  if (current->dir_identity == kRevokedIdentity) return not_the_owner(*store_, "the cluster has given up this node");
   const bool is_same_dir = options_.is_store_inside || current->dir == options_.cluster.dir ||
                            current->dir_identity == identity_of_dir(local_dir());
   if (!is_same_dir) return not_the_owner(*store_, fmt::format("the cluster in '{}' owns it", current->dir));

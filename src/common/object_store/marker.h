@@ -50,8 +50,12 @@ struct MarkerRecord {
 std::string encode_marker(const MarkerRecord& record);
 Result<MarkerRecord> decode_marker(std::string_view text);
 
-// Returns the cluster's current record, or nullopt if the store has none. It only reads.
-Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id);
+// Returns the current record, or nullopt if the store has none. It only reads. See Marker::Options for `node`.
+Result<std::optional<MarkerRecord>> read_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node = 0);
+// Returns the nodes that have a marker of their own, in ascending order.
+Result<std::vector<uint64_t>> list_node_markers(ObjectStore& store, const std::string& cluster_id);
+// Gives a node's marker a record that no directory owns, so that the node gets kFenced for good. It can be repeated.
+Status revoke_marker(ObjectStore& store, const std::string& cluster_id, uint64_t node);
 // Returns how long the current record must stay `record` before its writer can be assumed not to run any more.
 std::chrono::milliseconds marker_silence_timeout(const MarkerRecord& record);
 
@@ -62,7 +66,9 @@ class Marker {
     // True if the store is inside cluster.dir. A copy of the directory then has its own store, and may write to it.
     bool is_store_inside = false;
     std::chrono::milliseconds interval{10'000};
-    uint64_t node = 0;  // Each node has a marker of its own. The first node continues that of the single machine.
+    // Selects the marker of this node. 0 selects the cluster's marker, which belongs to the machine with the control
+    // plane.
+    uint64_t node = 0;
   };
   // Returns the options for a cluster whose store is at `location`.
   static Options options_for(const ClusterIdentity& cluster, const StoreLocation& location);

@@ -89,6 +89,25 @@ TEST(Marker, ACopyOfAStoppedClusterCanReadButChangesNothing) {
   EXPECT_TRUE(rig.process("copy", true)->check()) << "a store inside the directory is copied with it";
 }
 
+TEST(Marker, EachNodeHasItsOwnMarkerUntilItIsRevoked) {
+  MarkerRig rig;
+  const auto node = [&](uint64_t id, const std::string& dir) {
+    std::filesystem::create_directory(rig.path(dir));
+    return Marker(rig.store, {.cluster = {"c1", rig.path(dir).string()}, .node = id});
+  };
+  ASSERT_TRUE(rig.store->put("claims/a/1", as_bytes("helium claim 1\nowner c1/1 /elsewhere\n"), PutMode::kIfAbsent));
+  ASSERT_TRUE(node(2, "b").check()) << "the claims of another node do not make this one a copy";
+  ASSERT_TRUE(node(3, "c").check());
+  EXPECT_EQ(list_node_markers(*rig.store, "c1").value(), (std::vector<uint64_t>{2, 3}));
+  EXPECT_FALSE(read_marker(*rig.store, "c1").value());
+  rig.copy("b", "copy");
+  EXPECT_TRUE(is_fenced(node(2, "copy").check()));
+
+  for (int repeat = 0; repeat < 2; ++repeat) ASSERT_TRUE(revoke_marker(*rig.store, "c1", 2));
+  EXPECT_TRUE(is_fenced(node(2, "b").check()));
+  EXPECT_TRUE(node(3, "c").check());
+}
+
 TEST(Marker, ACopyOfAClusterOfAnEarlierReleaseDoesNotBecomeTheOwner) {
   MarkerRig rig;
   const auto put_claim = [&](const std::string& key, const std::string& cluster, const std::string& dir) {

@@ -101,8 +101,9 @@ class UploadSession {
 };
 
 // An interrupted restore uploads nothing, because its state may still have the original's configuration.
+// Neither does a node without the control role, which does not have the state.
 bool may_upload(const state::Cluster& cluster) {
-  return cluster.object_store() &&
+  return cluster.object_store() && cluster.config.runs_role(state::NodeRole::kControl) &&
          load_restore_record(cluster).value_or(RestoreRecord()).step >= RestoreStep::kRecovered;
 }
 

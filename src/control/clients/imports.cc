@@ -6,9 +6,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <thread>
 
 #include "common/base/quantity.h"
+#include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "control/clients/pageserver_call.h"
 
@@ -46,6 +48,96 @@ Status secure_staged_copy(const fs::path& path) {
   return {};
 }
 
+// Returns the pageserver in whose directory the tenant's imports are staged. With nodes, it does not depend on the
+// tenant's pageserver, which a failover can change at any time.
+uint64_t staging_pageserver(const state::ClusterConfig& config, const TenantId& tenant) {
+  if (config.nodes.empty()) return config.pageserver_of(tenant).id;
+  const auto local = std::ranges::find(config.pageservers, config.own_node, &state::PageserverConfig::node);
+  return local != config.pageservers.end() ? local->id : config.pageservers.front().id;
+}
+
+// Sends a directory tree to a pageserver in batches. pageserver/tenant/import_upload.h describes their format.
+class ImportSender {
+ public:
+  // `before_batch` gets the number of bytes sent so far, and can end the transfer with an error.
+  ImportSender(HostPort server, std::string path, std::function<Status(uint64_t)> before_batch)
+      : server_(std::move(server)), path_(std::move(path)), before_batch_(std::move(before_batch)) {}
+
+  // Returns the number of batches.
+  Result<uint64_t> send_tree(const fs::path& root) {
+    std::error_code error;
+    for (fs::recursive_directory_iterator it(root, error), end; !error && it != end; it.increment(error)) {
+      const std::string name = it->path().lexically_relative(root);
+      const bool is_dir = fs::is_directory(it->symlink_status(error));
+      HELIUM_TRY(is_dir ? add(kDirectory, name, {}) : add_file(it->path(), name));
+    }
+    if (error) return fail_errno(fmt::format("list '{}'", root.string()), error.value());
+    HELIUM_TRY(flush());
+    return batches_;
+  }
+
+ private:
+  enum Kind : uint8_t { kDirectory = 0, kFile = 1, kContinuation = 2 };
+  static constexpr size_t kBatchBytes = 4 << 20;
+
+  Status add_file(const fs::path& path, const std::string& name) {
+    HELIUM_ASSIGN(const Fd file, open_file(path, O_RDONLY | O_NOFOLLOW));
+    struct stat status{};
+    if (::fstat(file.get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
+    const auto size = static_cast<uint64_t>(status.st_size);
+    for (uint64_t offset = 0; offset == 0 || offset < size; offset += kBatchBytes) {
+      std::string piece(std::min<uint64_t>(size - offset, kBatchBytes), '\0');
+      HELIUM_TRY(pread_exact(file, std::as_writable_bytes(std::span(piece)), offset));
+      HELIUM_TRY(add(offset == 0 ? kFile : kContinuation, name, piece));
+    }
+    return {};
+  }
+
+  Status add(Kind kind, const std::string& name, std::string_view content) {
+    ByteWriter header;
+    header.u8(kind);
+    header.text(name);
+    header.u32(static_cast<uint32_t>(content.size()));
+    batch_.append(as_text(header.view())).append(content);
+    return batch_.size() < kBatchBytes ? Status() : flush();
+  }
+
+  Status flush() {
+    HELIUM_TRY(before_batch_(sent_bytes_));
+    HELIUM_TRY(http::expect_ok(
+        http::request(server_, "POST", fmt::format("{}?batch={}", path_, batches_++), batch_, kBulkTimeout)));
+    sent_bytes_ += batch_.size();
+    batch_.clear();
+    return {};
+  }
+
+  const HostPort server_;
+  const std::string path_;
+  const std::function<Status(uint64_t)> before_batch_;
+  std::string batch_;
+  uint64_t batches_ = 0, sent_bytes_ = 0;
+};
+
+// Sends the staged files unless the tenant's pageserver can read them. Returns the query that starts the import.
+Result<std::string> send_staged_copy(const state::ClusterConfig& config, const ImportDir& dir,
+                                     const std::function<bool()>& is_canceled,
+                                     const std::function<void(const std::string&)>& on_progress) {
+  const state::PageserverConfig pageserver = config.pageserver_of(dir.id.tenant);
+  if (pageserver.node == config.own_node && pageserver.id == staging_pageserver(config, dir.id.tenant)) return "";
+  auto reported_at = std::chrono::steady_clock::now();
+  const auto before_batch = [&](uint64_t sent_bytes) -> Status {
+    if (const auto now = std::chrono::steady_clock::now(); now - reported_at >= kImportPollsPerLine * kImportPoll) {
+      reported_at = now;
+      on_progress(fmt::format("Sending the files to pageserver {}: {}", pageserver.id, format_size(sent_bytes)));
+    }
+    return is_canceled() ? fail(ErrorCode::kCanceled, "the import was interrupted") : Status();
+  };
+  Result<uint64_t> batches = ImportSender(config.http_address(pageserver), import_path(dir.id) + "/files", before_batch)
+                                 .send_tree(dir.path / "pgdata");
+  if (batches) return fmt::format("?batches={}", *batches);
+  return fail(std::move(batches).error().context(fmt::format("send the files to pageserver {}", pageserver.id)));
+}
+
 // Ends the import at the pageserver, and deletes its timeline unless it was recorded as a branch.
 Status end_import_at_pageserver(state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_TRY(cluster.refresh());
@@ -74,7 +166,7 @@ fs::path imports_at(const state::Cluster& cluster, uint64_t pageserver) {
 }
 
 fs::path import_dir_path(const state::Cluster& cluster, const TenantTimelineId& id) {
-  return imports_at(cluster, cluster.config.pageserver_of(id.tenant).id) /
+  return imports_at(cluster, staging_pageserver(cluster.config, id.tenant)) /
          (to_string(id.tenant) + "-" + to_string(id.timeline));
 }
 
@@ -99,7 +191,8 @@ Result<ImportDir> create_import_dir(const state::Cluster& cluster, const TenantT
 Status store_import(const state::ClusterConfig& config, const ImportDir& dir, const std::function<bool()>& is_canceled,
                     const std::function<void(const std::string&)>& on_progress) {
   if (::geteuid() == 0) HELIUM_TRY(secure_staged_copy(dir.path / "pgdata"));
-  HELIUM_TRY(call_pageserver(config, "POST", import_path(dir.id)));
+  HELIUM_ASSIGN(const std::string query, send_staged_copy(config, dir, is_canceled, on_progress));
+  HELIUM_TRY(call_pageserver(config, "POST", import_path(dir.id) + query));
   for (int polls = 1;; ++polls) {
     std::this_thread::sleep_for(kImportPoll);
     if (is_canceled()) return fail(ErrorCode::kCanceled, "the import was interrupted");

@@ -4,6 +4,9 @@
 // An import is staged in the pageserver's directory imports/TENANT-TIMELINE. The process that works on it keeps that
 // directory locked, so an unlocked one is abandoned. The functions block. Any thread may call them with its own
 // Cluster.
+//
+// In a cluster with nodes, every import is staged at a pageserver of this machine. If the tenant is at another one,
+// store_import() sends the files there.
 #pragma once
 
 #include <filesystem>

@@ -14,6 +14,9 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/clients/storage_api.h"
+#include "common/io/pg_platform.h"
+#include "control/backup/state_upload.h"
+#include "control/state/postgres_builds.h"
 #include "control/state/work_lock.h"
 
 namespace helium::clients {
@@ -159,6 +162,11 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
       return {};
     }));
   }
+  // A restore must know which nodes have the timeline's WAL, to tell whether most of them have survived.
+  if (!cluster.config.nodes.empty() && timeline.confirmed_by.empty() && !backup::upload_status(cluster).is_current) {
+    if (const Status uploaded = backup::upload_state(cluster); !uploaded)
+      return fail(ErrorCode::kUnavailable, uploaded.error().message, uploaded.error().hint);
+  }
   const state::WaitNotice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
   const state::ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> pending;
@@ -219,6 +227,26 @@ Result<PageserverTimeline> create_at_pageserver(const state::ClusterConfig& conf
   return create_root_timeline(config, id, {timeline.pg_version, timeline.creation->data_checksums});
 }
 
+// A pageserver on another node runs initdb with that node's PostgreSQL, and the computes on this one use the result.
+Status check_remote_initdb_is_compatible(const state::Cluster& cluster, const TenantId& tenant, int pg_version) {
+  const state::PageserverConfig pageserver = cluster.config.pageserver_of(tenant);
+  const state::NodeConfig* const node = cluster.config.find_node(pageserver.node);
+  if (node == nullptr || node->id == cluster.config.own_node) return {};
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir, state::find_postgres(cluster, pg_version));
+  HELIUM_ASSIGN(const std::string own, describe_pg_platform(bin_dir, pg_version));
+  const std::string name = node->name;
+  const auto response =
+      call_pageserver(cluster.config, pageserver.id, "GET", fmt::format("/v1/postgres/{}", pg_version));
+  if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
+  const std::string other = response ? response->value("platform", "") : "not installed";
+  if (other == own) return {};
+  return fail(ErrorCode::kInvalid,
+              fmt::format("PostgreSQL {} on node '{}' ({}) does not match that on the first node ({})", pg_version,
+                          name, other, own),
+              "Install the same build of PostgreSQL, on the same release of the operating system, on every node with a "
+              "pageserver.");
+}
+
 }  // namespace
 
 Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& id, uint64_t member) {
@@ -243,6 +271,7 @@ Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TimelineConfig* timeline, find_recorded_timeline(cluster.config, id));
   if (!timeline->creation) return timeline->start_lsn;
+  if (!timeline->ancestor_id) HELIUM_TRY(check_remote_initdb_is_compatible(cluster, id.tenant, timeline->pg_version));
   HELIUM_ASSIGN(const PageserverTimeline created,
                 create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
   if (timeline->ancestor_id) return created.start_lsn;

@@ -12,6 +12,7 @@
 #include "common/base/threads/backoff.h"
 #include "control/node/local_daemons.h"
 #include "control/node/disk_reserve.h"
+#include "control/node/node_marker.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
@@ -62,6 +63,8 @@ void add_cluster_identity(const state::Cluster& cluster, Daemon& daemon) {
   const ClusterIdentity identity = cluster.identity();
   if (!identity.is_known()) return;
   daemon.arguments.insert(daemon.arguments.end(), {"--cluster-id", identity.id, "--cluster-folder", identity.dir});
+  if (const state::NodeId node = marker_node(cluster.config); node != 0 && daemon.id != "broker")
+    daemon.arguments.push_back(fmt::format("--marker-node={}", node));
 }
 
 fs::path stop_marker_of(const Daemon& daemon) { return daemon.files.pid_file.string() + ".stopped"; }

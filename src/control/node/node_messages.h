@@ -40,8 +40,9 @@ struct NodeOrders {
   std::string config;            // The text of config.json.
   // The text of each credentials file, by its name. It lacks the node's key, which the node adds.
   std::map<std::string, std::string> credentials;
+  std::string takeover_key;  // The public key that a takeover must be signed with (takeover.h).
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials, takeover_key)
 
 struct ReportResponse {
   NodeOrders orders;           // Its digest is empty if the node's orders are current.

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "common/auth/node_identity.h"
+#include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
@@ -28,6 +29,8 @@ Result<NodeOrders> read_applied_orders(const state::Cluster& cluster) {
 }
 
 Status apply_orders(state::Cluster& cluster, const NodeOrders& orders) {
+  static Mutex mutex;  // Serializes the orders of a takeover and those in the responses to reports.
+  const MutexLock lock(mutex);
   if (orders.revision < read_applied_orders(cluster).value_or(NodeOrders()).revision) return {};
   HELIUM_ASSIGN(state::ClusterConfig config, state::decode_config(orders.config));
   HELIUM_ASSIGN(const auth::NodeIdentity identity, auth::ensure_node_identity(state::keys_dir(cluster)));

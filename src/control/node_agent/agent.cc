@@ -7,8 +7,10 @@
 #include "common/http/server.h"
 #include "common/process/process.h"
 #include "control/node/node_orders.h"
+#include "control/node_agent/marker_watch.h"
 #include "control/node_agent/reporter.h"
 #include "control/node_agent/supervisor.h"
+#include "control/node_agent/takeover_route.h"
 
 namespace helium::node_agent {
 namespace {
@@ -22,6 +24,7 @@ Status serve_node() {
     return fail(ErrorCode::kInvalid, "this machine is not a node",
                 "Run 'helium cluster enable' or 'helium node join'.");
   const DirWatch dir(cluster.dir());
+  HELIUM_ASSIGN(const PeriodicTask marker_watch, start_marker_watch());
   HELIUM_ASSIGN(const auto supervisor, Supervisor::start());
   HELIUM_ASSIGN(const auto reporter, Reporter::start([&] { return supervisor->report(); }));
 
@@ -39,6 +42,7 @@ Status serve_node() {
     return http::Response{200, node::encode_message(nlohmann::json{{"error", reporter->last_error()}})};
   };
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
+  add_takeover_route(server);
   HELIUM_TRY(server.start({own->host, own->port}));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();

@@ -12,6 +12,7 @@
 #include "control/node/front.h"
 #include "control/node/local_daemons.h"
 #include "control/node/node_orders.h"
+#include "control/node/node_marker.h"
 #include "control/state/work_lock.h"
 
 namespace helium::node_agent {
@@ -56,7 +57,10 @@ Result<std::unique_ptr<Supervisor>> Supervisor::start() {
 }
 
 Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
-  watch(kDiskCheck, std::bind_front(check_disk, cluster_.dir()));
+  watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
+    HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
+    return check_disk(dir);
+  });
   task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
 }
 
@@ -88,7 +92,7 @@ void Supervisor::reconcile() {
     if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
     // A command that holds the lock is starting or stopping daemons itself.
     const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
-    if (!lock || node::find_daemon(daemon)) continue;
+    if (!lock || node::find_daemon(daemon) || !node::check_not_fenced(cluster_)) continue;
     schedule.record_start(Clock::now());
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started)

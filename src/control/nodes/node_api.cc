@@ -80,7 +80,9 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   HELIUM_ASSIGN(const state::NodeId id, join_with_token(cluster, node::join_token_id(token.secret), join, key));
   log::info("a node has joined", {{"node", id}, {"name", join.name}, {"host", join.host}});
   HELIUM_TRY(state::publish_trust(cluster));
-  (void)backup::upload_state(cluster);  // A restore knows only the uploaded nodes. The upload is retried anyway.
+  // A restore can adopt only the nodes that the uploaded state has.
+  if (const Status uploaded = backup::upload_state(cluster); !uploaded)
+    return fail(ErrorCode::kUnavailable, uploaded.error().message, "Run the same command again.");
   state::ClusterConfig others{.nodes = cluster.config.nodes};
   std::erase_if(others.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
   notify_nodes(others);

@@ -6,6 +6,8 @@
 #include "common/auth/credentials.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
+#include "control/backup/state_upload.h"
+#include "control/node/takeover.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 
@@ -30,6 +32,8 @@ Result<node::NodeOrders> orders_for(state::Cluster& cluster, state::NodeId id) {
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
   for (const auth::Claims& claims : holders)
     orders.credentials[state::credentials_name(claims)] = auth::encode_credentials(keys.credentials_for(claims));
+  HELIUM_ASSIGN(const backup::ClusterKey cluster_key, backup::load_cluster_key(cluster));
+  orders.takeover_key = state::format_node_key(node::derive_takeover_key(cluster_key.secret).public_key());
   orders.digest = auth::token_digest(orders.config + nlohmann::json(orders.credentials).dump());
   return orders;
 }

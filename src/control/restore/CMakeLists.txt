@@ -1,2 +1,2 @@
-add_component(restore DEPS core backup)
+add_component(restore DEPS core backup nodes)
 target_compile_options(restore PRIVATE ${HELIUM_BARELY_OPTIMIZED})

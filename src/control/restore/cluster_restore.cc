@@ -4,9 +4,12 @@
 
 #include <algorithm>
 #include <chrono>
+#include <iterator>
 #include <map>
+#include <set>
 #include <thread>
 
+#include "common/auth/node_identity.h"
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/base/timestamp.h"
@@ -22,8 +25,11 @@
 #include "control/core/operations/operation_store.h"
 #include "control/node/daemons.h"
 #include "control/restore/backup_check.h"
+#include "control/restore/node_adoption.h"
+#include "control/restore/node_replacement.h"
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
+#include "control/state/keys.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 #include "control/state/state_files.h"
 #include "control/state/work_lock.h"
@@ -96,7 +102,7 @@ Status check_restore_directory(const state::Cluster& cluster) {
   for (fs::directory_iterator entry(cluster.dir(), error), end; !error && entry != end; entry.increment(error)) {
     const std::string name = entry->path().filename();
     if (name == "safekeepers" || name == "object_store" || name == "marker" || name == "lost+found" ||
-        name.starts_with("control.db."))
+        name.starts_with("control.db.") || (name == "keys" && !fs::exists(cluster.dir() / state::kKeyringFile, error)))
       continue;
     return fail(ErrorCode::kExists,
                 fmt::format("directory '{}' is not empty (it contains '{}')", cluster.display_path(), name),
@@ -105,20 +111,22 @@ Status check_restore_directory(const state::Cluster& cluster) {
   return {};
 }
 
-// Returns how many active safekeepers have a directory with at least one tenant.
-size_t count_surviving_safekeepers(const state::Cluster& cluster, const state::ClusterConfig& config) {
+// Returns the active safekeepers that have a directory with at least one tenant on this machine.
+std::set<uint64_t> find_safekeeper_dirs(const state::Cluster& cluster, const state::ClusterConfig& config) {
   const auto has_a_tenant = [&](uint64_t id) {
     return std::ranges::any_of(config.tenants, [&](const state::TenantConfig& tenant) {
       std::error_code ignored;
       return fs::is_directory(cluster.safekeeper_files(id).dir / to_string(tenant.id), ignored);
     });
   };
-  return static_cast<size_t>(std::ranges::count_if(config.active_safekeepers(), has_a_tenant));
+  std::set<uint64_t> ids;
+  std::ranges::copy_if(config.active_safekeepers(), std::inserter(ids, ids.end()), has_a_tenant);
+  return ids;
 }
 
 Status check_loss_is_accepted(const state::Cluster& cluster, const state::ClusterConfig& config,
                               const RestoreOptions& options, const std::optional<MarkerRecord>& marker) {
-  const size_t survivors = count_surviving_safekeepers(cluster, config), all = config.active_safekeepers().size();
+  const size_t survivors = find_safekeeper_dirs(cluster, config).size(), all = config.active_safekeepers().size();
   if (survivors > 0 && options.machine.port_offset != 0)
     return fail(ErrorCode::kInvalid, "--port-offset cannot be combined with directories of safekeepers",
                 "Those directories contain the safekeepers' ports. Omit the option.");
@@ -193,6 +201,39 @@ Result<Backup> download_backup(ObjectStore& store, const backup::ClusterKey& key
   return Backup{std::move(downloaded), std::move(config)};
 }
 
+// Finds out what has survived of a cluster with nodes, and checks that the restore can go on with it.
+Result<Survivors> check_nodes(const state::Cluster& cluster, const state::ClusterConfig& config,
+                              const RestoreOptions& options, ObjectStore& store, const NodeMarkers& markers) {
+  Survivors survivors{.safekeeper_dirs = find_safekeeper_dirs(cluster, config)};
+  HELIUM_ASSIGN(survivors.nodes, find_surviving_nodes(store, config, markers));
+  std::erase_if(survivors.safekeeper_dirs,
+                [&](uint64_t id) { return survivors.nodes.contains(config.find_safekeeper(id)->node); });
+  if (!options.accepts_loss) HELIUM_TRY(check_survivors_have_all_commits(config, survivors));
+  if (!survivors.is_empty() && (options.node.host.empty() || !tcp_listen({options.node.host, 0})))
+    return fail(
+        ErrorCode::kInvalid,
+        options.node.host.empty() ? "this machine becomes the cluster's first node, and needs an address"
+                                  : fmt::format("'{}' is not an address of this machine", options.node.host),
+        "Nothing was changed. Pass the host name or IP address at which the other nodes reach this machine with "
+        "--address.");
+  return survivors;
+}
+
+// Gives this machine its identity as a node if it needs one, and returns the document of the new config.json.
+Result<state::Document> take_place_of_first_node(const state::Cluster& cluster, state::ClusterConfig config,
+                                                 state::NodeConfig own, const Survivors& survivors,
+                                                 uint32_t incarnation) {
+  auth::NodeIdentity identity;
+  if (!survivors.is_empty()) {
+    HELIUM_ASSIGN(identity, auth::ensure_node_identity(state::keys_dir(cluster)));
+    own.keys = {identity.key.public_key()};
+  }
+  HELIUM_TRY(replace_lost_nodes(config, survivors, std::move(own), incarnation));
+  identity.id = config.own_node;
+  if (identity.id != 0) HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
+  return state::file_document(state::kConfigFile, state::encode_config(config));
+}
+
 // --- The steps. Each one ends by storing its RestoreStep. ---
 
 Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& options,
@@ -201,10 +242,22 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   // Read the marker first. If it is unchanged at the end, the original has not run since the state was downloaded.
   HELIUM_ASSIGN(const std::optional<MarkerRecord> original, read_marker(*store, options.key.cluster_id));
   HELIUM_ASSIGN(Backup found, download_backup(*store, options.key));
-  HELIUM_TRY(check_loss_is_accepted(cluster, found.config, options, original));
-  HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
+  const state::ClusterConfig uploaded = found.config;
+  const bool has_nodes = !uploaded.nodes.empty();
+  if (!has_nodes) {
+    HELIUM_TRY(check_loss_is_accepted(cluster, found.config, options, original));
+    HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
+  }
+  HELIUM_ASSIGN(const NodeMarkers node_markers, has_nodes ? read_node_markers(*store, uploaded) : NodeMarkers());
   if (original && original != marker.newest_local().value_or(std::nullopt))
     HELIUM_TRY(wait_until_original_is_gone(*store, options.key.cluster_id, *original));
+  Survivors survivors;
+  if (has_nodes) {
+    HELIUM_ASSIGN(survivors, check_nodes(cluster, uploaded, options, *store, node_markers));
+    // This only tries the change. Its ids depend on the incarnation, which is not known yet.
+    HELIUM_TRY(replace_lost_nodes(found.config, survivors, options.node, 2));
+    HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
+  }
   HELIUM_TRY(check_machine(found.config));
   HELIUM_ASSIGN(const BackupCheck check, check_backup(found.config, options.machine.store, *store));
   if (!check.problems.empty() && !options.skips_damaged) {
@@ -218,6 +271,7 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   hit_cli_failpoint();
   HELIUM_ASSIGN(const uint32_t incarnation, marker.take_over());
   hit_cli_failpoint();
+  HELIUM_TRY(fence_lost_nodes(*store, options.key.cluster_id, node_markers, survivors.nodes));
   const backup::RestoreRecord record{.step = RestoreStep::kDownloaded,
                                      .incarnation = incarnation,
                                      .unknown_timelines = report_check(found.config, check).unknown_timelines,
@@ -226,6 +280,13 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   const state::RecordChanges& last = found.state.changes.back();
   state::RecordChanges addition{.revision = last.revision + 1, .last_number = last.last_number + 1};
   addition.written.emplace_back(backup::restore_document(record)).number = addition.last_number;
+  if (has_nodes) {
+    // The nodes ignore orders with a lower revision than their last ones, which the uploaded state may lack.
+    addition.revision = std::max(addition.revision, state::Revision{incarnation} << 32);
+    HELIUM_ASSIGN(state::Document config,
+                  take_place_of_first_node(cluster, uploaded, options.node, survivors, incarnation));
+    addition.written.emplace_back(std::move(config)).number = ++addition.last_number;
+  }
   found.state.changes.push_back(std::move(addition));
   HELIUM_TRY(state::create_control_db(cluster.dir() / "control.db", found.state.changes));
   hit_cli_failpoint();
@@ -271,9 +332,14 @@ Status start_storage(const state::Cluster& cluster) {
   return {};
 }
 
-Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
+Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record,
+                        const Marker& marker) {
   HELIUM_TRY(state::sync_state_files(cluster));
   HELIUM_TRY(start_storage(cluster));
+  if (!cluster.config.nodes.empty()) {
+    HELIUM_ASSIGN(const std::optional<MarkerRecord> claim, marker.newest_local());
+    HELIUM_TRY(adopt_nodes(cluster, claim.value_or(MarkerRecord())));
+  }
   const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
   std::vector<std::vector<Recovery>> recoveries(tenants.size());
   HELIUM_TRY(for_each_project("Recovering", tenants.size(), [&](size_t index) -> Status {
@@ -354,7 +420,7 @@ Result<RestoreReport> restore_cluster(const RestoreOptions& options) {
   }
   if (record.step == RestoreStep::kDownloaded) HELIUM_TRY(configure(cluster, options, record));
   if (record.step == RestoreStep::kConfigured) {
-    if (Status recovered = recover_branches(cluster, options, record); !recovered) {
+    if (Status recovered = recover_branches(cluster, options, record, marker); !recovered) {
       (void)stop_storage(cluster);
       return fail(std::move(recovered).error());
     }

@@ -13,6 +13,8 @@ struct RestoreOptions {
   MachineOptions machine;
   backup::ClusterKey key;
   bool accepts_loss = false, skips_damaged = false;
+  // This machine as the new first node, if other nodes have survived. An empty zone means that of the lost first node.
+  state::NodeConfig node{};
 };
 
 struct RestoreReport {

@@ -7,15 +7,19 @@
 
 #include "common/io/pg_distribution.h"
 #include "common/process/ports.h"
+#include "control/restore/node_replacement.h"
 
 namespace helium::restore {
 namespace {
 
 std::vector<uint16_t*> storage_daemon_ports(state::ClusterConfig& config) {
   std::vector<uint16_t*> ports{&config.broker_port, &config.broker_http_port};
-  for (state::PageserverConfig& each : config.pageservers) ports.insert(ports.end(), {&each.port, &each.http_port});
+  for (state::PageserverConfig& each : config.pageservers) {
+    if (each.node == config.own_node) ports.insert(ports.end(), {&each.port, &each.http_port});
+  }
   for (state::SafekeeperConfig& each : config.safekeepers) {
-    if (each.role != state::SafekeeperRole::kRetired) ports.insert(ports.end(), {&each.pg_port, &each.http_port});
+    if (each.role != state::SafekeeperRole::kRetired && each.node == config.own_node)
+      ports.insert(ports.end(), {&each.pg_port, &each.http_port});
   }
   return ports;
 }
@@ -34,13 +38,26 @@ Status move_ports(state::ClusterConfig& config, int offset) {
   // These addresses lead to the original's daemons.
   config.advertised_broker.reset();
   for (state::PageserverConfig& each : config.pageservers) each.advertised.reset();
-  for (state::SafekeeperConfig& each : config.safekeepers) each.advertised.reset();
+  for (state::SafekeeperConfig& each : config.safekeepers) {
+    if (each.node == 0) each.advertised.reset();
+  }
   return {};
 }
 
 }  // namespace
 
 Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine, const std::filesystem::path& dir) {
+  // All nodes share one configuration.
+  if (!config.nodes.empty() && machine.port_offset != 0)
+    return fail(ErrorCode::kInvalid, "--port-offset cannot be used if other nodes have survived",
+                "Omit the option. For a drill, use a copy of the object store.");
+  if (!config.nodes.empty() && config.s3 != machine.store.s3) {
+    std::vector<std::string> arguments;
+    append_arguments({config.object_store, config.s3}, arguments);
+    return fail(ErrorCode::kInvalid, "the --s3 options differ from those of the nodes that have survived",
+                fmt::format("Pass {}.", fmt::join(arguments, " ")));
+  }
+  remove_lost_pageservers(config);
   config.object_store = machine.store.text == (dir / "object_store").string() ? "" : machine.store.text;
   config.s3 = machine.store.s3;
   config.pg_distrib_dir = machine.pg_distrib_dir.value_or(config.pg_distrib_dir);
@@ -82,7 +99,8 @@ Status check_machine(const state::ClusterConfig& config) {
                                .broker_port = config.broker_port,
                                .broker_http_port = config.broker_http_port,
                                .pageservers = config.pageservers,
-                               .safekeepers = config.safekeepers};
+                               .safekeepers = config.safekeepers,
+                               .own_node = config.own_node};
   for (const uint16_t* port : storage_daemon_ports(daemons)) {
     HELIUM_TRY(process::wait_for_port({config.host, *port}, state::port_owner(daemons, *port).value_or("a daemon"),
                                       "Stop that program, or move all ports with --port-offset."));

@@ -16,8 +16,9 @@ struct MachineOptions {
   int port_offset = 0;  // It is added to every port.
 };
 
-// Applies `machine`, and ends migrations between pageservers, whose disks are gone. `dir` is the new cluster directory.
-// Returns kInvalid if a port would leave the valid range. It does no I/O.
+// Applies `machine`, ends migrations between pageservers, and removes the pageservers of lost nodes. `dir` is the new
+// cluster directory. Returns kInvalid if a port would leave the valid range, or if `machine` does not suit the
+// surviving nodes. It does no I/O.
 Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine, const std::filesystem::path& dir);
 
 // Makes the proxy use its own certificate if the configured files do not exist, and returns a warning in that case.

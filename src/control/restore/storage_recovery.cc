@@ -46,13 +46,18 @@ std::string describe_branch(const state::ClusterConfig& config, const TenantTime
                      clients::project_label(config, id.tenant));
 }
 
+// A safekeeper on another node counts as stopped if it does not respond, because its process cannot be seen.
+bool is_stopped(const state::Cluster& cluster, uint64_t safekeeper_id) {
+  if (cluster.config.find_safekeeper(safekeeper_id)->node != cluster.config.own_node)
+    return !clients::get_from_safekeeper(cluster.config, safekeeper_id, "/v1/status");
+  const Result<node::Daemon> daemon = node::safekeeper_daemon(cluster, safekeeper_id);
+  return !daemon || !node::find_daemon(*daemon);
+}
+
 // Returns the safekeeper's view of the timeline, or null if it has lost the timeline.
 Result<nlohmann::json> query_copy(const state::Cluster& cluster, uint64_t safekeeper_id, const TenantTimelineId& id,
                                   IfStopped if_stopped) {
-  if (if_stopped == IfStopped::kCountAsLost) {
-    HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, safekeeper_id));
-    if (!node::find_daemon(daemon)) return nlohmann::json();
-  }
+  if (if_stopped == IfStopped::kCountAsLost && is_stopped(cluster, safekeeper_id)) return nlohmann::json();
   const Result<std::string> response = retry_request(
       [&] { return clients::get_from_safekeeper(cluster.config, safekeeper_id, clients::timeline_path(id)); });
   if (response) return nlohmann::json::parse(*response);

@@ -22,7 +22,7 @@ struct WalCopies {
   bool is_complete = false;       // True if an election among the holders would find every acknowledged commit.
 };
 enum class IfStopped { kFail, kCountAsLost };
-// Queries every safekeeper. A running one that does not respond is always an error.
+// Queries every safekeeper. One that runs on this machine but does not respond is always an error.
 Result<WalCopies> find_wal_copies(const state::Cluster& cluster, const TenantId& tenant,
                                   const state::TimelineConfig& timeline, IfStopped if_stopped);
 

@@ -437,11 +437,10 @@ std::string encode_config(const ClusterConfig& config) {
         {"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
   }
   if (!config.nodes.empty()) {
-    out.update({{"format_version", kConfigWithNodesFormatVersion},
-                {"host", ""},
-                {"nodes", config.nodes},
-                {"last_node_id", config.last_node_id}});
+    out.update({{"format_version", kConfigWithNodesFormatVersion}, {"host", ""}, {"nodes", config.nodes}});
   }
+  // A cluster that a restore has reduced to one machine must not reuse the ids of its former nodes.
+  if (config.last_node_id != 0) out["last_node_id"] = config.last_node_id;
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;

@@ -1,6 +1,7 @@
 #include "pageserver/server/api.h"
 
 #include "common/io/pg_distribution.h"
+#include "common/io/pg_platform.h"
 #include "pageserver/server/api_support.h"
 
 namespace helium::pageserver {
@@ -124,6 +125,14 @@ Result<json> create_timeline(Tenants& tenants, const http::Request& request) {
   HELIUM_TRY(tenants.create_timeline(tenant, parsed));
   HELIUM_ASSIGN(const auto entry, tenants.find_entry({tenant, parsed.id}));
   return to_api_json(entry);
+}
+
+Result<json> show_postgres(Tenants& tenants, const http::Request& request) {
+  const int pg_version = std::atoi(request.params.at("pg_version").substr(0, 4).c_str());
+  HELIUM_ASSIGN(const std::filesystem::path bin_dir,
+                find_pg_bin_dir(tenants.options().pg_distrib_dir, pg_version, tenants.options().pg_records_dir));
+  HELIUM_ASSIGN(const std::string platform, describe_pg_platform(bin_dir, pg_version));
+  return json{{"platform", platform}};
 }
 
 Result<json> show_timeline(Tenants& tenants, const http::Request& request) {
@@ -325,6 +334,8 @@ void add_routes(http::Server& server, Tenants& tenants, Verifications& verificat
                [&tenants](const http::Request& request) { return json_response(rebuild(tenants, request), 202); });
   server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/catch_up",
                [&tenants](const http::Request& request) { return json_response(catch_up(tenants, request), 202); });
+  server.route("GET", "/v1/postgres/:pg_version",
+               [&tenants](const http::Request& request) { return json_response(show_postgres(tenants, request)); });
   add_engine_routes(server, tenants);
   add_change_routes(server, tenants);
   add_secondary_routes(server, tenants);

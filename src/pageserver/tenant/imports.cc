@@ -1,6 +1,7 @@
 #include "pageserver/tenant/imports.h"
 
 #include <algorithm>
+#include <charconv>
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
@@ -17,6 +18,16 @@ Error unknown_import(const TenantTimelineId& id) {
           fmt::format("no import of timeline {} was started since the pageserver started", id.timeline)};
 }
 
+std::filesystem::path uploads_dir(const Tenants& tenants) { return tenants.options().data_dir / "uploaded_imports"; }
+
+Result<uint64_t> batch_parameter(const http::Request& request, const std::string& name) {
+  const std::string text = request.query.contains(name) ? request.query.at(name) : "";
+  uint64_t number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  if (error == std::errc() && end == text.data() + text.size()) return number;
+  return fail(ErrorCode::kInvalid, fmt::format("the parameter '{}' must be a number", name));
+}
+
 json describe_import(const Imports::State& state) {
   json response = {{"state", !state.outcome   ? "running"
                              : *state.outcome ? "done"
@@ -31,7 +42,8 @@ json describe_import(const Imports::State& state) {
 
 struct Imports::Import {
   ImageProgress progress;
-  Status outcome;  // Only the import thread may access this until has_ended is set.
+  std::shared_ptr<ImportUpload> upload;  // The import thread releases it when it ends.
+  Status outcome;                        // Only the import thread may access this until has_ended is set.
   std::atomic<bool> has_ended{false};
   std::thread thread;
 
@@ -41,7 +53,34 @@ struct Imports::Import {
   }
 };
 
-Status Imports::start(const TenantTimelineId& id) {
+Imports::Imports(Tenants& tenants) : tenants_(tenants) {
+  (void)tenants.options().store.disk->remove_tree(uploads_dir(tenants));  // The next start tries again.
+}
+
+Status Imports::add_files(const TenantTimelineId& id, uint64_t batch_number, ByteView batch) {
+  HELIUM_TRY(tenants_.tenant(id.tenant));
+  std::shared_ptr<ImportUpload> upload;
+  {
+    const MutexLock lock(mutex_);
+    // The directory's name is random, because an earlier upload for this timeline may still be removing its own.
+    if (!uploads_.contains(id))
+      uploads_[id] = std::make_shared<ImportUpload>(tenants_.options().store.disk,
+                                                    uploads_dir(tenants_) / fmt::format("{:016x}", random_u64()));
+    upload = uploads_.at(id);
+  }
+  return upload->add_batch(batch_number, batch);
+}
+
+std::shared_ptr<ImportUpload> Imports::take_upload(const TenantTimelineId& id) {
+  const MutexLock lock(mutex_);
+  const auto found = uploads_.extract(id);
+  return found ? found.mapped() : nullptr;
+}
+
+Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> uploaded_batches) {
+  const std::shared_ptr<ImportUpload> upload = uploaded_batches ? take_upload(id) : nullptr;
+  if (uploaded_batches && !upload) return fail(unknown_import(id));
+  if (upload) HELIUM_TRY(upload->check_has_batches(*uploaded_batches));
   HELIUM_ASSIGN(const auto tenant, tenants_.tenant(id.tenant));
   const MutexLock lock(mutex_);
   if (is_stopped_) return fail(ErrorCode::kUnavailable, "the pageserver is stopping");
@@ -56,9 +95,12 @@ Status Imports::start(const TenantTimelineId& id) {
   request.id = id.timeline;
   request.import_from =
       tenants_.options().data_dir / "imports" / fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
+  if (upload) request.import_from = upload->dir();
   request.progress = &added->progress;
+  added->upload = upload;
   const auto work = [tenant, request, self = added.get()] {
     self->outcome = tenant->import_timeline(request);
+    self->upload.reset();
     self->has_ended = true;
   };
   HELIUM_ASSIGN(added->thread, start_thread(work));
@@ -78,6 +120,7 @@ Result<Imports::State> Imports::state(const TenantTimelineId& id) const {
 }
 
 Status Imports::cancel(const TenantTimelineId& id) {
+  take_upload(id);
   const MutexLock lock(mutex_);
   const auto found = imports_.find(id);
   if (found == imports_.end()) return fail(unknown_import(id));
@@ -101,10 +144,25 @@ void add_import_routes(http::Server& server, Imports& imports) {
                    return id ? json_response(handle(*id), status) : http::error_response(id.error());
                  });
   };
-  route("POST", 202, [&imports](const TenantTimelineId& id) -> Result<json> {
-    HELIUM_TRY(imports.start(id));
+  const auto start = [&imports](const http::Request& request) -> Result<json> {
+    HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+    std::optional<uint64_t> batches;
+    if (request.query.contains("batches")) {
+      HELIUM_ASSIGN(batches, batch_parameter(request, "batches"));
+    }
+    HELIUM_TRY(imports.start(id, batches));
     return json::object();
-  });
+  };
+  server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/import",
+               [start](const http::Request& request) { return json_response(start(request), 202); });
+  const auto add_files = [&imports](const http::Request& request) -> Result<json> {
+    HELIUM_ASSIGN(const TenantTimelineId id, parse_path_ids(request));
+    HELIUM_ASSIGN(const uint64_t number, batch_parameter(request, "batch"));
+    HELIUM_TRY(imports.add_files(id, number, as_bytes(request.body)));
+    return json::object();
+  };
+  server.route("POST", "/v1/tenant/:tenant_id/timeline/:timeline_id/import/files",
+               [add_files](const http::Request& request) { return json_response(add_files(request), 200); });
   route("GET", 200, [&imports](const TenantTimelineId& id) -> Result<json> {
     HELIUM_ASSIGN(const Imports::State state, imports.state(id));
     return describe_import(state);

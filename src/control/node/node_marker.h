@@ -1,0 +1,34 @@
+// The marker of a machine in a cluster with nodes (docs/formats/marker.md).
+//
+// A node whose marker belongs to another directory is *fenced*: it is a copy or an old image, or a restore has replaced
+// it. Its safekeepers may have forgotten their promises, so it must run no daemon. The file `fenced` in its directory
+// remembers that for the times when the object store cannot be reached. The functions block and are thread safe.
+
+#pragma once
+
+#include <string>
+
+#include "control/state/cluster.h"
+
+namespace helium {
+class Marker;
+}
+
+namespace helium::node {
+
+// Returns the value of Marker::Options::node for this machine.
+inline state::NodeId marker_node(const state::ClusterConfig& config) {
+  return config.runs_role(state::NodeRole::kControl) ? 0 : config.own_node;
+}
+
+// Returns this machine's marker, or the errors of open_store(). The cluster must have an object store.
+Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster);
+
+// Updates the file `fenced` with the outcome of a call of the marker, and then returns check_not_fenced().
+Status record_marker_outcome(const state::Cluster& cluster, const Status& outcome);
+// Returns kFenced, with advice, if the last outcome that was known showed that the node is fenced.
+Status check_not_fenced(const state::Cluster& cluster);
+// Like check_not_fenced(), but first asks the object store if it responds. It succeeds for a cluster without nodes.
+Status check_marker_allows_start(const state::Cluster& cluster);
+
+}  // namespace helium::node
