@@ -5,7 +5,6 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/thread.h"
-#include "common/base/output.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
@@ -142,7 +141,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
     if (move.is_request()) continue;
     const Status committed = commit(cluster, move, policy);
     if (committed && move.is_stored()) records.moves[key_of(move)] = move;
-    if (!committed && committed.error().code != ErrorCode::kExists) keep_first_error(first_error, committed);
+    if (!committed && committed.error().code != ErrorCode::kExists && first_error) first_error = committed;
   }
   run_stored_moves(records);
   run_requests(plan, survey);

@@ -7,7 +7,6 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
 #include "control/backup/state_upload.h"
-#include "common/base/output.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/secondaries.h"
@@ -116,6 +115,11 @@ Status remove_stale_copy(const state::ClusterConfig& config, const Move& move, c
   return response || response.error().code == ErrorCode::kNotFound ? Status() : fail(response.error());
 }
 
+// Keeps the first error, and logs no other, because the requests are repeated every few seconds.
+void note_error(Status& first_error, const Status& status) {
+  if (first_error) first_error = status;
+}
+
 Status configure_secondaries_at(const state::ClusterConfig& config, const Records& records, uint64_t pageserver) {
   std::set<TenantId> wanted, wanted_heat_maps;
   for (const auto& [id, secondary] : records.secondaries) {
@@ -130,18 +134,17 @@ Status configure_secondaries_at(const state::ClusterConfig& config, const Record
     // A pageserver that a tenant is moving to keeps what it has downloaded.
     const auto move = records.moves.find({each.tenant, {}});
     if (wanted.erase(each.tenant) == 0 && (move == records.moves.end() || move->second.to != pageserver))
-      keep_first_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
+      note_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
   }
   for (const TenantId& id : wanted) {
-    if (!records.moves.contains({id, {}}))
-      keep_first_error(first_error, clients::add_secondary(config, pageserver, id));
+    if (!records.moves.contains({id, {}})) note_error(first_error, clients::add_secondary(config, pageserver, id));
   }
   for (const TenantId& id : listed.heat_maps) {
     if (wanted_heat_maps.erase(id) == 0)
-      keep_first_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
+      note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
   }
   for (const TenantId& id : wanted_heat_maps)
-    keep_first_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
+    note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
   return first_error;
 }
 
@@ -226,7 +229,7 @@ Status configure_secondaries(const state::ClusterConfig& config, const Records& 
       requests.push_back(std::async(configure_secondaries_at, std::cref(config), std::cref(records), each.id));
   }
   Status first_error;
-  for (std::future<Status>& request : requests) keep_first_error(first_error, request.get());
+  for (std::future<Status>& request : requests) note_error(first_error, request.get());
   return first_error;
 }
 

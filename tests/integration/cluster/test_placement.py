@@ -17,8 +17,6 @@ from harness.nodes import NodeCluster
 from s3_server import S3Server
 
 STORAGE = "safekeeper,pageserver"
-# The logs of a pageserver that has lost a tenant, and of the clients of a host that does not respond.
-FAILOVER_LOGS = [*STORAGE_UNAVAILABLE]
 
 
 class Writer:
@@ -66,7 +64,9 @@ class Writer:
 
 
 def rules(status):
-    return {each["rule"] for each in status["violations"]}
+    """Returns the violated rules. Whether a node that is down had a secondary depends on the order of the moves."""
+    violated = {each["rule"] for each in status["violations"]}
+    return violated - {"no_secondary"} if "node_down" in violated else violated
 
 
 def settled(cluster, violated=(), condition=lambda nodes: True):
@@ -80,7 +80,7 @@ def settled(cluster, violated=(), condition=lambda nodes: True):
         return result.returncode == 0 and last["is_settled"] and rules(last) == set(violated) and condition(nodes) and nodes
 
     try:
-        return wait_until(check, 180, "placement to settle", 0.5)
+        return wait_until(check, 60, "placement to settle", 0.5)
     except AssertionError as error:
         raise AssertionError(f"{error}: {json.dumps(last, indent=1)}") from None
 
@@ -103,7 +103,7 @@ def grow(cluster, *names, roles=STORAGE, zone=None):
 
 
 def enable(cluster, *options):
-    cluster.expect_log(*FAILOVER_LOGS)
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.enable()
     cluster.helium("cluster", "placement", "--return-delay", "0s", *options)
 
