@@ -506,8 +506,10 @@ class Schedule {
       const IdSet others = stored_members(timeline) & ~bit(move.from);
       require((others & wal.copies & reachable_) == others, "a member changes while another does not respond");
       size_t running = 0;
-      for (const TimelineView& each : cluster_.timelines)
-        running += each.in_progress && each.in_progress->move.is_gradual() && each.in_progress->failed_attempts == 0;
+      for (const TimelineView& each : cluster_.timelines) {
+        const std::optional<MoveInProgress>& other = each.in_progress;
+        running += other && other->move.is_gradual() && !other->move.is_abort && other->failed_attempts == 0;
+      }
       require(!move.is_gradual() || running < kModelPolicy.gradual_moves_max, "too many gradual moves run at once");
       check_target(node_of_[move.to], heard_safekeepers_[move.to]);
       if (move.reason == Reason::kDown)

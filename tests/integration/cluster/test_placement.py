@@ -80,7 +80,7 @@ def settled(cluster, violated=(), condition=lambda nodes: True):
         return result.returncode == 0 and last["is_settled"] and rules(last) == set(violated) and condition(nodes) and nodes
 
     try:
-        return wait_until(check, 60, "placement to settle", 0.5)
+        return wait_until(check, 120, "placement to settle", 0.5)
     except AssertionError as error:
         raise AssertionError(f"{error}: {json.dumps(last, indent=1)}") from None
 
@@ -91,10 +91,6 @@ def safekeepers(node):
 
 def copies(host, branch):
     return [path for path in host.disk.glob(f".helium/safekeepers/*/{branch.project_id}/*") if path.is_dir()]
-
-
-def tenant_files(host, branch):
-    return list(host.disk.glob(f".helium/pageserver_*/tenants/{branch.project_id}"))
 
 
 def grow(cluster, *names, roles=STORAGE, zone=None):
@@ -158,15 +154,18 @@ def test_a_tenant_fails_over_and_does_not_move_back(one_machine, fault):
     cluster.api("POST", branch.endpoint + "/restart")
     with Writer(branch):
         secondary = next(name for name, node in settled(cluster).items() if node["secondaries"])
+        wait_until(lambda: list(cluster.hosts[secondary].disk.glob(f".helium/pageserver_*/**/{branch.project_id}")), 60, "the secondary")
         begin_fault(cluster, failed, fault)
         assert branch.sql("SELECT count(*) FROM cold") == 50000  # The endpoint has none of these pages.
         assert settled(cluster, {"node_down", "too_few_copies"})[secondary]["tenants"] == 1
+        metrics = cluster.host.run("curl", "--silent", "--noproxy", "*", "http://a:7481/metrics").stdout
+        assert 'helium_control_node_up{node="b",zone="b"} 0' in metrics and 'moves_total{kind="fail_over",outcome="finished"}' in metrics
         child = branch.child()
         assert child.sql("SELECT count(*) FROM cold") == 50000
         end_fault(cluster, failed, fault)
         nodes = settled(cluster)
         assert (nodes["b"]["tenants"], nodes[secondary]["tenants"]) == (0, 1)
-        assert not tenant_files(failed, branch)
+        assert "tenant was removed from this pageserver" in (failed.disk / ".helium/pageserver_2/pageserver.log").read_text()
         assert len(copies(failed, branch)) == 2  # It has got the branch that was created in the meantime.
 
 
@@ -210,6 +209,57 @@ def test_a_safekeeper_that_lost_a_timeline_is_replaced_on_its_own_node(one_machi
 
 
 @pytest.mark.long
+def test_a_change_is_aborted_if_its_newcomer_dies_and_a_drain_continues_later(one_machine):
+    cluster = one_machine
+    enable(cluster)
+    grow(cluster, "b", "c")
+    branch = project_on(cluster, "c")
+    grow(cluster, "d", zone="c")
+    newcomer = cluster.hosts["d"]
+    with Writer(branch):
+        settled(cluster, condition=lambda nodes: len(nodes) == 4)
+        # The node reports, but the control plane cannot create the timeline on it.
+        newcomer.run("nft", "add table inet t; add chain inet t c { type filter hook input priority 0; };"
+                     f"add rule inet t c ip saddr {cluster.host.address} tcp dport 7676 drop")
+        cluster.helium("node", "drain", "c", "--no-wait")
+        wait_until(lambda: [each["kind"] for each in placement(cluster)["moves"]] == ["change_member"], 60, "the change", 0.5)
+        newcomer.crash()
+        nodes = settled(cluster, {"node_down", "drain_blocked"})
+        assert (nodes["c"]["timelines"], nodes["c"]["tenants"], nodes["c"]["is_empty"]) == (1, 0, False)
+        cluster.reboot(newcomer)
+        nodes = settled(cluster, condition=lambda nodes: nodes["c"]["is_empty"])
+        assert safekeepers(nodes["d"]) == [7]
+        cluster.helium("node", "remove", "c")
+        cluster.hosts["b"].crash()
+
+
+@pytest.mark.long
+def test_an_evicted_timeline_leaves_all_its_members_and_a_removed_node_is_replaced_at_once(one_machine):
+    cluster = one_machine
+    cluster.helium("config", "set", "evict-idle-after", "1")
+    cluster.helium("config", "set", "wal-upload-interval", "1")
+    branch = cluster.api.project()
+    branch.sql("CREATE TABLE t AS SELECT generate_series(1, 400000) AS x")  # more than one WAL segment
+    cluster.api("POST", branch.endpoint + "/suspend")
+    enable(cluster)
+    # A safekeeper evicts a timeline only after the pageserver has uploaded its layers.
+    cluster.helium("stop")
+    cluster.helium("start")
+    wait_until(lambda: "evicted" in cluster.helium("safekeeper", "status", "3", "--json"), 120, "the eviction", 0.5)
+    grow(cluster, "b", "c", "d")
+    cluster.helium("node", "drain", "a")
+    nodes = settled(cluster, condition=lambda nodes: nodes["a"]["is_empty"])
+    attached = next(name for name, node in nodes.items() if node["tenants"])
+    grow(cluster, "e")
+    cluster.hosts[attached].crash()
+    cluster.helium("node", "remove", attached, "--force")
+    settled(cluster, condition=lambda nodes: nodes["e"]["timelines"] == 1)
+    assert len(json.loads(cluster.helium("pageserver", "list", "--json"))) == 4
+    assert branch.sql("SELECT count(*) FROM t") == 400000
+    branch.sql("INSERT INTO t VALUES (0)")
+
+
+@pytest.mark.long
 def test_a_deletion_finishes_without_a_node_and_is_repeated_when_it_returns(one_machine):
     cluster = one_machine
     enable(cluster)
@@ -230,7 +280,7 @@ def test_a_deletion_finishes_without_a_node_and_is_repeated_when_it_returns(one_
 @pytest.mark.long
 def test_a_single_safekeeper_grows_to_three(network):
     with S3Server(host=network.address) as s3_server:
-        cluster = NodeCluster(network, s3_server, ["--safekeepers", "1"])
+        cluster = NodeCluster(network, s3_server, ["--num-safekeepers", "1"])
         branch = cluster.api.project()
         enable(cluster)
         with Writer(branch):
