@@ -50,7 +50,7 @@ struct JoinClient {
     return socket;
   }
 
-  Result<node::JoinResponse> send(const node::JoinRequest& request) const {
+  Result<node::JoinResponse> send(const node::JoinRequest& request, int retries = 20) const {
     HELIUM_ASSIGN(Fd socket, connect());
     auth::Channel channel(std::move(socket));
     if (!channel.start_tls(auth::make_node_tls(key), auth::Channel::Side::kClient, kJoinTimeout) || !channel.peer().key)
@@ -58,8 +58,12 @@ struct JoinClient {
     const node::JoinKeys keys{key.public_key(), *channel.peer().key};
     const std::string body =
         node::encode_message(node::prove(token, keys, node::JoinDirection::kRequest, node::encode_message(request)));
-    HELIUM_ASSIGN(const std::string text,
-                  http::expect_ok(http::request_on(channel, "POST", "/v1/node/join", body, kJoinTimeout)));
+    Result<http::Response> received = http::request_on(channel, "POST", "/v1/node/join", body, kJoinTimeout);
+    if (received && received->status == 503 && retries > 0) {  // Many machines are joining at once.
+      std::this_thread::sleep_for(std::chrono::milliseconds(500));
+      return send(request, retries - 1);
+    }
+    HELIUM_ASSIGN(const std::string text, http::expect_ok(std::move(received)));
     HELIUM_ASSIGN(const auto response, node::decode_message<node::ProvenMessage>(text));
     if (!node::is_proven(response, token, keys, node::JoinDirection::kResponse))
       return fail(ErrorCode::kInvalid, fmt::format("{} does not know the join token", to_string(control)), hint());

@@ -30,7 +30,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     if (const auto proven = decode_message<ProvenMessage>(message))
       CHECK(!is_proven(*proven, "token", {}, JoinDirection::kRequest));
   }
-  if (const auto key = state::parse_node_key(text)) CHECK(state::parse_node_key(state::format_node_key(*key)) == key);
+  if (const auto key = state::parse_node_key(text)) CHECK(state::parse_node_key(state::format_node_key(*key)) == *key);
   (void)state::parse_node_roles(text);
   return 0;
 }

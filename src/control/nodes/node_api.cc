@@ -1,7 +1,9 @@
 #include "control/nodes/node_api.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
-#include <semaphore>
+#include <atomic>
 
 #include "common/auth/channel.h"
 #include "common/auth/node_identity.h"
@@ -19,19 +21,21 @@ namespace {
 using namespace std::chrono_literals;
 using nlohmann::json;
 
-// Limits the requests without a valid token that are served at the same time. Each needs a loaded copy of the state.
+// Limits the requests without a valid token that are served at the same time, because each needs a loaded copy of the
+// state. A request over the limit fails at once, so that it takes no thread away from the reports of the nodes.
 class UnauthenticatedLimit {
  public:
   Result<std::string> run(const std::function<Result<std::string>()>& serve) {
-    if (!slots_.try_acquire_for(1s))
+    const auto leave = [](std::atomic<int>* count) { --*count; };
+    const std::unique_ptr<std::atomic<int>, decltype(leave)> entered(&active_, leave);
+    if (++active_ > kActiveMax)
       return fail(ErrorCode::kUnavailable, "the control plane is busy with other nodes", "Try again.");
-    const auto release = [](UnauthenticatedLimit* limit) { limit->slots_.release(); };
-    const std::unique_ptr<UnauthenticatedLimit, decltype(release)> slot(this, release);
     return serve();
   }
 
  private:
-  std::counting_semaphore<> slots_{8};
+  static constexpr int kActiveMax = 8;
+  std::atomic<int> active_ = 0;
 };
 
 // Checks that the machine with this key responds on each port that the node will use.

@@ -27,3 +27,20 @@ def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machin
     cluster.reboot(c)
     cluster.api("POST", new.endpoint + "/restart")
     assert new.sql("SELECT count(*) FROM t") == 10001
+
+
+@pytest.mark.long
+def test_an_interrupted_enable_can_be_repeated(one_machine):
+    cluster = one_machine
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    project = cluster.api.project()
+    project.sql("CREATE TABLE t AS SELECT 1 AS x")
+    for step in range(1, 100):
+        command = ("env", f"HELIUM_CLI_DIES_AT_STEP={step}", "helium", "cluster", "enable", "--address", "a")
+        assert cluster.host.run(*command, check=False).returncode not in (0, 1)
+        if '"nodes"' in (cluster.host.disk / ".helium/config.json").read_text():
+            break
+    cluster.enable()
+    cluster.join("b")
+    cluster.wait_until_healthy()
+    assert project.sql("SELECT x FROM t") == 1
