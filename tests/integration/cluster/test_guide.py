@@ -29,7 +29,7 @@ def load_guide_parser():
 def test_the_guide(network):
     """A block begins with "# On a" or "# On a, b and c". A hidden command may also be "copy FROM TO FILE" or "crash HOST"."""
     guides = load_guide_parser()
-    hosts = {name: network.add_host(name) for name in "abcd"}
+    hosts = {name: network.add_host(name) for name in "abcde"}
     with S3Server(host=network.address) as s3:
         variables = f"S3_ENDPOINT={s3.endpoint} KEY_ID={s3.key_id} SECRET={s3.secret} PATH={PG_BIN}:$PATH\n"
         for step in guides.parse(guides.SEVERAL_MACHINES.read_text()):
@@ -39,7 +39,7 @@ def test_the_guide(network):
                 case ["crash", name]:
                     hosts[name].crash()
                 case _:
-                    for name in re.findall(r"\b[a-d]\b", re.match("# On (.*)", step.script)[1]):
+                    for name in re.findall(r"\b[a-e]\b", re.match("# On (.*)", step.script)[1]):
                         output = hosts[name].run("bash", "-c", PRELUDE + variables + step.script, timeout=300).stdout
                         assert step.output is None or guides.matches(step.output, output), f"line {step.line}:\n{output}"
 

@@ -236,6 +236,7 @@ def test_the_agent_restarts_a_killed_daemon_but_not_a_stopped_one(cluster):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.long
 def test_a_setting_reaches_a_node_when_it_restarts(cluster):
     c = cluster.hosts["c"]
     assert "on each of the other nodes" in cluster.helium("config", "set", "keep-wal-mb", "777")
@@ -303,6 +304,7 @@ def test_nothing_crosses_the_network_in_clear(cluster):
     assert found_in(streams) == [marker]
 
 
+@pytest.mark.long
 def test_keys_are_replaced_while_commits_continue(cluster):
     a, b, c = (cluster.hosts[name] for name in "abc")
     old_key, old_token = secret_key_of(c), token_of(c, "safekeeper-5")
