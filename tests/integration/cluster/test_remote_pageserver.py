@@ -1,5 +1,6 @@
 """Tests the commands and jobs that work with a tenant's files, for a tenant whose pageserver is on another node."""
 
+import json
 import pathlib
 
 import pytest
@@ -18,9 +19,14 @@ def two_nodes(one_machine):
     cluster.helium("config", "set", "pg-distrib-dir", PG_DISTRIB_DIR)
     cluster.api.project(pg_version=15)
     cluster.enable()
+    cluster.helium("cluster", "placement", "--pause")
     cluster.join("b", "safekeeper,pageserver")
     cluster.wait_until_healthy()
     return cluster
+
+
+def remote_tenants(cluster):
+    return json.loads(cluster.helium("pageserver", "list", "--json"))[1]["tenants"]
 
 
 def test_imports_copies_and_checks_work_with_a_remote_pageserver(two_nodes):
@@ -50,8 +56,7 @@ def test_imports_copies_and_checks_work_with_a_remote_pageserver(two_nodes):
     cluster.helium("timeline", "rebuild", "child", *tenant)
     assert "problems: 0" in cluster.helium("fsck", *tenant)
 
-    assert (b.disk / ".helium/pageserver_2/tenants" / main.project_id).is_dir()
-    assert not (a.disk / ".helium/pageserver_1/tenants" / main.project_id).exists()
+    assert remote_tenants(cluster) == [main.project_id]
     assert not list(b.disk.glob(".helium/pageserver_2/uploaded_imports/*")) and not list(a.disk.glob(".helium/*/imports/*"))
 
 
@@ -59,7 +64,7 @@ def test_a_project_on_a_remote_pageserver_is_upgraded(two_nodes):
     cluster = two_nodes
     main = cluster.api.project(pg_version=15)
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 1000) AS x")
-    assert (cluster.hosts["b"].disk / ".helium/pageserver_2/tenants" / main.project_id).is_dir()
+    assert remote_tenants(cluster) == [main.project_id]
     cluster.helium("project", "upgrade", main.project_id, "--to", "17")
     assert main.sql("SELECT count(*) || ' ' || current_setting('server_version_num')::int / 10000 FROM t") == "1000 17"
 

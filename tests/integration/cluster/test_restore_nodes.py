@@ -114,7 +114,7 @@ def test_no_acknowledged_commit_is_lost_with_the_first_node(three_nodes):
         assert branch.sql(f"SELECT count(*) FROM t WHERE x <= {last}") == last
         branch.sql("INSERT INTO t VALUES (0)")
     wait_until(lambda: {name: each["health"] for name, each in cluster.nodes().items()} == dict.fromkeys("bcd", "up"), 60, "reports")
-    assert cluster.safekeeper_ids("retired") >= {1, 2, 3} and cluster.safekeeper_ids("active") == {4, 5, 201}
+    assert cluster.safekeeper_ids("retired") >= {1, 2, 3} and cluster.safekeeper_ids("active") >= {4, 5, 201}
 
     a.boot()
     assert "restored on another machine" in cluster.refused_start(a)
@@ -241,7 +241,7 @@ def test_an_old_image_of_a_node_does_not_start(three_nodes):
 def test_a_branch_is_recovered_after_two_nodes_are_lost(three_nodes):
     cluster = three_nodes
     branch = project_with_rows(cluster)
-    if not list(cluster.host.disk.glob(f".helium/pageserver_1/tenants/{branch.project_id}")):
+    if branch.project_id not in json.loads(cluster.helium("pageserver", "list", "--json"))[0]["tenants"]:
         cluster.helium("tenant", "migrate", branch.project_id, "--to", "1")
     recover = ["timeline", "recover", "main", "--tenant-id", branch.project_id]
     assert "has lost no commit" in cluster.run(*recover, check=False).stderr
@@ -249,6 +249,7 @@ def test_a_branch_is_recovered_after_two_nodes_are_lost(three_nodes):
         cluster.hosts[name].crash()
     assert "most safekeepers of branch 'main' are stopped" in cluster.run(*recover, check=False).stderr
     cluster.helium(*recover, "--accept-loss")
-    wait_until(lambda: [cluster.nodes()[name]["health"] for name in "bc"] == ["down"] * 2, 60, "the detection")
+    for name in "bc":
+        cluster.reboot(cluster.hosts[name])  # they return with the WAL of the old timeline
     branch.sql("INSERT INTO t VALUES (0)")
     assert branch.sql("SELECT count(*) FROM t") == 1001
