@@ -6,6 +6,7 @@
 #pragma once
 
 #include <nlohmann/json.hpp>
+#include <stdexcept>
 
 #include "control/state/nodes.h"
 #include "control/state/record_store.h"
@@ -96,7 +97,12 @@ std::string encode_message(const Message& message) {
 // Fails with kInvalid.
 template <typename Message>
 Result<Message> decode_message(std::string_view text) try {
-  return nlohmann::json::parse(text).get<Message>();
+  // No message has fractions, and converting a huge one to an integer field would be undefined behavior.
+  const auto refuse_fractions = [](int, nlohmann::json::parse_event_t, const nlohmann::json& value) {
+    if (value.is_number_float()) throw std::invalid_argument("not an integer");
+    return true;
+  };
+  return nlohmann::json::parse(text, refuse_fractions).template get<Message>();
 } catch (const std::exception&) {  // Its message could quote a secret.
   return fail(ErrorCode::kInvalid, "a message between a node and the control plane is malformed");
 }
