@@ -128,7 +128,7 @@ Channel::Channel(Channel&&) noexcept = default;
 Channel::~Channel() = default;
 
 Channel& Channel::operator=(Channel&& other) noexcept {
-  kept_ = std::move(other.kept_);  // The old object is released before the old socket is closed.
+  retained_ = std::move(other.retained_);  // The old object is released before the old socket is closed.
   peer_ = other.peer_;
   tls_ = std::move(other.tls_);
   socket_ = std::move(other.socket_);
@@ -136,7 +136,7 @@ Channel& Channel::operator=(Channel&& other) noexcept {
 }
 
 Fd Channel::release_socket() {
-  CHECK(!tls_ && !kept_);
+  CHECK(!tls_ && !retained_);
   return std::move(socket_);
 }
 

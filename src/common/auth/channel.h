@@ -30,7 +30,7 @@ class Channel {
   // send or receive during the call.
   Status start_tls(const NodeTls& context, Side side, Timeout timeout);
   // Keeps `object` until just before the socket is closed.
-  void keep(std::shared_ptr<void> object) { kept_ = std::move(object); }
+  void keep(std::shared_ptr<void> object) { retained_ = std::move(object); }
 
   const Fd& fd() const { return socket_; }
   bool is_encrypted() const { return tls_ != nullptr; }
@@ -57,7 +57,7 @@ class Channel {
   Fd socket_;
   std::unique_ptr<Tls> tls_;
   Peer peer_;
-  std::shared_ptr<void> kept_;
+  std::shared_ptr<void> retained_;
 };
 
 // Copies bytes in both directions until both have ended or one has failed. The end of one direction is passed on. Shut

@@ -206,7 +206,7 @@ TEST_F(S3WithARole, ConcurrentRequestsShareOneSetOfKeys) {
   EXPECT_EQ(server_eval("len(issued)"), "1");
 }
 
-TEST_F(S3WithARole, KeysAreReplacedBeforeTheyExpireAndKeptWhileTheServiceIsDown) {
+TEST_F(S3WithARole, KeysAreReplacedBeforeTheyExpireAndRetainedWhileTheServiceIsDown) {
   server_eval("set(key_lifetime_s=4, server_grace_s=3600) or issued.clear()");
   reopen();
   while (server_eval("len(issued)") != "2") {
