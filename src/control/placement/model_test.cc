@@ -1,7 +1,7 @@
 // A seeded model that runs the real Detector and plan() against simulated nodes, faults and restarts of the controller.
 //
 // A schedule has a phase with faults and a phase without. The model checks each move against its own record of what the
-// control plane has heard. At the end it checks that redundancy is back and that the moves have stopped. Membership
+// control plane has observed. At the end it checks that redundancy is back and that the moves have stopped. Membership
 // changes and attaches are reduced to their durable steps. src/safekeeper/sim tests the protocol itself.
 //
 // HELIUM_PLACEMENT_SEED=N runs one schedule and prints its moves.
@@ -105,7 +105,7 @@ class Schedule {
       tick(1s);
     }
     // A node that is down for good stays down. All other faults end.
-    for (Machine& each : machines_) each = {.is_dead = each.is_dead, .heard_wrong_clock = each.heard_wrong_clock};
+    for (Machine& each : machines_) each = {.is_dead = each.is_dead, .reported_wrong_clock = each.reported_wrong_clock};
     pageserver_down_until_ = {};
     const Millis faults_ended = now_;
     for (last_move_at_ = now_; now_ - last_move_at_ < 20s && error_.empty();) {
@@ -123,7 +123,7 @@ class Schedule {
   struct Machine {
     Millis down_until{}, cut_off_until{}, disk_error_until{}, wrong_clock_until{};
     bool is_dead = false;
-    bool heard_wrong_clock = false;
+    bool reported_wrong_clock = false;
   };
   struct Wal {
     IdSet members = 0, new_members = 0;  // new_members is not empty while the membership is joint.
@@ -135,8 +135,8 @@ class Schedule {
     std::array<uint64_t, kNodesMax + 1> late_attach{};  // By pageserver: the assignment of an order that it has queued.
     std::array<Millis, 2> failovers{kLongAgo, kLongAgo};
   };
-  // What the control plane has heard of a daemon since it started.
-  struct Heard {
+  // What the control plane has observed of a daemon since it started.
+  struct Observed {
     Millis silence{}, returned_at = kLongAgo;
     bool was_down = false, was_up = false;
   };
@@ -230,7 +230,7 @@ class Schedule {
       case 5:
         // One wrong clock can be identified only among several right ones.
         if (cluster_.nodes.size() >= 3 && std::ranges::all_of(machines_, [&](const Machine& each) {
-              return each.wrong_clock_until <= now_ && !each.heard_wrong_clock;
+              return each.wrong_clock_until <= now_ && !each.reported_wrong_clock;
             }))
           machine.wrong_clock_until = node == 1 ? Millis() : until;
         break;
@@ -283,8 +283,8 @@ class Schedule {
     detector_ = {};
     history_ = {};
     reports_.clear();
-    heard_safekeepers_ = {};
-    heard_pageservers_ = {};
+    observed_safekeepers_ = {};
+    observed_pageservers_ = {};
     added_at_ = filled_with(kLongAgo);
     listening_since_ = now_ + 1s;
     was_paused_ = true;
@@ -319,14 +319,14 @@ class Schedule {
     }
   }
 
-  void hear(Heard& heard, bool is_good, Millis listened) {
-    heard.silence = is_good ? Millis() : heard.silence + listened;
-    if (is_good && heard.was_down && heard.was_up) heard.returned_at = now_;
-    heard.was_up |= is_good;
-    heard.was_down = !is_good && (heard.was_down || is_down(heard));
+  void observe(Observed& observed, bool is_good, Millis listened) {
+    observed.silence = is_good ? Millis() : observed.silence + listened;
+    if (is_good && observed.was_down && observed.was_up) observed.returned_at = now_;
+    observed.was_up |= is_good;
+    observed.was_down = !is_good && (observed.was_down || is_down(observed));
   }
-  bool is_down(const Heard& heard) const {
-    return std::min(heard.silence, now_ - listening_since_) >= kModelPolicy.down_after;
+  bool is_down(const Observed& observed) const {
+    return std::min(observed.silence, now_ - listening_since_) >= kModelPolicy.down_after;
   }
 
   void deliver_reports(Millis listened) {
@@ -347,16 +347,16 @@ class Schedule {
         report->has_disk_error = !has_disk && bug_ != Planted::kIgnoresDiskErrors;
         report->healthy.clear();
         if (has_pageserver) report->healthy.push_back({Subject::Kind::kPageserver, node.id});
-        if (has_disk) machine.heard_wrong_clock = machine.wrong_clock_until > now_;
+        if (has_disk) machine.reported_wrong_clock = machine.wrong_clock_until > now_;
       }
       watched_.push_back({{Subject::Kind::kNode, node.id}, node.id});
       watched_.push_back({{Subject::Kind::kPageserver, node.id}, node.id});
-      hear(heard_pageservers_[node.id], reports && has_disk && has_pageserver, listened);
+      observe(observed_pageservers_[node.id], reports && has_disk && has_pageserver, listened);
       if (is_running && has_disk && has_pageserver) reachable_pageservers_ |= bit(node.id);
       for (const DaemonView& each : cluster_.safekeepers) {
         if (each.node != node.id) continue;
         watched_.push_back({{Subject::Kind::kSafekeeper, each.id}, node.id});
-        hear(heard_safekeepers_[each.id], reports && has_disk, listened);
+        observe(observed_safekeepers_[each.id], reports && has_disk, listened);
         if (reports) report->healthy.push_back(watched_.back().subject);
         if (is_running && has_disk) reachable_ |= bit(each.id);
       }
@@ -483,17 +483,17 @@ class Schedule {
   bool is_recent_mass_failure_of_pageservers() const {
     size_t silent = 0, silent_for_long = 0;
     for (const NodeView& node : cluster_.nodes) {
-      silent += heard_pageservers_[node.id].silence >= kModelPolicy.suspect_after;
-      silent_for_long += heard_pageservers_[node.id].silence >= kModelPolicy.mass_failure_delay;
+      silent += observed_pageservers_[node.id].silence >= kModelPolicy.suspect_after;
+      silent_for_long += observed_pageservers_[node.id].silence >= kModelPolicy.mass_failure_delay;
     }
     return silent > cluster_.nodes.size() / 2 && silent_for_long <= cluster_.nodes.size() / 2;
   }
-  void check_target(uint64_t node, const Heard& heard) {
-    require(heard.silence < kModelPolicy.suspect_after, "work goes to a daemon without a good report");
-    require(now_ - heard.returned_at >= kModelPolicy.return_delay, "work goes to a node that has just returned");
+  void check_target(uint64_t node, const Observed& observed) {
+    require(observed.silence < kModelPolicy.suspect_after, "work goes to a daemon without a good report");
+    require(now_ - observed.returned_at >= kModelPolicy.return_delay, "work goes to a node that has just returned");
     require(!find_node(node)->is_draining, "work goes to a draining node");
-    const auto is_heard = [&](const Report& each) { return now_ - each.received_at < kModelPolicy.down_after; };
-    require(!machines_[node].heard_wrong_clock || std::ranges::count_if(reports_, is_heard) < 2,
+    const auto is_recent = [&](const Report& each) { return now_ - each.received_at < kModelPolicy.down_after; };
+    require(!machines_[node].reported_wrong_clock || std::ranges::count_if(reports_, is_recent) < 2,
             "work goes to a node with a wrong clock");
   }
 
@@ -511,9 +511,10 @@ class Schedule {
         running += other && other->move.is_gradual() && !other->move.is_abort && other->failed_attempts == 0;
       }
       require(!move.is_gradual() || running < kModelPolicy.gradual_moves_max, "too many gradual moves run at once");
-      check_target(node_of_[move.to], heard_safekeepers_[move.to]);
+      check_target(node_of_[move.to], observed_safekeepers_[move.to]);
       if (move.reason == Reason::kDown)
-        require(heard_safekeepers_[move.from].silence >= kModelPolicy.replace_after, "a member is replaced too soon");
+        require(observed_safekeepers_[move.from].silence >= kModelPolicy.replace_after,
+                "a member is replaced too soon");
     }
     timeline.in_progress = {move};
   }
@@ -521,10 +522,10 @@ class Schedule {
   void begin_tenant_move(size_t i, const Move& move) {
     Claim& claim = claims_[i];
     if (move.kind == Kind::kMigrate) {
-      check_target(move.to, heard_pageservers_[move.to]);
+      check_target(move.to, observed_pageservers_[move.to]);
       require(find_node(move.from)->is_draining || (claim.failed_on & bit(move.to)) == 0, "a tenant moves back");
     } else if (move.reason == Reason::kDown) {
-      require(is_down(heard_pageservers_[move.from]), "a tenant fails over too soon");
+      require(is_down(observed_pageservers_[move.from]), "a tenant fails over too soon");
       require(!is_recent_mass_failure_of_pageservers(), "a tenant fails over although most nodes look down");
       require(claim.failovers[1] - claim.failovers[0] >= kModelPolicy.failover_window ||
                   now_ - claim.failovers[1] >= kModelPolicy.failover_window,
@@ -553,7 +554,7 @@ class Schedule {
       case Kind::kFailOver:
       case Kind::kMigrate: return begin_tenant_move(i, move);
       case Kind::kSetSecondary:
-        if (move.to != 0) check_target(move.to, heard_pageservers_[move.to]);
+        if (move.to != 0) check_target(move.to, observed_pageservers_[move.to]);
         cluster_.tenants[i].secondary = move.to;
         return;
       case Kind::kAddSafekeeper:
@@ -654,8 +655,8 @@ class Schedule {
   std::array<Wal, kTimelines> wals_{};
   std::array<Claim, kTenants> claims_{};
   IdSet reachable_ = 0, reachable_pageservers_ = 0, removed_ = 0;
-  std::array<Heard, 64> heard_safekeepers_{};
-  std::array<Heard, kNodesMax + 1> heard_pageservers_{};
+  std::array<Observed, 64> observed_safekeepers_{};
+  std::array<Observed, kNodesMax + 1> observed_pageservers_{};
 };
 
 #ifdef __OPTIMIZE__

@@ -63,6 +63,10 @@ class Writer:
         assert set(self.acknowledged) <= set(self.branch.sql("SELECT array_agg(n) FROM written"))
 
 
+def moves(cluster):
+    return json.loads(cluster.helium("cluster", "placement", "--json"))["moves"]
+
+
 def rules(status):
     """Returns the violated rules. Whether a node that is down had a secondary depends on the order of the moves."""
     violated = {each["rule"] for each in status["violations"]}
@@ -222,7 +226,7 @@ def test_a_change_is_aborted_if_its_newcomer_dies_and_a_drain_continues_later(on
         newcomer.run("nft", "add table inet t; add chain inet t c { type filter hook input priority 0; };"
                      f"add rule inet t c ip saddr {cluster.host.address} tcp dport 7676 drop")
         cluster.helium("node", "drain", "c", "--no-wait")
-        wait_until(lambda: [each["kind"] for each in placement(cluster)["moves"]] == ["change_member"], 60, "the change", 0.5)
+        wait_until(lambda: [each["kind"] for each in moves(cluster)] == ["change_member"], 60, "the change", 0.5)
         newcomer.crash()
         nodes = settled(cluster, {"node_down", "drain_blocked"})
         assert (nodes["c"]["timelines"], nodes["c"]["tenants"], nodes["c"]["is_empty"]) == (1, 0, False)
