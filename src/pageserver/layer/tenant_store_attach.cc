@@ -82,7 +82,7 @@ Status TenantStore::attach(AttachMode mode, std::optional<uint64_t> assignment, 
 // Calls `work` for each number below `count`, and stops at the first error. The calls mostly wait for the object store
 // or for a sync, so several threads make them, unless the stores have no background threads.
 Status TenantStore::for_each_concurrently(size_t count, const std::function<Status(size_t)>& work) const {
-  Mutex mutex;
+  Mutex mutex;  // Serializes taking the next number and recording the first error.
   Status first_error;
   size_t next = 0;
   const auto run = [&] {

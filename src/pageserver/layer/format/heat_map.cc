@@ -116,7 +116,7 @@ HeatMap next_heat_map(const HeatMap& previous, HeatMap local, UnixSeconds now) {
         layer.used_at = std::max(layer.used_at, std::min(before->used_at, now));
         for (size_t i = 0; i < layer.extents.size(); ++i) layer.extents[i] = layer.extents[i] || before->extents[i];
       }
-      if (layer.used_at + kHeatResolution + kHeatLifetime <= now) layer.extents.clear();
+      if (layer.used_at <= now - kHeatResolution - kHeatLifetime) layer.extents.clear();
     }
   }
   erase_layers_without_extents(local);

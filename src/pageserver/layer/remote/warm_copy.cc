@@ -78,13 +78,13 @@ Status WarmCopy::drop_unlisted(const HeatMap& wanted) {
   const HeatMap before = resident_;
   if (resident_.extent_bytes != wanted.extent_bytes) resident_ = {wanted.extent_bytes, {}};
   std::erase_if(resident_.timelines, [&](const auto& each) { return !wanted.timelines.contains(each.first); });
-  std::set<std::filesystem::path> kept;
+  std::set<std::filesystem::path> retained;
   for (auto& timeline : resident_.timelines) {
     std::erase_if(timeline.second.layers, [&](const auto& layer) {
       return !lists_all_of(wanted.find(timeline.first, layer.first), layer.second);
     });
-    kept.insert(timeline_dir(timeline.first));
-    for (const auto& [name, layer] : timeline.second.layers) kept.insert(layer_path(timeline.first, name));
+    retained.insert(timeline_dir(timeline.first));
+    for (const auto& [name, layer] : timeline.second.layers) retained.insert(layer_path(timeline.first, name));
   }
   if (resident_ != before) is_saved_ = false;
   std::vector<std::filesystem::path> paths;
@@ -93,7 +93,7 @@ Status WarmCopy::drop_unlisted(const HeatMap& wanted) {
   for (const std::string& name : disk_->list_dirs(dir_ / "timelines").value_or(std::vector<std::string>()))
     paths.push_back(dir_ / "timelines" / name);
   for (const std::filesystem::path& path : paths)
-    if (!kept.contains(path)) HELIUM_TRY(change_disk([&] { return disk_->remove_tree(path); }));
+    if (!retained.contains(path)) HELIUM_TRY(change_disk([&] { return disk_->remove_tree(path); }));
   return save_resident();
 }
 
