@@ -1,8 +1,9 @@
 #include "common/base/cluster_identity.h"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 
 #include "common/base/text/percent_encoding.h"
 
@@ -14,10 +15,19 @@ ClusterIdentity& identity_of_this_process() {
   return identity;
 }
 
-// Returns the content of the file that identifies a node (common/auth/node_identity.h), or an empty string.
+// Returns the content of the file that identifies a node (common/auth/node_identity.h), or an empty string. A peer
+// names `dir` before it is authenticated, so the path may be a directory, a FIFO or an endless device.
 std::string node_identity_in(const std::string& dir) {
-  std::ifstream file(dir + "/keys/node");
-  return {std::istreambuf_iterator<char>(file), {}};
+  const std::string path = dir + "/keys/node";
+  std::error_code error;
+  if (!std::filesystem::is_regular_file(path, error)) return "";
+  const int file = ::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+  if (file < 0) return "";
+  std::string content(1024, '\0');
+  const ssize_t size = ::pread(file, content.data(), content.size(), 0);
+  ::close(file);
+  content.resize(size > 0 ? static_cast<size_t>(size) : 0);
+  return content;
 }
 
 bool is_different_dir(const std::string& local, const std::string& peer) {

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include <filesystem>
+#include <fstream>
 
 namespace helium {
 namespace {
@@ -41,6 +42,23 @@ TEST(ClusterIdentity, ACopiedDirectoryIsAnotherClusterButASecondPathIsNot) {
   EXPECT_FALSE(check_same_cluster(original, {kHere.id, root / "copy"}, "x"));
   EXPECT_TRUE(check_same_cluster(original, {kHere.id, root / "link"}, "x"));
   EXPECT_TRUE(check_same_cluster(original, {kHere.id, root / "not there"}, "x"));
+  std::filesystem::remove_all(root);
+}
+
+TEST(ClusterIdentity, ANodeRefusesOnlyACopyOfItsDirectoryWhateverPathThePeerNames) {
+  std::string pattern = (std::filesystem::temp_directory_path() / "helium identity XXXXXX").string();
+  const std::filesystem::path root = mkdtemp(pattern.data());
+  for (const char* name : {"original", "copy", "other", "directory", "device"})
+    std::filesystem::create_directories(root / name / "keys");
+  std::ofstream(root / "original/keys/node") << "first";
+  std::ofstream(root / "copy/keys/node") << "first";
+  std::ofstream(root / "other/keys/node") << "second";
+  std::filesystem::create_directory(root / "directory/keys/node");
+  std::filesystem::create_symlink("/dev/zero", root / "device/keys/node");
+  const ClusterIdentity original{kHere.id, root / "original"};
+  EXPECT_FALSE(check_same_cluster(original, {kHere.id, root / "copy"}, "x"));
+  for (const char* name : {"other", "directory", "device"})
+    EXPECT_TRUE(check_same_cluster(original, {kHere.id, root / name}, "x")) << name;
   std::filesystem::remove_all(root);
 }
 
