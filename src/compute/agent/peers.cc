@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "common/auth/identity.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
@@ -140,8 +141,10 @@ void Peers::poll_safekeeper(const SafekeeperAddress& safekeeper) {
   if (!membership || membership->generation <= generation_) return;
   generation_ = membership->generation;
   members_.clear();
-  for (const wire::Member& each : membership->members)
-    members_.push_back({each.id, {each.host, each.pg_port}, {each.host, each.http_port}});
+  for (const wire::Member& each : membership->members) {
+    const std::string host = auth::safekeeper_host(each.id, each.host);
+    members_.push_back({each.id, {host, each.pg_port}, {host, each.http_port}});
+  }
 }
 
 void Peers::advance_commit_lsn(Lsn commit_lsn) {
