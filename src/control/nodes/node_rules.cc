@@ -30,6 +30,12 @@ Result<state::NodeId> append_node(state::ClusterConfig& config, state::NodeConfi
                 fmt::format("Choose another name and address. If that node is gone, run 'helium node remove {}' first.",
                             other.name));
   }
+  // A removed node may have had this address. Requests for its safekeepers, which can still be members of timelines,
+  // must not reach the new node's safekeeper, which gets the same ports.
+  for (state::SafekeeperConfig& each : config.safekeepers) {
+    if (each.node != 0 && each.role == state::SafekeeperRole::kRetired && each.advertised->host == node.host)
+      each.advertised->host = kLostHost;
+  }
   node.id = ++config.last_node_id;
   config.nodes.push_back(std::move(node));
   return config.last_node_id;

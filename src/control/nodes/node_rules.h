@@ -9,6 +9,10 @@
 
 namespace helium::nodes {
 
+// The host of a lost safekeeper. A connection to it fails at once. It can therefore reach neither a real node during a
+// drill, nor a new safekeeper that has the address of a lost one.
+inline constexpr const char* kLostHost = "255.255.255.255";
+
 // Makes the machine of a cluster without nodes its first node, which owns all existing daemons. Returns its id.
 Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node);
 // Adds a node, and a new safekeeper and pageserver if it has those roles. Returns its id.

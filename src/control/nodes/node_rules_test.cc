@@ -54,6 +54,8 @@ TEST(NodeRules, ANodeIsRemovedOnlyIfEachTimelineKeepsAMajorityOfIntactCopies) {
   EXPECT_FALSE(remove_node(config, 3, all));
   EXPECT_EQ(add_node(config, node_named("b", "b")), 4u);
   EXPECT_EQ(config.safekeepers.back().id, 6u);
+  EXPECT_EQ(config.direct_address(*config.find_safekeeper(6)).host, "b");
+  EXPECT_EQ(config.direct_address(*config.find_safekeeper(4)).host, kLostHost);
 }
 
 TEST(NodeRules, ARenewalListsBothKeysAndALateReportChangesNothing) {

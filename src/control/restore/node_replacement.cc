@@ -96,7 +96,7 @@ Status replace_lost_nodes(state::ClusterConfig& config, const Survivors& survivo
     last_safekeeper_id = std::max(last_safekeeper_id, each.id);
     if (has_survived(&each, survivors)) continue;
     each.role = state::SafekeeperRole::kRetired;
-    if (each.advertised) each.advertised->host = kLostHost;
+    if (each.advertised) each.advertised->host = nodes::kLostHost;
   }
   last_safekeeper_id = skip_unknown_ids(last_safekeeper_id, incarnation);
   config.last_pageserver_id = skip_unknown_ids(config.last_pageserver_id, incarnation);

@@ -10,10 +10,6 @@
 
 namespace helium::restore {
 
-// The host of a lost safekeeper. A connection to it fails at once. It can therefore reach neither a real node during a
-// drill, nor a new safekeeper that has the address of a lost one.
-inline constexpr const char* kLostHost = "255.255.255.255";
-
 struct Survivors {
   std::set<state::NodeId> nodes{};
   std::set<uint64_t> safekeeper_dirs{};  // Safekeepers of lost nodes whose directories are on the restoring machine.
