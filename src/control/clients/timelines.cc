@@ -49,6 +49,15 @@ Status store_confirmations(state::Cluster& cluster, const TenantTimelineId& id, 
   });
 }
 
+// A restore must know which nodes have the timeline's WAL, to tell whether most of them have survived.
+Status upload_members_before_first_copy(const state::Cluster& cluster, const state::TimelineConfig& timeline) {
+  if (cluster.config.nodes.empty() || !timeline.confirmed_by.empty() || backup::upload_status(cluster).is_current)
+    return {};
+  const Status uploaded = backup::upload_state(cluster);
+  if (uploaded) return {};
+  return fail(ErrorCode::kUnavailable, uploaded.error().message, uploaded.error().hint);
+}
+
 // Resolves a tenant id, a project name or the first digits of an id, as 'helium status' shows them.
 Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std::string& text) {
   const Result<TenantId> id = parse_tenant_id(text);
@@ -162,11 +171,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
       return {};
     }));
   }
-  // A restore must know which nodes have the timeline's WAL, to tell whether most of them have survived.
-  if (!cluster.config.nodes.empty() && timeline.confirmed_by.empty() && !backup::upload_status(cluster).is_current) {
-    if (const Status uploaded = backup::upload_state(cluster); !uploaded)
-      return fail(ErrorCode::kUnavailable, uploaded.error().message, uploaded.error().hint);
-  }
+  HELIUM_TRY(upload_members_before_first_copy(cluster, timeline));
   const state::WaitNotice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
   const state::ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> pending;
@@ -254,6 +259,7 @@ Status create_missed_timeline(state::Cluster& cluster, const TenantTimelineId& i
   HELIUM_TRY(cluster.refresh());
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
   if (timeline == nullptr || !is_member(*timeline, member) || has_confirmed(*timeline, member)) return {};
+  HELIUM_TRY(upload_members_before_first_copy(cluster, *timeline));
   HELIUM_TRY(create_on_safekeeper(cluster.config, member, id.tenant, *timeline));
   return store_confirmations(cluster, id, {member});
 }
