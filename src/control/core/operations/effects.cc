@@ -45,7 +45,10 @@ void maybe_crash(std::string_view when, StepKind kind) {
 Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   // Wait for launches that began before the endpoints were closed or disabled.
   for (const Endpoint& endpoint : endpoints) HELIUM_TRY(state::lock_timeline(cluster, endpoint.timeline));
-  const bool can_commit = std::ranges::all_of(running_among(cluster, endpoints), [&](const Endpoint& each) {
+  std::vector<Endpoint> to_check = running_among(cluster, endpoints);
+  // On one machine, all timelines share the safekeepers, and each check would wait again for one that hangs.
+  if (cluster.config.nodes.empty() && !to_check.empty()) to_check.erase(to_check.begin() + 1, to_check.end());
+  const bool can_commit = std::ranges::all_of(to_check, [&](const Endpoint& each) {
     return clients::check_member_majority(cluster, {each.tenant, each.timeline}).has_value();
   });
   if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
