@@ -25,12 +25,9 @@ namespace helium::diff {
 namespace {
 
 constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
-    {"diff", rows::run_diff_job},
-    {"row", run_row_job},
-    {"sql", schema::run_sql_job},
-    {"merge", merge::run_merge_job},
-    {"merges", merge::run_merges_job},
-    {"reserve_ids", merge::run_reserve_ids_job},
+    {"diff", rows::run_diff_job},      {"row", run_row_job},
+    {"sql", schema::run_sql_job},      {"merge", merge::run_merge_job},
+    {"merges", merge::run_merges_job}, {"reserve_ids", merge::run_reserve_ids_job},
 };
 
 Result<nlohmann::json> run_job() try {
