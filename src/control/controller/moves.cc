@@ -1,5 +1,7 @@
 #include "control/controller/moves.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <future>
 

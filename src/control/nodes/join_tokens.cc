@@ -1,5 +1,7 @@
 #include "control/nodes/join_tokens.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "common/auth/random.h"
