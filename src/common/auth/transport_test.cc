@@ -7,9 +7,12 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <fstream>
 #include <future>
+#include <mutex>
 #include <random>
+#include <thread>
 
 #include "common/auth/credentials.h"
 #include "common/base/testing/source_dir.h"
@@ -58,7 +61,7 @@ class Transport : public ::testing::Test {
     auto client = std::async([&] {
       Channel channel(tcp_connect(address(), 60s).value());
       std::byte response[1];
-      if (!prefix.empty()) EXPECT_TRUE(channel.send_all(as_bytes(prefix)) && channel.recv_exact(response));
+      EXPECT_TRUE(prefix.empty() || (channel.send_all(as_bytes(prefix)) && channel.recv_exact(response)));
       EXPECT_TRUE(channel.start_tls(make_node_tls(key), Side::kClient, 60s));
       return channel;
     });
