@@ -12,6 +12,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -147,8 +148,9 @@ def build_dir(preset):
 
 
 def component_of(source):
-    """Returns the name of the library that a source file belongs to."""
-    return next(parent.name for parent in source.parents if (parent / "CMakeLists.txt").exists())
+    """Returns the name of the library that a source file belongs to. It can differ from the name of the directory."""
+    lists = next(parent / "CMakeLists.txt" for parent in source.parents if (parent / "CMakeLists.txt").exists())
+    return re.search(r"^add_component\((\w+)", lists.read_text(), re.MULTILINE)[1]
 
 
 def tested_components():
@@ -195,10 +197,9 @@ class BuildsAhead:
 
 
 def test_programs(preset):
-    """Returns the test programs whose source directory still exists. An old build may contain others."""
-    programs = sorted((build_dir(preset) / "tests").glob("*_test"))
+    """Returns the test program of each component that has tests. An old build may contain others."""
     components = tested_components() - (ONE_THREAD if preset == "tsan" else set())
-    return [program for program in programs if program.name.removesuffix("_test") in components]
+    return [build_dir(preset) / "tests" / f"{component}_test" for component in sorted(components)]
 
 
 def cases_in(program):

@@ -399,8 +399,19 @@ class Cluster:
 
     # --- logs
 
+    def files_ending_with(self, suffix):
+        """Returns the matching files outside of data directories.
+
+        Unlike Path.rglob(), it skips a directory that is deleted meanwhile, such as that of a temporary compute.
+        """
+        paths = []
+        for directory, subdirectories, names in os.walk(self.repo):
+            subdirectories[:] = [name for name in subdirectories if name != "pgdata"]
+            paths += [pathlib.Path(directory, name) for name in names if name.endswith(suffix)]
+        return paths
+
     def log_files(self):
-        return [path for path in self.repo.rglob("*.log") if "pgdata" not in path.parts]
+        return self.files_ending_with(".log")
 
     def expect_log(self, *patterns):
         """Allows WARN and ERROR lines that match one of these regular expressions. Any other such line fails the test.
@@ -414,7 +425,11 @@ class Cluster:
     def unexpected_log_lines(self):
         lines = []
         for path in self.log_files():
-            for line in path.read_text(errors="replace").splitlines():
+            try:
+                text = path.read_text(errors="replace")
+            except FileNotFoundError:  # its compute has just been deleted
+                continue
+            for line in text.splitlines():
                 try:
                     record = json.loads(line)
                 except json.JSONDecodeError:
@@ -437,9 +452,7 @@ class Cluster:
             return
         with contextlib.suppress(Exception):
             self.run("stop", "-m", "immediate", check=False, timeout=60)
-        for path in self.repo.rglob("*.pid"):
-            if path.name == "postmaster.pid":
-                continue
+        for path in self.files_ending_with(".pid"):
             with contextlib.suppress(OSError, ValueError):
                 pid = int(path.read_text())
                 command = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()
