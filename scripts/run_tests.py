@@ -1,7 +1,8 @@
 """Builds and runs all tests of the project, counts the test cases, and prints one line per step.
 
-The steps are the unit tests in three builds (release, asan, tsan), every fuzzer for a limited time, the integration
-tests and linters (pytest) on the release build, and a core set of the integration tests on sanitized daemons.
+The steps are the unit tests in two builds (release, asan), every fuzzer for a limited time, the integration tests and
+linters (pytest) on the release build, and a core set of the integration tests on sanitized daemons. The third build,
+tsan, is part of ./check --long.
 ./check installs missing packages and then calls this script.
 """
 
@@ -402,13 +403,12 @@ def run_all_tests():
     with step("build, release") as tally:
         if not build("release", tally):
             return
-    ahead = BuildsAhead("asan", "tsan")
+    ahead = BuildsAhead("asan")
     run_unit_tests("release", [])
     run_integration_tests([])
-    for preset in ("asan", "tsan"):
-        ahead.wait_for(preset)
-        run_unit_tests(preset, [])
-        run_sanitized_daemons(preset)
+    ahead.wait_for("asan")
+    run_unit_tests("asan", [])
+    run_sanitized_daemons("asan")
     run_fuzzers([])
 
 
@@ -416,6 +416,10 @@ def run_some_tests(names, quick):
     if names == ["sanitized"]:
         for preset in SANITIZED_DAEMONS:
             run_sanitized_daemons(preset)
+        return
+    if names == ["tsan"]:
+        run_unit_tests("tsan", [])
+        run_sanitized_daemons("tsan")
         return
     run_unit_tests("release", names)
     if any("fuzz" in name for name in names):
@@ -429,6 +433,8 @@ def run_long_tests(names):
     # List the cases with the existing release build, so that no ASan build is made if no name matches.
     if any(gtest_filter("asan", program, names, long=True) != "-*" for program in test_programs("release")):
         run_unit_tests("asan", names, long=True)
+    if not names:
+        run_unit_tests("tsan", [])
     run_integration_tests(names, long=True)
     if not names or "sanitized" in names:
         for preset in SANITIZED_DAEMONS:
