@@ -19,7 +19,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import xml.etree.ElementTree
 
@@ -150,8 +149,8 @@ def build_dir(preset):
 
 def component_of(source):
     """Returns the name of the library that a source file belongs to. It can differ from the name of the directory."""
-    lists = next(parent / "CMakeLists.txt" for parent in source.parents if (parent / "CMakeLists.txt").exists())
-    return re.search(r"^add_component\((\w+)", lists.read_text(), re.MULTILINE)[1]
+    cmake_file = next(parent / "CMakeLists.txt" for parent in source.parents if (parent / "CMakeLists.txt").exists())
+    return re.search(r"^add_component\((\w+)", cmake_file.read_text(), re.MULTILINE)[1]
 
 
 def tested_components():
@@ -178,23 +177,13 @@ def daemon_targets(preset):
     return [f"{daemon}_bin" for daemon in SANITIZED_DAEMONS[preset]]
 
 
-class BuildsAhead:
-    """Builds presets one after another at low priority, while a step that mostly waits is running.
+def start_background_build(preset):
+    """Starts a build at low priority, and returns its process.
 
     A failure is reported later, by the step that needs the build and runs it again.
     """
-
-    def __init__(self, *presets):
-        self.ready = {preset: threading.Event() for preset in presets}
-        threading.Thread(target=self.run, daemon=True).start()
-
-    def run(self):
-        for preset, ready in self.ready.items():
-            subprocess.run(["nice", "-n", "19", ROOT / "scripts" / "build", preset, *targets(preset)], capture_output=True)
-            ready.set()
-
-    def wait_for(self, preset):
-        self.ready[preset].wait()
+    return subprocess.Popen(["nice", "-n", "19", ROOT / "scripts" / "build", preset, *targets(preset)],
+                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def test_programs(preset):
@@ -403,10 +392,10 @@ def run_all_tests():
     with step("build, release") as tally:
         if not build("release", tally):
             return
-    ahead = BuildsAhead("asan")
+    asan_build = start_background_build("asan")
     run_unit_tests("release", [])
     run_integration_tests([])
-    ahead.wait_for("asan")
+    asan_build.wait()
     run_unit_tests("asan", [])
     run_sanitized_daemons("asan")
     run_fuzzers([])
@@ -430,6 +419,8 @@ def run_some_tests(names, quick):
 def run_long_tests(names):
     """Runs the tests that are too slow for the daily check: all of them, or those that match one of `names`."""
     run_unit_tests("release", names, long=True)
+    if not all(program.exists() for program in test_programs("release")):
+        return  # The build has failed, and that is reported.
     # List the cases with the existing release build, so that no ASan build is made if no name matches.
     if any(gtest_filter("asan", program, names, long=True) != "-*" for program in test_programs("release")):
         run_unit_tests("asan", names, long=True)
