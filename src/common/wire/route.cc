@@ -73,6 +73,7 @@ std::string encode_route(const Route& route) {
   if (!route.pending_databases.empty()) out["pending_databases"] = route.pending_databases;
   if (route.past_for_all_roles) out["past_for_all_roles"] = true;
   if (route.tokens != TokenAccess()) out["tokens"] = route.tokens;
+  if (route.node != 0) out["node"] = route.node;
   return out.dump() + "\n";
 }
 
@@ -93,6 +94,7 @@ Result<Route> parse_route(std::string_view text) {
     route.pending_databases = in.value("pending_databases", route.pending_databases);
     route.past_for_all_roles = in.value("past_for_all_roles", false);
     route.tokens = in.value("tokens", TokenAccess());
+    route.node = in.value("node", uint64_t{0});
     return route;
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kInvalid, fmt::format("could not parse route: {}", error.what()));

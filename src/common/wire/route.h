@@ -47,6 +47,7 @@ struct Route {
   std::vector<std::string> pending_roles{}, pending_databases{};
   bool past_for_all_roles = false;  // All roles, not only a database's owner, may connect to a past point in time.
   TokenAccess tokens{};
+  uint64_t node = 0;  // The node that runs the endpoint, or the primary of a branch. It is 0 on one machine.
 
   bool allows(const IpAddress& address) const;  // An entry that cannot be parsed matches no address.
   friend bool operator==(const Route&, const Route&) = default;

@@ -177,6 +177,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
   if (!endpoint.backpressure.empty()) out["backpressure"] = endpoint.backpressure;
   if (endpoint.cache_bytes != 0) out["cache_bytes"] = endpoint.cache_bytes;
   if (endpoint.temp_limit_bytes != 0) out["temp_limit_bytes"] = endpoint.temp_limit_bytes;
+  if (endpoint.node != 0) out["node"] = endpoint.node;
   if (endpoint.is_point_in_time) out.update({{"trusts_proxy", true}, {"wanted", "stopped"}});
   if (!endpoint.branch_id.empty()) out["branch_id"] = endpoint.branch_id;
   if (endpoint.api_settings != ApiSettings()) out["service"] = endpoint.api_settings;
@@ -209,6 +210,7 @@ Result<Endpoint> decode_endpoint(std::string_view text) {
     endpoint.backpressure = in.value("backpressure", endpoint.backpressure);
     endpoint.cache_bytes = in.value("cache_bytes", uint64_t{0});
     endpoint.temp_limit_bytes = in.value("temp_limit_bytes", uint64_t{0});
+    endpoint.node = in.value("node", state::NodeId{0});
     endpoint.branch_id = in.value("branch_id", "");
     endpoint.is_point_in_time = in.value("trusts_proxy", false);
     endpoint.api_settings = in.value("service", ApiSettings());

@@ -59,6 +59,7 @@ struct Endpoint {
   ApiSettings api_settings{};
   bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).
   uint64_t temp_limit_bytes = 0;  // Limit for all its temporary files. 0 uses the cluster's setting.
+  state::NodeId node = 0;         // The node that runs it, or 0 for the first control node (endpoint_node.h).
   // Returns the id that the API and the proxy use. For an endpoint that the API created, it equals the name.
   std::string id() const {
     return api_settings.created_at != 0 ? name : state::readable_id("ep", to_string(tenant) + name);

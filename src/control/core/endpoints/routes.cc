@@ -5,6 +5,7 @@
 
 #include "common/base/output.h"
 #include "control/core/documents.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/operations/pending_work.h"
 #include "control/core/tokens/token_records.h"
 #include "common/io/durable_file.h"
@@ -94,6 +95,7 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
       .pg_version = timeline.pg_version,
       .past_for_all_roles = allows_point_in_time_for_all_roles(tenant.project)};
   route.tokens = load_token_access(cluster, tenant.id, timeline).value_or(wire::TokenAccess());
+  if (primary) route.node = node_of(cluster.config, *primary);
   if (const auto names = pending.names.find(timeline.branch.id); names != pending.names.end()) {
     for (const std::string& name : names->second.roles) route.pending_roles.push_back(wire::hex_name(name));
     for (const std::string& name : names->second.databases) route.pending_databases.push_back(wire::hex_name(name));
@@ -114,6 +116,7 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
     remove_route(cluster, timeline.branch.id);
   for (const Endpoint& endpoint : endpoints) {
     route.dir = endpoint.name;
+    route.node = node_of(cluster.config, endpoint);
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();
     route.disabled = endpoint.api_settings.is_disabled;
     put(endpoint.id());

@@ -1,0 +1,27 @@
+// Finds the node that runs an endpoint. The functions are pure.
+
+#pragma once
+
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+// Returns the node that the endpoint is assigned to, or 0 in a cluster without nodes. An endpoint that names no node
+// belongs to the control node with the lowest id, which is the machine that ran `helium cluster enable`. The result may
+// be the id of a node that has been removed.
+inline state::NodeId node_of(const state::ClusterConfig& config, const Endpoint& endpoint) {
+  if (config.nodes.empty()) return 0;
+  if (endpoint.node != 0) return endpoint.node;
+  state::NodeId first = 0;
+  for (const state::NodeConfig& each : config.nodes) {
+    if (each.has_role(state::NodeRole::kControl) && (first == 0 || each.id < first)) first = each.id;
+  }
+  return first;
+}
+
+// Returns true if the endpoint's directory and processes are on this machine.
+inline bool is_local(const state::ClusterConfig& config, const Endpoint& endpoint) {
+  return config.nodes.empty() || node_of(config, endpoint) == config.own_node;
+}
+
+}  // namespace helium::control
