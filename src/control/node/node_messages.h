@@ -42,8 +42,11 @@ struct NodeOrders {
   // The text of each credentials file, by its name. It lacks the node's key, which the node adds.
   std::map<std::string, std::string> credentials;
   std::string takeover_key;  // The public key that a takeover must be signed with (takeover.h).
+  // For a node with the role proxy: the content of the files in the directory "proxy", by their names.
+  std::map<std::string, std::string> proxy_files{};
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials, takeover_key)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials, takeover_key,
+                                                proxy_files)
 
 struct ReportResponse {
   NodeOrders orders;           // Its digest is empty if the node's orders are current.

@@ -72,6 +72,7 @@ void to_json(nlohmann::json& out, const NodeConfig& node) {
          {"keys", nlohmann::json::array()},
          {"status", node.status == NodeStatus::kDraining ? "draining" : "active"}};
   for (const auth::PublicKey& key : node.keys) out["keys"].push_back(format_node_key(key));
+  if (node.is_excluded) out["excluded"] = true;
 }
 
 void from_json(const nlohmann::json& in, NodeConfig& node) {
@@ -85,6 +86,7 @@ void from_json(const nlohmann::json& in, NodeConfig& node) {
           .status = in.at("status") == "draining" ? NodeStatus::kDraining : NodeStatus::kActive};
   for (const nlohmann::json& key : in.at("keys"))
     node.keys.push_back(node_field(parse_node_key(key.get<std::string>())));
+  node.is_excluded = in.value("excluded", false);
 }
 
 }  // namespace helium::state

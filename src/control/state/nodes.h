@@ -39,6 +39,7 @@ struct NodeConfig {
   std::map<std::string, std::string> labels{};
   std::vector<auth::PublicKey> keys{};  // The keys of its TLS certificate.
   NodeStatus status = NodeStatus::kActive;
+  bool is_excluded = false;  // True while the node must not get a lease (docs/protocols/relay.md).
   friend bool operator==(const NodeConfig&, const NodeConfig&) = default;
 
   bool has_role(NodeRole role) const { return roles.contains(role); }
