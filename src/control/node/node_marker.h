@@ -18,7 +18,8 @@ namespace helium::node {
 
 // Returns the value of Marker::Options::node for this machine.
 inline state::NodeId marker_node(const state::ClusterConfig& config) {
-  return config.runs_role(state::NodeRole::kControl) ? 0 : config.own_node;
+  const state::NodeConfig* const own = config.find_node(config.own_node);
+  return own == nullptr || (own->has_role(state::NodeRole::kControl) && !own->is_added_control) ? 0 : own->id;
 }
 
 // Returns this machine's marker, or the errors of open_store(). The cluster must have an object store.

@@ -71,8 +71,9 @@ struct JoinResponse {
   state::NodeId node = 0;
   NodeOrders orders;
   std::set<int> pg_versions{};  // The major versions of PostgreSQL that a pageserver of this cluster needs.
+  std::map<std::string, std::string> etcd_files{};  // For a control node, the files of its etcd member, by name.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders, pg_versions)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders, pg_versions, etcd_files)
 
 // A join request or response, with the proof that its sender knows the join token.
 struct ProvenMessage {

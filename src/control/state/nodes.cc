@@ -71,6 +71,7 @@ void to_json(nlohmann::json& out, const NodeConfig& node) {
          {"labels", node.labels},
          {"keys", nlohmann::json::array()},
          {"status", node.status == NodeStatus::kDraining ? "draining" : "active"}};
+  if (node.is_added_control) out["is_added_control"] = true;
   for (const auth::PublicKey& key : node.keys) out["keys"].push_back(format_node_key(key));
   if (node.is_excluded) out["excluded"] = true;
 }
@@ -84,6 +85,7 @@ void from_json(const nlohmann::json& in, NodeConfig& node) {
           .roles = node_field(parse_node_roles(in.at("roles").get<std::string>())),
           .labels = in.at("labels").get<std::map<std::string, std::string>>(),
           .status = in.at("status") == "draining" ? NodeStatus::kDraining : NodeStatus::kActive};
+  node.is_added_control = in.value("is_added_control", false);
   for (const nlohmann::json& key : in.at("keys"))
     node.keys.push_back(node_field(parse_node_key(key.get<std::string>())));
   node.is_excluded = in.value("excluded", false);

@@ -1,4 +1,7 @@
-// The RecordStore of a cluster on one machine, which is the file control.db (docs/formats/control_db.md).
+// The RecordStore in the file control.db (docs/formats/control_db.md).
+//
+// In a cluster with several control nodes, the file is a replica of the state in etcd. commit() then stores each change
+// in etcd before it stores it in the file, and fails with kUnavailable unless this machine is the leader.
 //
 // Thread safe. Errors: those of sqlite.h, and kTooNew.
 #pragma once
@@ -27,10 +30,19 @@ class SqliteRecordStore final : public RecordStore {
 
   // Applies changes that another store returned, and adopts their revision and document numbers.
   Status replay(const RecordChanges& changes);
+  // Applies the commit that follows this store's revision in another store, or a complete state. Does nothing if this
+  // store has that revision already. Unlike after replay(), readers can still ask for the changes alone.
+  Status follow(const RecordChanges& changes);
+  // Calls `work` with the complete state. No process can commit until it returns.
+  Status with_commits_blocked(const std::function<Status(const RecordChanges&)>& work);
   // Checks the database's pages, then returns the bytes of a file that can replace control.db.
   Result<Bytes> image();
 
  private:
+  Status adopt_changes(const RecordChanges& changes, bool keeps_removals) REQUIRES(mutex_);
+  Status set_revision(Revision revision) REQUIRES(mutex_);
+  Result<Revision> try_commit(std::optional<Revision> expected, const std::vector<Document>& writes,
+                              const std::vector<std::string>& kinds, bool& is_behind);
   Status upgrade(int64_t version) REQUIRES(mutex_);
   Status convert_rows(const char* table, const char* kind) REQUIRES(mutex_);
   Result<RecordChanges> read_changes(Revision since, const std::vector<std::string>& kinds) REQUIRES(mutex_);
@@ -40,6 +52,7 @@ class SqliteRecordStore final : public RecordStore {
   Status write(const Document& document, Revision revision, int64_t number = 0) REQUIRES(mutex_);
 
   const Revision retained_;
+  std::filesystem::path dir_;  // The directory of the file. Only open() sets it.
   mutable Mutex mutex_;
   Sqlite db_ GUARDED_BY(mutex_);
 };

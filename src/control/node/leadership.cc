@@ -1,0 +1,31 @@
+#include "control/node/leadership.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "common/http/client.h"
+
+namespace helium::node {
+
+bool is_leader() { return true; }
+
+bool has_current_state() { return true; }
+
+http::Server::Handler on_leader(const std::string&, http::Server::Handler handler) { return handler; }
+
+Result<http::Response> call_control_plane(const state::ClusterConfig& config, std::string_view method,
+                                          const std::string& path, const std::string& json_body, Timeout timeout) {
+  std::vector<HostPort> addresses = config.control_addresses();
+  if (addresses.empty()) addresses.push_back({config.host, config.control.listen.http_port});
+  std::ranges::stable_partition(addresses, [&](const HostPort& each) { return each.host == config.host; });
+  Result<http::Response> response;
+  for (const HostPort& address : addresses) {
+    Result<http::Response> attempt = http::request(address, method, path, json_body, timeout);
+    if (attempt ? attempt->status != 503 : attempt.error().code != ErrorCode::kUnavailable) return attempt;
+    // A node's response says more than the failure to reach another node.
+    if (attempt || &address == &addresses.front()) response = std::move(attempt);
+  }
+  return response;
+}
+
+}  // namespace helium::node
