@@ -74,6 +74,7 @@ void to_json(nlohmann::json& out, const NodeConfig& node) {
   if (node.is_added_control) out["is_added_control"] = true;
   for (const auth::PublicKey& key : node.keys) out["keys"].push_back(format_node_key(key));
   if (node.is_excluded) out["excluded"] = true;
+  if (node.exclusions != 0) out["exclusions"] = node.exclusions;
 }
 
 void from_json(const nlohmann::json& in, NodeConfig& node) {
@@ -89,6 +90,7 @@ void from_json(const nlohmann::json& in, NodeConfig& node) {
   for (const nlohmann::json& key : in.at("keys"))
     node.keys.push_back(node_field(parse_node_key(key.get<std::string>())));
   node.is_excluded = in.value("excluded", false);
+  node.exclusions = in.value("exclusions", uint64_t{0});
 }
 
 }  // namespace helium::state

@@ -40,6 +40,7 @@ struct NodeConfig {
   std::vector<auth::PublicKey> keys{};  // The keys of its TLS certificate.
   NodeStatus status = NodeStatus::kActive;
   bool is_excluded = false;  // True while the node must not get a lease (docs/protocols/relay.md).
+  uint64_t exclusions = 0;   // How often it has been excluded. It identifies the latest exclusion.
   // True for a control node that has joined the cluster. It renews a marker of its own in the object store, because the
   // cluster's marker belongs to the first node.
   bool is_added_control = false;
