@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <array>
 
+#include "common/auth/forwarding.h"
 #include "common/base/check.h"
 #include "common/base/threads/mutex.h"
 
@@ -234,6 +235,7 @@ namespace {
 struct Forwarding {
   Channel& from;
   Channel& to;
+  const std::function<bool()>& may_send;
   Bytes buffer = Bytes(64 << 10);
   ByteView unsent{};
   bool has_ended = false;
@@ -249,6 +251,7 @@ struct Forwarding {
       may_receive = unsent.size() == buffer.size();
     }
     if (unsent.empty()) return {};
+    if (!may_send()) return fail(ErrorCode::kClosed, "");
     HELIUM_ASSIGN(const size_t sent, to.send_nonblocking({unsent}));
     unsent = unsent.subspan(sent);
     return {};
@@ -259,7 +262,11 @@ struct Forwarding {
 }  // namespace
 
 void forward_bytes(Channel& first, Channel& second) {
-  std::array<Forwarding, 2> directions{{{first, second}, {second, first}}};
+  forward_bytes_while(first, second, [] { return true; });
+}
+
+void forward_bytes_while(Channel& first, Channel& second, const std::function<bool()>& may_send) {
+  std::array<Forwarding, 2> directions{{{first, second, may_send}, {second, first, may_send}}};
   std::array<bool, 2> has_hung_up{};
   while (directions[0].step() && directions[1].step()) {
     std::array<pollfd, 2> sockets{};
