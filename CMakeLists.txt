@@ -86,7 +86,7 @@ foreach(component
     diff
     control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp
-    control/nodes control/node_agent control/placement control/controller
+    control/nodes control/relay control/node_agent control/placement control/controller
     control/api
     cli)
   add_subdirectory(src/${component})

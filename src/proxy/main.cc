@@ -57,6 +57,7 @@ int main(int argc, char** argv) {
   app.add_option("--cluster-folder", cluster.dir, "Cluster directory to report to other processes");
   app.add_flag("--take-over", options.takes_over,
                "Take over the port of the running proxy, which exits when its sessions have ended");
+  app.add_flag("--relay", options.uses_relay, "Reach endpoints and the control plane through this node's relay");
   app.add_flag("--allow-superusers", options.limits.allows_superusers,
                "Allow superusers and members of superuser roles to log in");
   app.add_option("--domain", options.domain, "Domain of the endpoints' host names (ID.DOMAIN)")->capture_default_str();

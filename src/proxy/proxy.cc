@@ -23,6 +23,7 @@
 #include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
 #include "proxy/handover.h"
+#include "proxy/session/cancel_request.h"
 #include "proxy/session/connection.h"
 
 namespace helium::proxy {
@@ -31,6 +32,7 @@ namespace {
 // The sockets that are opened before root privileges are dropped.
 struct Listeners : ListeningSockets {
   Fd predecessor;  // invalid if there is no predecessor
+  Fd cancel_keys;  // invalid without a relay
 };
 
 Result<Bytes> load_or_create_secret(const std::filesystem::path& path) {
@@ -141,7 +143,8 @@ class Proxy {
                     {listeners_.clients.get(), POLLIN, 0},
                     {successor_ ? successor_.get() : listeners_.successors.get(), POLLIN, 0},
                     {has_predecessor_ ? listeners_.predecessor.get() : -1, POLLIN, 0},
-                    {listeners_.https.get(), POLLIN, 0}};
+                    {listeners_.https.get(), POLLIN, 0},
+                    {listeners_.cancel_keys.get(), POLLIN, 0}};
     if (::poll(fds, std::size(fds), kPollTimeoutMs) <= 0) return;
     if (fds[0].revents != 0) stop_reason_ = "received a stop signal";
     // The successor's message comes first, so that a client that connects after a restart reaches the new proxy.
@@ -149,6 +152,13 @@ class Proxy {
     if (fds[1].revents != 0 && listeners_.clients) accept_client(listeners_.clients);
     if (fds[4].revents != 0 && listeners_.https) accept_client(listeners_.https);
     if (fds[3].revents != 0) has_predecessor_ = false;
+    if (fds[5].revents != 0) accept_cancel_key();
+  }
+
+  void accept_cancel_key() {
+    Fd socket = accept_nonblocking(listeners_.cancel_keys);
+    if (!socket) return backoff_.failed("cancel requests", fail_errno("accept", errno).error());
+    spawn(workers_.front().io, cancel_for_other_proxy(workers_.front(), std::move(socket)));
   }
 
   void accept_client(const Fd& listener) try {
@@ -226,7 +236,7 @@ Status run_proxy(const ProxyOptions& options) {
     other_hosts.push_back(options.address.host);
   HELIUM_ASSIGN(Tls tls, reloader ? reloader->load() : tls_from_own_ca(proxy_dir, options.domain, other_hosts));
   HELIUM_ASSIGN(Bytes secret, load_or_create_secret(proxy_dir / "secret"));
-  HELIUM_ASSIGN(Directory directory, Directory::open(options.cluster));
+  HELIUM_ASSIGN(Directory directory, Directory::open(options.cluster, options.uses_relay));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_ASSIGN(Listeners listeners, open_listeners(options, dir));
 
@@ -242,6 +252,9 @@ Status run_proxy(const ProxyOptions& options) {
                 }};
   Proxy proxy(options, shared, listeners);
   HELIUM_TRY(proxy.serve_http());
+  if (options.uses_relay) {
+    HELIUM_ASSIGN(listeners.cancel_keys, shared.directory.listen_for_cancel_keys());
+  }
   if (user) HELIUM_TRY(drop_privileges(*user));
   // This prevents ptrace and core dumps. The process holds clients' SCRAM keys, and a tenant's PostgreSQL, which runs
   // as the same user, could otherwise read them.

@@ -19,6 +19,7 @@ struct ProxyOptions {
   std::string certificate, key;  // file paths; if empty, the proxy's own CA issues a certificate
   std::string public_host;       // a name or an address that the proxy's own certificate covers too; may be empty
   bool takes_over = false;
+  bool uses_relay = false;  // true on a node
   uint32_t threads = 1;
   uint32_t drain_seconds = 3600;
   Limits limits;

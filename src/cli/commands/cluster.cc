@@ -7,6 +7,7 @@
 #include "cli/commands/transfer.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
+#include "control/node/relay_daemons.h"
 #include "control/node/node_marker.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
@@ -139,6 +140,7 @@ Status start_storage_node(state::Cluster& cluster) {
   state::select_all_postgres(cluster);
   // The agent starts even if another daemon does not, because it may have to fetch newer orders first.
   Status first_error = node::start_daemons(node::storage_daemons(cluster));
+  keep_first_error(first_error, node::start_daemons(node::relay_and_proxy(cluster)));
   keep_first_error(first_error, node::start_daemons({node::node_agent_daemon(cluster)}));
   return first_error;
 }
@@ -147,6 +149,7 @@ Status start_storage_node(state::Cluster& cluster) {
 Status start_front_and_agent(state::Cluster& cluster) {
   Status first_error = start_front(cluster);
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  keep_first_error(first_error, node::start_daemons({node::relay_daemon(cluster)}));
   keep_first_error(first_error, node::start_daemons({node::node_agent_daemon(cluster)}));
   return first_error;
 }
@@ -302,6 +305,9 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(std::move(computes));
   // Signal all daemons together, but signal and wait for the broker last.
   std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
+  for (node::Daemon& each : node::relay_and_proxy(cluster)) {
+    if (node::find_daemon(each)) daemons.push_back(std::move(each));
+  }
   std::ranges::stable_partition(daemons, [](const node::Daemon& each) { return each.id != "broker"; });
   HELIUM_TRY(node::stop_daemons(daemons, mode));
   warn_of_incomplete_uploads(cluster);

@@ -290,6 +290,8 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     if (!started && before == std::pair(cluster.config.control, cluster.config.proxy)) break;
     std::vector<node::Daemon> daemons = node::front_daemons(cluster);
     std::erase_if(daemons, [&](const node::Daemon& each) { return !only.empty() && each.name != only; });
+    if (!cluster.config.runs_role(state::NodeRole::kProxy))
+      std::erase_if(daemons, [](const node::Daemon& each) { return each.name == "proxy"; });
     started = node::start_daemons(daemons);
   } while (!started);
   // The proxy may have created its CA.

@@ -53,7 +53,7 @@ void add_node_commands(CommandLine& line) {
   static TokenOptions token;
   command = add_action(line, group, "token", "Print a token with which one machine can join the cluster.",
                        [] { return with_open_cluster(print_join_token, token); });
-  command->add_option("--roles", token.roles, "Roles that the node may have: safekeeper, pageserver, or both.")
+  command->add_option("--roles", token.roles, "Roles that the node may have: any of safekeeper, pageserver and proxy.")
       ->capture_default_str();
   command->add_option("--expires-in", token.lifetime, "Time for which the token is valid.")->capture_default_str();
 

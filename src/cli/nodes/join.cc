@@ -1,5 +1,6 @@
 // Implements `helium node join`.
 
+#include <unistd.h>
 #include <list>
 #include <thread>
 
@@ -124,6 +125,11 @@ Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& t
   print_line("Checking the object store, PostgreSQL and the ports of this machine.");
   HELIUM_TRY(check_reaches_store(config));
   if (own->has_role(state::NodeRole::kPageserver)) HELIUM_TRY(check_has_postgres(config, trial.pg_versions));
+  for (const std::string& file : {config.proxy.tls_cert, config.proxy.tls_key}) {
+    if (own->has_role(state::NodeRole::kProxy) && !file.empty() && ::access(file.c_str(), R_OK) != 0)
+      return fail(ErrorCode::kNotFound, fmt::format("the proxy's file '{}' is missing on this machine", file),
+                  "Copy the proxy's certificate and key to the same paths as on the other nodes.");
+  }
   std::list<HandshakeListener> listeners;
   for (const uint16_t port : nodes::ports_of_node(config, *own)) {
     HELIUM_TRY(process::wait_for_port({own->host, port}, "this node", "Stop that program."));

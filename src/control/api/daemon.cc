@@ -38,6 +38,7 @@
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
 #include "control/nodes/node_api.h"
+#include "control/nodes/route_feed.h"
 #include "control/controller/controller.h"
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
@@ -211,9 +212,12 @@ Status serve_cluster() {
   http::Server status(metrics.registry);
   placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
+  nodes::RouteFeed route_feed(engine);
+  route_feed.add_routes(status);
   add_endpoint_metrics_routes(status, engine);
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
+  HELIUM_TRY(nodes::RouteFeed::claim_routes(cluster));
   {
     Result<state::ClusterLock> lock = cluster.take_lock();
     while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0)
@@ -223,6 +227,7 @@ Status serve_cluster() {
     HELIUM_TRY(control::sync_derived_files(cluster));
     HELIUM_TRY(control::publish_all_routes(cluster));
   }
+  HELIUM_TRY(route_feed.start(cluster));
   repair_restored_branches(cluster);
   HELIUM_TRY(jobs::open_jobs(cluster));
   merges::enable_merge_runner();
@@ -233,7 +238,10 @@ Status serve_cluster() {
     return [&, name, serve](const http::Request& request) {
       const auto begin = std::chrono::steady_clock::now();
       ++active_requests;
+      const uint64_t routes_before = route_feed.position();
       http::Response response = serve(engine, request);
+      // A client that has seen a change must find it at every proxy. A wake must not wait for a node that is down.
+      if (std::string_view(name) != "wake") route_feed.wait_until_applied(routes_before);
       --active_requests;
       metrics.record_request(name, response.status, std::chrono::steady_clock::now() - begin);
       return response;

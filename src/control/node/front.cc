@@ -1,7 +1,11 @@
 #include "control/node/front.h"
 
+#include <algorithm>
+
 #include "common/base/output.h"
 #include "common/process/ports.h"
+#include "control/node/relay_client.h"
+#include "control/node/relay_daemons.h"
 
 namespace helium::node {
 namespace {
@@ -23,20 +27,33 @@ Daemon front_daemon(const state::Cluster& cluster, const std::string& name, cons
   return daemon;
 }
 
+bool has_relay(const state::ClusterConfig& config) {
+  const state::NodeConfig* const own = config.find_node(config.own_node);
+  return own != nullptr && runs_relay(*own);
+}
+
+// All proxies have the same configuration. If it names the address of one node, each proxy uses that of its own.
+state::FrontPorts proxy_ports(const state::ClusterConfig& config) {
+  state::FrontPorts ports = config.proxy.listen;
+  if (std::ranges::count(config.nodes, ports.host, &state::NodeConfig::host) > 0) ports.host = config.host;
+  return ports;
+}
+
 }  // namespace
 
 std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
   const state::ProxyConfig& config = cluster.config.proxy;
   std::vector<Daemon> daemons{front_daemon(cluster, "control", cluster.config.control.listen)};
-  Daemon proxy = front_daemon(cluster, "proxy", config.listen);
+  Daemon proxy = front_daemon(cluster, "proxy", proxy_ports(cluster.config));
   proxy.arguments.insert(proxy.arguments.end(), {"--listen", to_string(proxy.ports[0].first), "--listen-http",
                                                  to_string(proxy.status), "--domain", config.domain});
   if (!config.tls_cert.empty())
     proxy.arguments.insert(proxy.arguments.end(), {"--tls-cert", config.tls_cert, "--tls-key", config.tls_key});
+  if (!cluster.config.nodes.empty()) proxy.arguments.push_back("--relay");
   if (config.allow_superusers) proxy.arguments.push_back("--allow-superusers");
   if (config.https_port != 0) {
     proxy.arguments.insert(proxy.arguments.end(), {"--https-port", std::to_string(config.https_port)});
-    proxy.ports.push_back({{config.listen.host, config.https_port}, "proxy's HTTPS"});
+    proxy.ports.push_back({{proxy_ports(cluster.config).host, config.https_port}, "proxy's HTTPS"});
   }
   for (const std::string& range : config.load_balancers)
     proxy.arguments.insert(proxy.arguments.end(), {"--load-balancer", range});
@@ -56,12 +73,31 @@ Daemon node_agent_daemon(const state::Cluster& cluster) {
   return daemon;
 }
 
+Daemon relay_daemon(const state::Cluster& cluster) {
+  const HostPort address = relay_address(*cluster.config.find_node(cluster.config.own_node));
+  Daemon daemon = front_daemon(cluster, "relay", {address.port, address.port, address.host});
+  daemon.program = "helium_node";
+  daemon.arguments.push_back("--relay");
+  daemon.status = {"127.0.0.1", static_cast<uint16_t>(address.port + 1)};
+  daemon.ports = {{address, "the relay"}, {daemon.status, "the relay's status"}};
+  daemon.port_conflict_hint = "Stop that program.";
+  return daemon;
+}
+
+std::vector<Daemon> relay_and_proxy(const state::Cluster& cluster) {
+  if (!has_relay(cluster.config)) return {};
+  std::vector<Daemon> daemons{relay_daemon(cluster)};
+  if (cluster.config.runs_role(state::NodeRole::kProxy)) daemons.push_back(front_daemons(cluster).back());
+  return daemons;
+}
+
 std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
   std::vector<Daemon> daemons = storage_daemons(cluster);
   for (Daemon& daemon : front_daemons(cluster)) {
     if (cluster.config.runs_role(daemon.id == "control" ? state::NodeRole::kControl : state::NodeRole::kProxy))
       daemons.push_back(std::move(daemon));
   }
+  if (has_relay(cluster.config)) daemons.push_back(relay_daemon(cluster));
   if (!cluster.config.nodes.empty()) daemons.push_back(node_agent_daemon(cluster));
   return daemons;
 }

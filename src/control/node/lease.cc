@@ -14,10 +14,12 @@ bool needs_lease(const std::vector<state::NodeConfig>& nodes, state::NodeId id) 
          });
 }
 
-void Lease::on_control_grant(LeaseTime asked_at) { control_end_ = std::max(control_end_, asked_at + kLeaseDuration); }
+void Lease::on_control_grant(LeaseTime requested_at) {
+  control_end_ = std::max(control_end_, requested_at + kLeaseDuration);
+}
 
-void Lease::on_safekeeper_grant(state::NodeId grantor, LeaseTime asked_at) {
-  safekeeper_ends_[grantor] = std::max(safekeeper_ends_[grantor], asked_at + kLeaseDuration);
+void Lease::on_safekeeper_grant(state::NodeId grantor, LeaseTime requested_at) {
+  safekeeper_ends_[grantor] = std::max(safekeeper_ends_[grantor], requested_at + kLeaseDuration);
 }
 
 LeaseTime Lease::end(const std::set<state::NodeId>& safekeeper_nodes) const {

@@ -29,9 +29,9 @@ bool needs_lease(const std::vector<state::NodeConfig>& nodes, state::NodeId id);
 // The holder's side.
 class Lease {
  public:
-  // `asked_at` is the time at which the granted request was sent.
-  void on_control_grant(LeaseTime asked_at);
-  void on_safekeeper_grant(state::NodeId grantor, LeaseTime asked_at);
+  // `requested_at` is the time at which the granted request was sent.
+  void on_control_grant(LeaseTime requested_at);
+  void on_safekeeper_grant(state::NodeId grantor, LeaseTime requested_at);
   // Returns the end of the lease. It is zero if there has never been one.
   LeaseTime end(const std::set<state::NodeId>& safekeeper_nodes) const;
 

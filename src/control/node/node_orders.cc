@@ -1,11 +1,14 @@
 #include "control/node/node_orders.h"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/auth/base64.h"
 #include "common/auth/node_identity.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
+#include "common/wire/relay/relay.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 
@@ -19,6 +22,19 @@ std::filesystem::path removed_file(const state::Cluster& cluster) { return clust
 constexpr std::chrono::days kKeyLifetime{30};
 std::filesystem::path key_file(const state::Cluster& cluster) {
   return state::keys_dir(cluster) / auth::kNodeIdentityFile;
+}
+
+Status write_proxy_files(const state::Cluster& cluster, const NodeOrders& orders) {
+  const std::filesystem::path dir = cluster.dir() / "proxy";
+  for (const auto& [name, encoded] : orders.proxy_files) {
+    const auto content = auth::from_base64(encoded);
+    if (!wire::is_file_name(name) || !content) return fail(ErrorCode::kInvalid, "a file of the proxy is malformed");
+    if (read_file(dir / name) == *content) continue;
+    HELIUM_TRY(make_dirs(dir));
+    if (::chmod(dir.c_str(), 0700) != 0) return fail_errno("set the permissions of directory 'proxy'", errno);
+    HELIUM_TRY(write_durable(dir / name, *content));
+  }
+  return {};
 }
 
 }  // namespace
@@ -40,6 +56,7 @@ Status apply_orders(state::Cluster& cluster, const NodeOrders& orders) {
     credentials.node_key = identity.key;
     HELIUM_TRY(auth::write_credentials(state::keys_dir(cluster), name, credentials, auth::Durability::kSynced));
   }
+  HELIUM_TRY(write_proxy_files(cluster, orders));
   if (cluster.exists()) {
     HELIUM_TRY(cluster.update([&](state::ClusterConfig& stored) -> Status {
       stored = std::move(config);

@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "common/auth/channel.h"
-#include "common/wire/relay.h"
+#include "common/wire/relay/relay.h"
 #include "control/state/nodes.h"
 
 namespace helium::node {

@@ -6,6 +6,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 #include <string>
+#include <vector>
 
 #include "control/node/node_messages.h"
 
@@ -14,12 +15,17 @@ namespace helium::node {
 inline constexpr const char* kRoutesPath = "/v1/node/routes";
 inline constexpr const char* kLeasePath = "/v1/node/lease";
 
+// A file in wire::kRoutesDir. A new leader changes it before it writes routes, under an flock of that directory. The
+// relay of its node then discards a response of the previous leader that it has not stored yet.
+inline constexpr const char* kPublisherFile = ".publisher";
+
 struct RoutesRequest {
-  std::string feed;       // The feed that `position` belongs to. It is empty in the first request.
-  uint64_t position = 0;  // The node has durably applied all changes up to here.
-  bool is_probe = false;  // If set, the response comes at once and has only the latest position.
+  std::string feed;         // The feed that `position` belongs to. It is empty in the first request.
+  uint64_t position = 0;    // The node has durably applied all changes up to here.
+  bool is_partial = false;  // True if the response that ended at `position` had `has_more`.
+  bool is_probe = false;    // If set, the response comes at once and has only the latest position.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RoutesRequest, feed, position, is_probe)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RoutesRequest, feed, position, is_partial, is_probe)
 
 struct RoutesResponse {
   std::string feed;  // If it differs from the request's, the response begins a list of all routes.

@@ -7,6 +7,7 @@
 #include "common/http/server.h"
 #include "common/process/process.h"
 #include "control/node/node_orders.h"
+#include "control/node_agent/lease_route.h"
 #include "control/node_agent/marker_watch.h"
 #include "control/node_agent/reporter.h"
 #include "control/node_agent/supervisor.h"
@@ -29,6 +30,7 @@ Status serve_node() {
   HELIUM_ASSIGN(const auto reporter, Reporter::start([&] { return supervisor->report(); }));
 
   http::Server server(std::make_shared<prometheus::Registry>());
+  HELIUM_TRY(add_lease_route(server));
   server.set_status([] { return R"({"status":"running"})"; });
   server.route("POST", "/v1/report_now", [&](const http::Request&) {
     reporter->report_now(800ms);

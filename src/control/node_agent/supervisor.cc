@@ -13,6 +13,7 @@
 #include "control/node/local_daemons.h"
 #include "control/node/node_orders.h"
 #include "control/node/node_marker.h"
+#include "control/node/relay_daemons.h"
 #include "control/state/work_lock.h"
 
 namespace helium::node_agent {
@@ -97,6 +98,9 @@ void Supervisor::reconcile() {
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started)
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
+  }
+  for (const node::Daemon& daemon : is_removed ? node::relay_and_proxy(cluster_) : std::vector<node::Daemon>()) {
+    if (const std::optional<pid_t> pid = node::find_daemon(daemon)) unwanted[daemon.files.pid_file] = *pid;
   }
   const std::set<pid_t> signaled = std::exchange(stopping_, {});
   for (const auto& [pid_file, pid] : unwanted) {

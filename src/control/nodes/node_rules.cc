@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "control/node/relay_client.h"
 #include "control/state/names.h"
 
 namespace helium::nodes {
@@ -112,10 +113,10 @@ Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig n
 
 Status check_roles_can_join(const state::NodeRoles& roles) {
   for (const NodeRole role : roles) {
-    if (role == NodeRole::kSafekeeper || role == NodeRole::kPageserver) continue;
+    if (role == NodeRole::kSafekeeper || role == NodeRole::kPageserver || role == NodeRole::kProxy) continue;
     return fail(ErrorCode::kInvalid,
                 fmt::format("a machine cannot join with the role {}", state::format_node_roles({role})),
-                "Use the roles safekeeper and pageserver. The control plane, the proxy and the endpoints run only on "
+                "Use the roles safekeeper, pageserver and proxy. The control plane and the endpoints run only on "
                 "the first node.");
   }
   return {};
@@ -133,6 +134,7 @@ Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, 
 
 std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const state::NodeConfig& node) {
   std::vector<uint16_t> ports{node.port};
+  if (node::runs_relay(node)) ports.push_back(node::relay_address(node).port);
   for (const state::SafekeeperConfig& each : config.safekeepers) {
     if (each.node == node.id) ports.insert(ports.end(), {each.pg_port, each.http_port});
   }

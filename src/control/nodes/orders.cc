@@ -3,6 +3,7 @@
 #include <future>
 #include <thread>
 
+#include "common/auth/base64.h"
 #include "common/auth/credentials.h"
 #include "common/base/output.h"
 #include "common/http/client.h"
@@ -10,6 +11,7 @@
 #include "control/node/takeover.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
+#include "control/state/state_files.h"
 
 namespace helium::nodes {
 
@@ -34,7 +36,15 @@ Result<node::NodeOrders> orders_for(state::Cluster& cluster, state::NodeId id) {
     orders.credentials[state::credentials_name(claims)] = auth::encode_credentials(keys.credentials_for(claims));
   HELIUM_ASSIGN(const backup::ClusterKey cluster_key, backup::load_cluster_key(cluster));
   orders.takeover_key = state::format_node_key(node::derive_takeover_key(cluster_key.secret).public_key());
-  orders.digest = auth::token_digest(orders.config + nlohmann::json(orders.credentials).dump());
+  std::string digested = orders.config + nlohmann::json(orders.credentials).dump();
+  state::StateFiles files(cluster.dir(), cluster.state());
+  // All proxies use one CA, so that clients trust each of them. With a certificate from the operator there is none.
+  for (const std::string name : {"ca.crt", "ca.key", "secret"}) {
+    if (!config.find_node(id)->has_role(state::NodeRole::kProxy)) break;
+    if (const Result<std::string> content = files.load("proxy/" + name, state::IfMissing::kSkip))
+      digested += orders.proxy_files[name] = auth::to_base64(as_bytes(*content));
+  }
+  orders.digest = auth::token_digest(digested);
   return orders;
 }
 

@@ -67,7 +67,7 @@ class Pool : public std::enable_shared_from_this<Pool> {
     Self& pool = worker.pools[key];
     if (pool) return pool;
     pool = std::make_shared<Pool>(worker, client);
-    spawn(worker.io, pool->maintain(pool, key));
+    spawn(worker.io, pool->maintain(pool, key, client.greeting.target.id));
     return pool;
   }
 
@@ -161,10 +161,20 @@ class Pool : public std::enable_shared_from_this<Pool> {
     lending.on_closed(node.mapped().group->id, id);
   }
 
-  Task<> maintain([[maybe_unused]] Self self, std::string key) {
+  // A gated route announces a move of the compute to another node. Each connection then ends with its transaction, so
+  // that the compute can stop, and clients wait for connections to the new one.
+  void expire_connections_if_gated(const std::string& endpoint) {
+    if (connections_.empty() || !worker.shared.directory.uses_relay()) return;
+    const Result<wire::Route> route = worker.shared.directory.route(endpoint);
+    if (!route || !route->gated) return;
+    for (auto& [id, entry] : connections_) entry.expires_at = Clock::now();
+  }
+
+  Task<> maintain([[maybe_unused]] Self self, std::string key, std::string endpoint) {
     do {
       co_await sleep_for(kPoolTick);
       lending.on_retry_time();
+      expire_connections_if_gated(endpoint);
       // A proxy that has been replaced shares max_connections with its successor.
       close_idle(worker.shared.is_draining ? kPoolTick : kIdleConnectionTimeout);
       std::erase_if(groups_by_key_, [this](const auto& each) {

@@ -135,8 +135,8 @@ Task<ClientResult<void>> ServerConnection::query(std::string_view sql, Clock::ti
 
 Task<> ServerConnection::cancel() {
   state.is_reusable = false;
-  Result<Fd> socket =
-      send_cancel_request(worker_.shared.directory, {link()->dir(), link()->postgres().port, backend_.key});
+  Result<Fd> socket = send_cancel_request(worker_.shared.directory,
+                                          {link()->dir(), link()->postgres().port, backend_.key, link()->relay_name()});
   if (!socket) co_return;
   Stream postgres(worker_.io, std::move(*socket));
   postgres.set_deadline(Clock::now() + worker_.shared.wait_timeout());

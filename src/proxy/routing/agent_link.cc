@@ -2,6 +2,7 @@
 
 #include <sys/socket.h>
 
+#include "common/auth/random.h"
 #include "common/io/unix_socket.h"
 
 namespace helium::proxy {
@@ -13,6 +14,19 @@ constexpr size_t kMaxRequestsInFlight = 32;
 constexpr size_t kMaxRequestsQueued = 4096;
 
 }  // namespace
+
+std::shared_ptr<AgentLink> AgentLink::connect(asio::io_context& io, const Directory& directory, const std::string& id,
+                                              const std::string& dir) {
+  const std::string name = directory.uses_relay() ? auth::random_password() : "";
+  Result<Fd> socket_dir = directory.uses_relay() ? Result<Fd>(Fd()) : directory.socket_dir(dir);
+  if (!socket_dir) return nullptr;
+  Result<Fd> socket =
+      directory.uses_relay()
+          ? directory.connect_to_relay({.kind = wire::RelayKind::kLink, .id = id, .dir = dir, .link = name})
+          : connect_in(*socket_dir, wire::kAgentSocket);
+  if (!socket) return nullptr;
+  return std::make_shared<AgentLink>(io, directory, dir, name, std::move(*socket_dir), std::move(*socket));
+}
 
 Task<> AgentLink::run() {
   std::string received;
@@ -67,6 +81,9 @@ Task<bool> AgentLink::wait_until_open(Clock::time_point deadline, Requester requ
 }
 
 Result<Fd> AgentLink::connect_to_postgres() const {
+  if (directory_.uses_relay())
+    return directory_.connect_to_relay(
+        {.kind = wire::RelayKind::kPostgres, .link = relay_name_, .port = postgres_.port});
   return connect_in(socket_dir_, wire::postgres_socket(postgres_.port));
 }
 

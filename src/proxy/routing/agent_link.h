@@ -10,6 +10,7 @@
 #include <deque>
 #include <memory>
 
+#include "proxy/routing/directory.h"
 #include "proxy/session/stream.h"
 #include "common/wire/quiesce.h"
 
@@ -17,8 +18,17 @@ namespace helium::proxy {
 
 class AgentLink {
  public:
-  AgentLink(asio::io_context& io, std::string dir, Fd socket_dir, Fd socket)
-      : dir_(std::move(dir)), socket_dir_(std::move(socket_dir)), stream_(io, std::move(socket)) {}
+  // Connects to the agent of the endpoint in `dir`. `id` names its route, and is empty for a point in time. Returns
+  // null if the endpoint is not running. With a relay, that may also show only later, as the end of the link.
+  static std::shared_ptr<AgentLink> connect(asio::io_context& io, const Directory& directory, const std::string& id,
+                                            const std::string& dir);
+  AgentLink(asio::io_context& io, const Directory& directory, std::string dir, std::string relay_name, Fd socket_dir,
+            Fd socket)
+      : directory_(directory),
+        dir_(std::move(dir)),
+        relay_name_(std::move(relay_name)),
+        socket_dir_(std::move(socket_dir)),
+        stream_(io, std::move(socket)) {}
 
   Task<> run();  // processes the agent's messages until the link ends
   bool has_ended() const { return has_ended_; }
@@ -45,6 +55,7 @@ class AgentLink {
   // Returns PostgreSQL's port and timeline as the agent reported them. Valid once is_open() has been true.
   const wire::LinkOpen& postgres() const { return postgres_; }
   const std::string& dir() const { return dir_; }
+  const std::string& relay_name() const { return relay_name_; }  // the link's name at the relays, or empty
   Result<Fd> connect_to_postgres() const;
   // Requests a role from the agent, which reads it from pg_authid after this call began, so the result is never stale.
   // `hex_name` is the role's name in hexadecimal. Returns nullopt if the agent gives no result, or if too many requests
@@ -68,7 +79,8 @@ class AgentLink {
   void send_message(const wire::LinkMessage& message);
   void send_role_requests();
 
-  const std::string dir_;
+  const Directory& directory_;
+  const std::string dir_, relay_name_;
   const Fd socket_dir_;
   Stream stream_;
   bool has_ended_ = false;

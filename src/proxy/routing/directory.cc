@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "common/io/durable_file.h"
+#include "common/io/net.h"
 #include "common/io/unix_socket.h"
 #include "common/io/untrusted_file.h"
 
@@ -34,8 +35,9 @@ Result<Fd> open_searchable_dir(const std::filesystem::path& path) {
 
 }  // namespace
 
-Result<Directory> Directory::open(const std::filesystem::path& cluster) {
+Result<Directory> Directory::open(const std::filesystem::path& cluster, bool uses_relay) {
   Directory directory;
+  directory.uses_relay_ = uses_relay;
   HELIUM_ASSIGN(directory.routes_, open_searchable_dir(cluster / wire::kRoutesDir));
   HELIUM_ASSIGN(directory.endpoints_, open_searchable_dir(cluster / "endpoints"));
   return directory;
@@ -60,6 +62,20 @@ std::optional<std::string> Directory::claims_key(const wire::Route& route) const
   return key && key->size() == wire::kClaimsKeyBytes ? std::optional(*key) : std::nullopt;
 }
 
-Result<Fd> Directory::connect_to_control(const char* socket_name) const { return connect_in(routes_, socket_name); }
+Result<Fd> Directory::connect_to_control(const char* socket_name) const {
+  if (!uses_relay_) return connect_in(routes_, socket_name);
+  const bool is_wake_socket = std::string_view(socket_name) == wire::kWakeSocket;
+  return connect_to_relay({.kind = is_wake_socket ? wire::RelayKind::kWakeSocket : wire::RelayKind::kConsoleSocket});
+}
+
+Result<Fd> Directory::connect_to_relay(const wire::RelayRequest& request) const {
+  HELIUM_ASSIGN(Fd socket, connect_in(routes_, wire::kRelaySocket));
+  const std::string frame = wire::encode_relay_request(request);
+  HELIUM_ASSIGN(const size_t sent, send_nonblocking(socket, {as_bytes(frame)}));
+  if (sent != frame.size()) return fail(ErrorCode::kUnavailable, "the relay did not accept the request");
+  return socket;
+}
+
+Result<Fd> Directory::listen_for_cancel_keys() const { return listen_in(routes_, wire::kCancelSocket); }
 
 }  // namespace helium::proxy

@@ -2,9 +2,10 @@
 
 #include <fmt/format.h>
 
+#include "common/auth/base64.h"
 #include "common/base/log.h"
-#include "common/io/unix_socket.h"
 #include "proxy/routing/control_request.h"
+#include "proxy/routing/relay_request.h"
 
 namespace helium::proxy {
 namespace {
@@ -12,6 +13,10 @@ namespace {
 constexpr std::chrono::milliseconds kFailedWakeDelay{500};
 constexpr std::chrono::milliseconds kAgentRetryDelay{20};
 constexpr std::chrono::milliseconds kPendingPollInterval{100};
+// If the control plane has not responded to a wake request after this time, the endpoint's node is asked too.
+constexpr std::chrono::seconds kNodeWakeDelay{1};
+// While a node does not confirm a route, it is asked again at this interval, even if a wake is still in progress.
+constexpr std::chrono::milliseconds kConfirmInterval{500};
 // The maximum number of point-in-time computes (read-only computes at a past LSN or time) that may be starting at once
 // for one branch. Each start occupies a thread of the control plane.
 constexpr ptrdiff_t kMaxPointsInTimeStarting = 8;
@@ -44,23 +49,82 @@ ClientResult<wire::Route> Endpoints::route_of(const std::string& id) const {
   return std::move(*route);
 }
 
-Task<Endpoints::Link> Endpoints::link_if_running(const wire::Route& route, Clock::time_point deadline,
-                                                 AgentLink::Requester requester) {
-  const Link link = co_await open_link(route, deadline, requester);
+Task<wire::RelayResponse> Endpoints::request_from_relay(wire::RelayKind kind, const std::string& id,
+                                                        const std::string& argument, Clock::time_point deadline) {
+  wire::RelayRequest request;
+  request.kind = kind;
+  request.id = id;
+  request.argument = argument;
+  co_return co_await call_relay(io_, shared_.directory, request, deadline);
+}
+
+Task<Result<wire::Route>> Endpoints::find_route(const std::string& id) {
+  Result<wire::Route> route = shared_.directory.route(id);
+  if (route || !shared_.directory.uses_relay()) co_return route;
+  const std::string no_argument;
+  co_await request_from_relay(wire::RelayKind::kConfirmRoute, id, no_argument, Clock::now() + shared_.login_timeout());
+  co_return shared_.directory.route(id);
+}
+
+Task<ClientResult<wire::Route>> Endpoints::confirm_route(const Target& target, Clock::time_point deadline) {
+  const std::string no_argument;
+  std::string reason;
+  for (int round = 0; Clock::now() < deadline; ++round) {
+    const wire::RelayResponse response =
+        co_await request_from_relay(wire::RelayKind::kConfirmRoute, target.id, no_argument, deadline);
+    // The route is read after the response, so it is at least as new as the one that was confirmed.
+    HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
+    if (response.is_ok() || route.disabled) co_return route;
+    if (Clock::now() < deadline) reason = response.body;
+    if (response.status == wire::RelayStatus::kUnavailable) {
+      Target endpoint;
+      endpoint.id = target.is_point_in_time() ? route.roles_from : target.id;
+      const Clock::time_point next_attempt = std::min(deadline, Clock::now() + kConfirmInterval);
+      co_await wake(endpoint, next_attempt);
+    }
+    co_await sleep_for(kAgentRetryDelay * std::min(round, 5));
+  }
+  [&] { log::info("could not confirm the route of an endpoint", {{"endpoint", target.id}, {"why", reason}}); }();
+  co_return refuse(kCannotConnectNow, fmt::format("the node of {} is not available", target.id),
+                   "The server's operator can find the reason with 'helium node list' and in the proxy's log.");
+}
+
+Task<std::optional<std::string>> Endpoints::claims_key(const std::string& id, const wire::Route& route) {
+  if (!shared_.directory.uses_relay()) co_return shared_.directory.claims_key(route);
+  const std::string no_argument;
+  const wire::RelayResponse response =
+      co_await request_from_relay(wire::RelayKind::kClaimsKey, id, no_argument, Clock::now() + shared_.wait_timeout());
+  const Bytes key = auth::from_base64(response.body).value_or(Bytes());
+  if (!response.is_ok() || key.size() != wire::kClaimsKeyBytes) co_return std::nullopt;
+  co_return std::string(as_text(key));
+}
+
+Task<std::optional<wire::LinkRole>> Endpoints::saved_role(const std::string& id, const wire::Route& route,
+                                                          const std::string& hex_name, Clock::time_point deadline) {
+  if (!shared_.directory.uses_relay()) co_return shared_.directory.saved_role(route, hex_name);
+  wire::RelayResponse response = co_await request_from_relay(wire::RelayKind::kSavedRole, id, hex_name, deadline);
+  if (!response.is_ok()) co_return std::nullopt;
+  auto message = wire::take_link_message(response.body);
+  wire::LinkRole* const role = message && *message ? std::get_if<wire::LinkRole>(&**message) : nullptr;
+  if (role == nullptr) co_return std::nullopt;
+  role->is_from_copy = true;
+  co_return *role;
+}
+
+Task<Endpoints::Link> Endpoints::link_if_running(const std::string& id, const wire::Route& route,
+                                                 Clock::time_point deadline, AgentLink::Requester requester) {
+  const Link link = co_await open_link(id, route, deadline, requester);
   if (!link || link->postgres().timeline != route.timeline) co_return nullptr;
   co_return link;
 }
 
-Task<Endpoints::Link> Endpoints::open_link(const wire::Route& route, Clock::time_point deadline,
+Task<Endpoints::Link> Endpoints::open_link(const std::string& id, const wire::Route& route, Clock::time_point deadline,
                                            AgentLink::Requester requester) {
   if (route.gated || route.dir.empty()) co_return nullptr;
   if (!links_.contains(route.dir)) {
-    Result<Fd> dir = shared_.directory.socket_dir(route.dir);
-    if (!dir) co_return nullptr;
-    Result<Fd> socket = connect_in(*dir, wire::kAgentSocket);
-    if (!socket) co_return nullptr;
-    spawn(io_, run_link(links_[route.dir] =
-                            std::make_shared<AgentLink>(io_, route.dir, std::move(*dir), std::move(*socket))));
+    const Link opened = AgentLink::connect(io_, shared_.directory, id, route.dir);
+    if (!opened) co_return nullptr;
+    spawn(io_, run_link(links_[route.dir] = opened));
   }
   const Link link = links_.at(route.dir);
   const bool is_open = co_await link->wait_until_open(deadline, requester);
@@ -75,6 +139,7 @@ Task<> Endpoints::run_link(Link link) {
 
 Task<ClientResult<Endpoints::Link>> Endpoints::connect(const Target& target, Clock::time_point deadline) {
   std::string reason = "timed out waiting for it to start", woken_dir, woken_for_timeline;
+  const std::string link_id = target.is_point_in_time() ? "" : target.id;
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
     if (route.disabled) co_return refuse(kCannotConnectNow, disabled_message(target, route));
@@ -82,7 +147,7 @@ Task<ClientResult<Endpoints::Link>> Endpoints::connect(const Target& target, Clo
     // Its choice is valid while the branch stays on the same timeline.
     if (target.is_point_in_time()) route.dir = woken_for_timeline == route.timeline ? woken_dir : "";
     woken_for_timeline = route.timeline;
-    const Link link = co_await open_link(route, deadline, AgentLink::Requester::kAuthenticated);
+    const Link link = co_await open_link(link_id, route, deadline, AgentLink::Requester::kAuthenticated);
     if (link && (target.is_point_in_time() || link->postgres().timeline == route.timeline)) co_return link;
     if (!woken_dir.empty()) co_await sleep_for(kAgentRetryDelay);
     const Result<std::string> dir = co_await wake(target, deadline);
@@ -101,6 +166,8 @@ Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_poin
       co_return fail(ErrorCode::kInvalid, "too many points in time of this branch are starting at once");
     (wakes_[request] = std::make_shared<Wake>())->id = target.id;
     spawn(io_, send_wake_request(request, wakes_[request]));
+    if (shared_.directory.uses_relay() && !target.is_point_in_time())
+      spawn(io_, wake_without_control(request, wakes_[request]));
   }
   const std::shared_ptr<Wake> wake = wakes_.at(request);
   if (wake->waiters >= shared_.limits.sessions_per_endpoint)
@@ -115,24 +182,47 @@ Task<> Endpoints::send_wake_request(std::string request, std::shared_ptr<Wake> w
   const Clock::time_point start_time = Clock::now();
   const Clock::time_point deadline = start_time + 2 * shared_.wait_timeout();
   Result<ControlResponse> response = co_await post_to_control(io_, shared_.directory, "/wake", request, deadline);
-  wake->dir = response ? Result<std::string>((*response)["folder"]) : std::unexpected(response.error());
-  if (wake->dir)
+  Result<std::string> dir = response ? Result<std::string>((*response)["folder"]) : std::unexpected(response.error());
+  if (wake->is_done) co_return;
+  wake->dir = dir;  // A client whose deadline passes during the delay gets this reason.
+  if (dir) {
     shared_.metrics.wake_seconds.Observe(std::chrono::duration<double>(Clock::now() - start_time).count());
-  else if (wake->dir.error().code != ErrorCode::kInvalid)
+  } else if (dir.error().code != ErrorCode::kInvalid) {
+    wake->control_failed.notify_all();
     co_await sleep_for(kFailedWakeDelay);
-  wakes_.erase(request);
-  wake->done.notify_all();
+  }
+  finish_wake(request, *wake, std::move(dir));
 }
 
-Task<std::optional<wire::LinkRole>> Endpoints::role_without_wake(const wire::Route& route, const std::string& hex_name,
+// The endpoint's node refuses these requests while it is in contact with a leader.
+Task<> Endpoints::wake_without_control(std::string request, std::shared_ptr<Wake> wake) {
+  const std::string no_argument;
+  while (!wake->is_done) {
+    co_await wake->control_failed.wait(Clock::now() + kNodeWakeDelay);
+    if (wake->is_done) break;
+    const wire::RelayResponse response = co_await request_from_relay(wire::RelayKind::kWake, wake->id, no_argument,
+                                                                     Clock::now() + shared_.wait_timeout());
+    if (response.is_ok()) finish_wake(request, *wake, response.body);
+  }
+}
+
+void Endpoints::finish_wake(const std::string& request, Wake& wake, Result<std::string> dir) {
+  if (std::exchange(wake.is_done, true)) return;
+  wake.dir = std::move(dir);
+  wakes_.erase(request);
+  wake.done.notify_all();
+}
+
+Task<std::optional<wire::LinkRole>> Endpoints::role_without_wake(const std::string& id, const wire::Route& route,
+                                                                 const std::string& hex_name,
                                                                  Clock::time_point deadline) {
-  Link link = co_await link_if_running(route, deadline, AgentLink::Requester::kUnauthenticated);
+  Link link = co_await link_if_running(id, route, deadline, AgentLink::Requester::kUnauthenticated);
   if (!link) {
     const Result<wire::Route> roles_route = shared_.directory.route(route.roles_from);
     if (!roles_route || roles_route->gated || route.gated) co_return std::nullopt;
     if (roles_route->dir != route.dir)
-      link = co_await link_if_running(*roles_route, deadline, AgentLink::Requester::kUnauthenticated);
-    if (!link) co_return shared_.directory.saved_role(*roles_route, hex_name);
+      link = co_await link_if_running(route.roles_from, *roles_route, deadline, AgentLink::Requester::kUnauthenticated);
+    if (!link) co_return co_await saved_role(route.roles_from, *roles_route, hex_name, deadline);
   }
   co_return co_await link->fetch_role(hex_name, deadline);
 }
@@ -144,7 +234,7 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
   for (int round = 0; Clock::now() < deadline; ++round) {
     if (round > 1) co_await sleep_for(kAgentRetryDelay * round);
     HELIUM_CO_ASSIGN(const wire::Route route, route_of(target.id));
-    const std::optional<wire::LinkRole> found = co_await role_without_wake(route, hex_name, deadline);
+    const std::optional<wire::LinkRole> found = co_await role_without_wake(target.id, route, hex_name, deadline);
     if (found) co_return *found;
     Target current_target;
     current_target.id = target.is_point_in_time() ? route.roles_from : target.id;

@@ -5,6 +5,7 @@
 #include "common/auth/random.h"
 #include "common/wire/pgwire.h"
 #include "proxy/routing/control_request.h"
+#include "proxy/session/cancel_request.h"
 #include "proxy/session/password_check.h"
 
 namespace helium::proxy {
@@ -88,7 +89,7 @@ class Authentication {
         co_return read_greeting(connection_.server_name, minor_version, startup_parameters(body));
       if (packet->kind == kCancelRequest) {
         const std::string key = short_cancel_key(body.substr(4));
-        if (key.size() == kCancelKeyBytes) co_await cancel(key);
+        if (key.size() == kCancelKeyBytes) co_await cancel_for_client(worker_, key);
         co_return close_silently();
       }
       bool& was_requested = packet->kind == kSslRequest ? tls_requested : gss_requested;
@@ -104,19 +105,6 @@ class Authentication {
         co_return refuse(kProtocolViolation, "the ALPN protocol after an SSLRequest must be \"postgresql\"");
       connection_.server_name = stream_.server_name();
     }
-  }
-
-  // Forwards a cancel request and waits until PostgreSQL has handled it. The client treats the closing of its
-  // connection as the signal that its next statement will not be canceled.
-  Task<> cancel(const std::string& key) {
-    Result<Fd> socket = shared_.cancel_keys.cancel(shared_.directory, key);
-    if (!socket) {
-      shared_.on_unknown_cancel_key(key);
-      co_return;
-    }
-    Stream postgres(worker_.io, std::move(*socket));
-    postgres.set_deadline(Clock::now() + shared_.wait_timeout());
-    co_await postgres.read_some();
   }
 
   Task<ClientResult<void>> authenticate_with_scram() {

@@ -49,8 +49,14 @@ Result<Fd> CancelKeys::cancel(const Directory& directory, const std::string& key
 
 Result<Fd> send_cancel_request(const Directory& directory, const CancelKeys::Backend& backend) {
   constexpr uint32_t kCancelRequest = 1234 << 16 | 5678;
-  HELIUM_ASSIGN(const Fd dir, directory.socket_dir(backend.dir));
-  HELIUM_ASSIGN(Fd socket, connect_in(dir, wire::postgres_socket(backend.port)));
+  const auto connect = [&]() -> Result<Fd> {
+    if (directory.uses_relay())
+      return directory.connect_to_relay(
+          {.kind = wire::RelayKind::kPostgres, .link = backend.link, .port = backend.port});
+    HELIUM_ASSIGN(const Fd dir, directory.socket_dir(backend.dir));
+    return connect_in(dir, wire::postgres_socket(backend.port));
+  };
+  HELIUM_ASSIGN(Fd socket, connect());
   wire::MessageWriter head;
   head.u32(static_cast<uint32_t>(8 + backend.key.size())).u32(kCancelRequest);
   HELIUM_TRY(send_nonblocking(socket, {head.view(), as_bytes(backend.key)}));

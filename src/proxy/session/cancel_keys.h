@@ -28,7 +28,8 @@ class CancelKeys {
   struct Backend {
     std::string dir;
     uint16_t port = 0;
-    std::string key;  // the backend's own cancel key
+    std::string key;     // the backend's own cancel key
+    std::string link{};  // AgentLink::relay_name()
     // For a pooled client, this function replaces `dir` and `port`. It starts the cancellation without blocking, and
     // closes its argument when that is complete.
     std::function<void(Fd)> cancel_pooled{};

@@ -13,6 +13,15 @@ namespace {
 // Limits the hashing work for a cleartext password, because tenants choose the iteration count.
 constexpr uint32_t kMaxCleartextIterations = 100'000;
 
+ClientResult<void> check_route_admits(const wire::Route& route, const Client& client) {
+  if (!route.allows(client.address)) {
+    return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
+                  "Add the address to the project's allowed_ips.");
+  }
+  if (route.disabled) return refuse(kCannotConnectNow, disabled_message(client.greeting.target, route));
+  return {};
+}
+
 }  // namespace
 
 PasswordThrottle::Attempt PasswordCheck::attempt() const {
@@ -22,7 +31,7 @@ PasswordThrottle::Attempt PasswordCheck::attempt() const {
 Task<ClientResult<void>> PasswordCheck::find_verifier() {
   const Target& target = client_.greeting.target;
   HELIUM_CO_TRY(check_not_locked_out());
-  Result<wire::Route> route = shared_.directory.route(target.id);
+  Result<wire::Route> route = co_await worker_.endpoints.find_route(target.id);
   // A role that does not exist gets a fake SCRAM verifier, so that it cannot be told from a real role. A real role
   // has the same salt at all endpoints and branches that share it, so the fake salt is derived from the project and
   // not from the endpoint. Otherwise a client could compare the salts of two endpoints to learn which roles exist.
@@ -36,11 +45,7 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
     co_return refuse(kCannotConnectNow, fmt::format("{} is not available", target.id),
                      "See the proxy's log for the reason.");
   }
-  if (!route->allows(client_.address)) {
-    co_return refuse(kNotAuthorized, "this IP address is not allowed to connect to this endpoint",
-                     "Add the address to the project's allowed_ips.");
-  }
-  if (route->disabled) co_return refuse(kCannotConnectNow, disabled_message(target, *route));
+  HELIUM_CO_TRY(check_route_admits(*route, client_));
   client_.route = std::move(*route);
 
   const RoleLookupLimiter::Slot lookup_slot(shared_.role_lookups, target.id);
@@ -48,6 +53,10 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
     co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target.id));
   connection_.stream.set_deadline(kNever);
   const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();
+  if (shared_.directory.uses_relay()) {
+    HELIUM_CO_ASSIGN(client_.route, co_await worker_.endpoints.confirm_route(target, deadline));
+    HELIUM_CO_TRY(check_route_admits(client_.route, client_));
+  }
   if (!client_.route.pending_roles.empty()) {
     HELIUM_CO_TRY(co_await worker_.endpoints.wait_while_pending(target, &wire::Route::pending_roles,
                                                                 client_.greeting.role, deadline));

@@ -63,7 +63,8 @@ class Session {
  private:
   Bytes finish_login() {
     usage_.logins.Increment();
-    cancel_key_ = shared_.cancel_keys.add({backend_.link->dir(), backend_.link->postgres().port, backend_.key});
+    cancel_key_ = shared_.cancel_keys.add(
+        {backend_.link->dir(), backend_.link->postgres().port, backend_.key, backend_.link->relay_name()});
     return backend_.login_messages.begin('K').raw(as_bytes(cancel_key_)).end().take();
   }
 

@@ -80,20 +80,27 @@ Task<ClientResult<void>> TokenLogin::log_in() {
   if (password.empty()) co_return unusable_token_role(client_.greeting.role);
   client_.has_token = true;
   PasswordCheck check(exchange_.worker, *exchange_.connection, client_);
+  // On a node, the check replaces the route with the one that the endpoint's node has confirmed.
+  std::optional<wire::TokenAccess> verified_with;
+  if (exchange_.worker.shared.directory.uses_relay()) verified_with = client_.route.tokens;
   const ClientResult<void> checked = co_await check.check_cleartext(password);
+  if (verified_with && *verified_with != client_.route.tokens)
+    co_return refuse(kCannotConnectNow, "the endpoint's settings for tokens changed during the request", "Try again.");
   if (!checked && checked.error().sqlstate == kWrongPassword) co_return unusable_token_role(client_.greeting.role);
   co_return checked ? check.accept() : checked;
 }
 
 Task<ClientResult<std::string>> TokenLogin::read_claims_key() {
-  const Directory& directory = exchange_.worker.shared.directory;
-  if (std::optional<std::string> key = directory.claims_key(client_.route)) co_return std::move(*key);
+  Endpoints& endpoints = exchange_.worker.endpoints;
+  std::optional<std::string> key = co_await endpoints.claims_key(client_.greeting.target.id, client_.route);
+  if (key) co_return std::move(*key);
   // The agent creates the key when it first starts, so run a statement to wake the endpoint.
   SqlTransaction wake;
   wake.statements.emplace_back().text = "SELECT";
   wake.on_result = [](size_t, char, std::string_view) { return ClientResult<void>(); };
   HELIUM_CO_TRY(co_await run_transaction(exchange_.worker, client_, wake));
-  if (std::optional<std::string> key = directory.claims_key(client_.route)) co_return std::move(*key);
+  key = co_await endpoints.claims_key(client_.greeting.target.id, client_.route);
+  if (key) co_return std::move(*key);
   co_return refuse(kCannotConnectNow, "the endpoint has no key for the claims of tokens", "Restart the endpoint.");
 }
 

@@ -1,4 +1,4 @@
-#include "common/wire/relay.h"
+#include "common/wire/relay/relay.h"
 
 #include <algorithm>
 #include <array>

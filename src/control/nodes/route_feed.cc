@@ -1,0 +1,233 @@
+#include "control/nodes/route_feed.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/file.h>
+
+#include <algorithm>
+#include <future>
+#include <set>
+#include <utility>
+
+#include "common/auth/random.h"
+#include "common/base/log.h"
+#include "common/http/client.h"
+#include "common/io/durable_file.h"
+#include "common/wire/route.h"
+#include "control/node/leadership.h"
+#include "control/node/relay_client.h"
+
+namespace helium::nodes {
+namespace {
+
+constexpr Timeout kRoutesPollTimeout{1000};
+constexpr Timeout kLeaseWatchInterval{200};
+constexpr Timeout kRefusalTimeout{1000};
+// A longer gap between two checks means that the leader itself was paused or overloaded.
+constexpr node::LeaseTime kLeaderPause{2500};
+// wait_until_applied() does not wait for a node that has been silent for longer.
+constexpr node::LeaseTime kWaitForComputeNode{15'000}, kWaitForOtherNode{2000};
+
+node::LeaseTime feed_time() {
+  return std::chrono::duration_cast<node::LeaseTime>(std::chrono::steady_clock::now().time_since_epoch());
+}
+
+template <typename Message>
+http::Response feed_response(const Result<Message>& message) {
+  return message ? http::Response{200, node::encode_message(*message)} : http::error_response(message.error());
+}
+
+Result<node::LeaseResponse> grant_lease(control::Engine& engine, const http::Request& request) {
+  HELIUM_ASSIGN(const auto lease, node::decode_message<node::LeaseRequest>(request.body));
+  if (!node::has_current_state()) return fail(ErrorCode::kUnavailable, "this control node has no current state");
+  HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  return node::respond_to(lease, cluster->config.nodes);
+}
+
+// Returns the number of safekeeper nodes that have stored the node's latest exclusion, and the number of all of them.
+std::pair<size_t, size_t> count_refusals(const std::vector<state::NodeConfig>& nodes,
+                                         const state::NodeConfig& excluded) {
+  const auto refuses = [&excluded](const HostPort& grantor) {
+    const Result<std::string> body = http::expect_ok(http::request(
+        grantor, "POST", node::kLeasePath, node::encode_message(node::LeaseRequest{excluded.id}), kRefusalTimeout));
+    const auto response = node::decode_message<node::LeaseResponse>(body.value_or(""));
+    return response && !response->is_granted && response->exclusions == excluded.exclusions;
+  };
+  std::vector<std::future<bool>> responses;
+  for (const state::NodeConfig& each : nodes) {
+    if (each.has_role(state::NodeRole::kSafekeeper))
+      responses.push_back(std::async(std::launch::async, refuses, HostPort{each.host, each.port}));
+  }
+  size_t refusals = 0;
+  for (std::future<bool>& response : responses) refusals += response.get() ? 1 : 0;
+  return {refusals, responses.size()};
+}
+
+Status store_exclusion(state::Cluster& cluster, state::NodeId id, bool is_excluded) {
+  return cluster.update(TenantId(), [&](state::ClusterConfig& config) -> Status {
+    if (state::NodeConfig* const stored = config.find_node(id)) {
+      stored->is_excluded = is_excluded;
+      if (is_excluded) ++stored->exclusions;
+    }
+    return {};
+  });
+}
+
+}  // namespace
+
+void RouteFeed::add_routes(http::Server& server) {
+  const auto routes = [this](const http::Request& request) -> Result<node::RoutesResponse> {
+    HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
+    HELIUM_ASSIGN(const auto message, node::decode_message<node::RoutesRequest>(request.body));
+    HELIUM_ASSIGN(node::RoutesResponse response, serve_routes(caller.claims ? caller.claims->node : 0, message));
+    if (!node::is_leader()) return fail(ErrorCode::kUnavailable, "this control node is not the leader");
+    return response;
+  };
+  server.route(
+      "POST", node::kRoutesPath, [routes](const http::Request& request) { return feed_response(routes(request)); },
+      auth::Action::kCallAsNode);
+  server.route(
+      "POST", node::kLeasePath,
+      [this](const http::Request& request) { return feed_response(grant_lease(engine_, request)); },
+      auth::Action::kCallAsNode);
+}
+
+Status RouteFeed::claim_routes(const state::Cluster& cluster) {
+  if (cluster.config.nodes.empty()) return {};
+  const std::filesystem::path path = cluster.dir() / wire::kRoutesDir;
+  HELIUM_TRY(make_dirs(path));
+  HELIUM_ASSIGN(const Fd dir, open_file(path, O_RDONLY | O_DIRECTORY));
+  if (::flock(dir.get(), LOCK_EX) != 0) return fail_errno("lock the directory of routes", errno);
+  // On a full disk this fails, but then the relay cannot write routes either.
+  if (const Result<Fd> file = open_file(path / node::kPublisherFile, O_CREAT | O_WRONLY))
+    (void)pwrite_all(*file, as_bytes(auth::random_password()), 0);
+  return {};
+}
+
+Status RouteFeed::start(const state::Cluster& cluster) {
+  if (cluster.config.nodes.empty()) return {};
+  HELIUM_ASSIGN(RouteLog log, RouteLog::open(cluster.dir() / wire::kRoutesDir));
+  const int events = log.descriptor();
+  {
+    const MutexLock lock(mutex_);
+    log_ = std::move(log);
+  }
+  watch_leases();
+  log_task_ = {Timeout(1), PeriodicTask::FirstRun::kImmediately, [this, events] {
+                 pollfd readable{events, POLLIN, 0};
+                 if (::poll(&readable, 1, static_cast<int>(kRoutesPollTimeout.count())) <= 0) return;
+                 const MutexLock lock(mutex_);
+                 (void)update_log();  // The next request repeats it, and reports the error.
+               }};
+  lease_task_ = {kLeaseWatchInterval, PeriodicTask::FirstRun::kAfterInterval, [this] { watch_leases(); }};
+  return {};
+}
+
+Status RouteFeed::update_log() {
+  const uint64_t before = log_->head();
+  const Status updated = log_->update();
+  if (log_->head() != before) changed_.notify_all();
+  return updated;
+}
+
+RouteFeed::Follower& RouteFeed::follower(state::NodeId node) {
+  const node::LeaseTime now = feed_time();
+  return followers_.try_emplace(node, Follower{node::LeaseWatch(now), now}).first->second;
+}
+
+Result<node::RoutesResponse> RouteFeed::serve_routes(state::NodeId node, const node::RoutesRequest& request) {
+  MutexLock lock(mutex_);
+  if (!log_) return fail(ErrorCode::kUnavailable, "this control node is not the leader");
+  // Routes contain the passwords of the roles for tokens, so a node that only stores data does not get them.
+  if (!followers_.contains(node)) return fail(ErrorCode::kUnavailable, "the leader does not know this node's relay");
+  HELIUM_TRY(update_log());
+  if (request.is_probe) return node::RoutesResponse{log_->name(), log_->head()};
+  if (request.feed == log_->name()) {
+    Follower& sender = follower(node);
+    // A node that cannot store routes repeats its position, and counts as silent.
+    const node::LeaseTime now = feed_time();
+    if (std::exchange(sender.position, request.position) != request.position || request.position == log_->head())
+      sender.confirmed_at = now;
+    // A partial position confirms nothing, because the log lists a route only at its latest change.
+    if (request.is_partial)
+      sender.watch.on_pause(sender.confirmed_at);
+    else
+      sender.watch.on_position(now, request.position, log_->head());
+    changed_.notify_all();
+    changed_.wait_for(lock, kRoutesPollTimeout, [&]() REQUIRES(mutex_) { return log_->head() != request.position; });
+    HELIUM_TRY(update_log());
+  }
+  return log_->changes_after(request);
+}
+
+uint64_t RouteFeed::position() {
+  const MutexLock lock(mutex_);
+  if (!log_) return 0;
+  (void)update_log();
+  return log_->head();
+}
+
+void RouteFeed::wait_until_applied(uint64_t since) {
+  MutexLock lock(mutex_);
+  if (!log_) return;
+  (void)update_log();
+  const uint64_t head = log_->head();
+  const Result<node::RoutesResponse> changes = log_->changes_after({log_->name(), since});
+  std::set<state::NodeId> affected;  // The node 0 stands for all, because a removed route does not name its node.
+  if (!changes || changes->has_more) {
+    affected.insert(0);
+  } else {
+    for (const auto& [id, text] : changes->routes)
+      affected.insert(wire::parse_route(text).value_or(wire::Route()).node);
+  }
+  const auto is_settled = [&](const auto& entry) {
+    const Follower& each = entry.second;
+    const node::LeaseTime now = feed_time();
+    const bool may_serve_old_routes = each.needs_lease && (affected.contains(0) || affected.contains(entry.first));
+    return each.watch.is_complete(now, head) ||
+           now - each.confirmed_at > (may_serve_old_routes ? kWaitForComputeNode : kWaitForOtherNode);
+  };
+  const node::LeaseTime deadline = feed_time() + kWaitForComputeNode;
+  while (!std::ranges::all_of(followers_, is_settled) && feed_time() < deadline)
+    changed_.wait_for(lock, kLeaseWatchInterval);
+}
+
+void RouteFeed::watch_leases() {
+  const Result<std::shared_ptr<state::Cluster>> cluster = engine_.borrow_cluster();
+  if (!cluster) return;
+  std::vector<state::NodeConfig> nodes = (*cluster)->config.nodes;
+  std::erase_if(nodes, [](const state::NodeConfig& each) { return !node::runs_relay(each); });
+  {
+    const MutexLock lock(mutex_);
+    std::erase_if(followers_, [&](const auto& each) { return (*cluster)->config.find_node(each.first) == nullptr; });
+    for (const state::NodeConfig& each : nodes) follower(each.id).needs_lease = node::needs_lease(nodes, each.id);
+  }
+  for (const state::NodeConfig& each : nodes) {
+    if (each.is_excluded || node::needs_lease(nodes, each.id)) watch_lease(**cluster, each);
+  }
+}
+
+void RouteFeed::watch_lease(state::Cluster& cluster, const state::NodeConfig& node) {
+  using enum node::LeaseWatch::Action;
+  MutexLock lock(mutex_);
+  const node::LeaseTime now = feed_time();
+  if (now - std::exchange(watched_at_, now) > kLeaderPause) {
+    for (auto& [id, each] : followers_) {
+      const state::NodeConfig* const stored = cluster.config.find_node(id);
+      if (stored != nullptr && !stored->is_excluded) each.watch.on_pause(now);
+    }
+  }
+  const node::LeaseWatch::Action action = follower(node.id).watch.decide(now, node.is_excluded, log_->head());
+  const bool needs_refusals = action == kNone && node.is_excluded && follower(node.id).watch.needs_refusals();
+  lock.unlock();
+  if (action != kNone && store_exclusion(cluster, node.id, action == kExclude)) {  // The next check repeats it.
+    log::info(action == kExclude ? "excluded a node that does not confirm routes" : "readmitted a node",
+              {{"node", node.name}});
+  }
+  if (!needs_refusals) return;
+  const auto [refusals, grantors] = count_refusals(cluster.config.nodes, node);
+  lock.lock();
+  follower(node.id).watch.on_refusals(feed_time(), refusals, grantors);
+}
+
+}  // namespace helium::nodes

@@ -1,0 +1,60 @@
+// RouteFeed is the control plane's side of the relays (docs/protocols/relay.md). It sends them the routes, grants node
+// leases, and excludes a compute node that stops confirming routes.
+//
+// In a cluster without nodes it does nothing. The class is thread safe, and lives until the process exits.
+
+#pragma once
+
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
+#include "common/http/server.h"
+#include "control/core/operations/engine.h"
+#include "control/node/lease.h"
+#include "control/nodes/route_log.h"
+
+namespace helium::nodes {
+
+class RouteFeed {
+ public:
+  explicit RouteFeed(control::Engine& engine) : engine_(engine) {}
+
+  // Call it on every control node, before the server starts.
+  void add_routes(http::Server& server);
+  // A new leader calls these two functions before and after it has published all routes.
+  static Status claim_routes(const state::Cluster& cluster);
+  Status start(const state::Cluster& cluster);
+
+  // Returns the number of the latest change of a route.
+  uint64_t position();
+  // Waits until all nodes that respond have the leader's current routes. If a route of a silent compute node has
+  // changed after position `since`, it also waits until that node has lost its lease, for at most 15 seconds.
+  void wait_until_applied(uint64_t since);
+
+ private:
+  struct Follower {
+    node::LeaseWatch watch;
+    node::LeaseTime confirmed_at;
+    uint64_t position = 0;
+    bool needs_lease = false;
+  };
+
+  Result<node::RoutesResponse> serve_routes(state::NodeId node, const node::RoutesRequest& request);
+  Status update_log() REQUIRES(mutex_);
+  Follower& follower(state::NodeId node) REQUIRES(mutex_);
+  void watch_leases();
+  void watch_lease(state::Cluster& cluster, const state::NodeConfig& node);
+
+  control::Engine& engine_;
+  Mutex mutex_;
+  CondVar changed_;
+  std::optional<RouteLog> log_ GUARDED_BY(mutex_);
+  std::map<state::NodeId, Follower> followers_ GUARDED_BY(mutex_);
+  node::LeaseTime watched_at_ GUARDED_BY(mutex_){0};
+  PeriodicTask log_task_, lease_task_;
+};
+
+}  // namespace helium::nodes

@@ -1,0 +1,105 @@
+#include "control/relay/relay_daemon.h"
+
+#include <fcntl.h>
+#include <prometheus/registry.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+
+#include <functional>
+#include <thread>
+
+#include "common/base/daemon.h"
+#include "common/base/output.h"
+#include "common/base/threads/thread.h"
+#include "common/http/server.h"
+#include "common/io/accept_backoff.h"
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+#include "control/node/relay_client.h"
+#include "control/node/relay_daemons.h"
+#include "control/relay/relay.h"
+
+namespace helium::relay {
+namespace {
+
+// Serves each connection on a thread of its own.
+[[noreturn]] void accept_forever(const char* name, const std::function<Result<Fd>()>& accept,
+                                 const std::function<void(Fd)>& serve) {
+  for (AcceptBackoff backoff;;) {
+    const auto start = [&]() -> Status {
+      HELIUM_ASSIGN(Fd socket, accept());
+      HELIUM_ASSIGN(std::thread thread,
+                    start_thread([&serve, client = std::move(socket)]() mutable { serve(std::move(client)); }));
+      thread.detach();
+      return {};
+    };
+    if (const Status started = start(); started)
+      backoff.succeeded(name);
+    else
+      backoff.failed(name, started.error());
+  }
+}
+
+// The socket is open to all users, for a proxy that has dropped root privileges. The directory "run" keeps others out.
+Result<Fd> listen_for_own_proxy(const Fd& routes) {
+  HELIUM_ASSIGN(Fd listener, listen_in(routes, wire::kRelaySocket));
+  if (::fchmodat(routes.get(), wire::kRelaySocket, 0666, 0) != 0)
+    return fail_errno("set the permissions of the relay's socket", errno);
+  ::fcntl(listener.get(), F_SETFL, 0);  // Make the socket blocking.
+  return listener;
+}
+
+Status serve_relay() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
+  if (own == nullptr) return fail(ErrorCode::kInvalid, "this machine is not a node");
+  const DirWatch dir(cluster.dir());
+  HELIUM_ASSIGN(const Fd peers, tcp_listen(node::relay_address(*own)));
+  ::listen(peers.get(), SOMAXCONN);
+  const std::filesystem::path routes_dir = cluster.dir() / wire::kRoutesDir;
+  HELIUM_TRY(make_dirs(routes_dir));
+  if (::chmod(routes_dir.parent_path().c_str(), 0700) != 0)
+    return fail_errno("set the permissions of directory 'run'", errno);
+  HELIUM_ASSIGN(Fd routes, open_file(routes_dir, O_PATH | O_DIRECTORY));
+  HELIUM_ASSIGN(const Fd proxy, listen_for_own_proxy(routes));
+
+  // The threads that use these objects are never joined, so the function must not return once they exist.
+  KnownNodes nodes(cluster.config);
+  std::optional<Relay> relay;
+  std::atomic<bool> is_serving = false;
+  http::Server server(std::make_shared<prometheus::Registry>());
+  server.set_status([&] {
+    is_serving.wait(false);
+    return relay->status();
+  });
+  HELIUM_TRY(server.start(node::relay_daemon(cluster).status));
+  relay.emplace(cluster.dir(), std::move(routes), nodes);
+  const auto accept_proxy = [&proxy]() -> Result<Fd> {
+    Fd socket(::accept4(proxy.get(), nullptr, nullptr, SOCK_CLOEXEC));
+    if (!socket) return fail_errno("accept", errno);
+    return socket;
+  };
+  std::thread([&] { accept_forever("proxy", accept_proxy, std::bind_front(&Relay::serve_proxy, &*relay)); }).detach();
+  std::thread([&] {
+    accept_forever("relay", [&peers] { return tcp_accept(peers); }, std::bind_front(&Relay::serve_peer, &*relay));
+  }).detach();
+  is_serving = true;
+  is_serving.notify_all();
+  log::info("relay started", {{"listen", to_string(node::relay_address(*own))}});
+  const PeriodicTask refresh(Timeout(200), PeriodicTask::FirstRun::kAfterInterval, [&] {
+    if (cluster.refresh()) nodes.set(cluster.config.nodes);
+  });
+  wait_for_stop(dir);
+  log::info("relay is stopping");
+  std::_Exit(0);
+}
+
+}  // namespace
+
+Error run_relay() {
+  output_to_log = true;
+  state::Cluster::acts_as_node = true;
+  return serve_relay().error();
+}
+
+}  // namespace helium::relay
