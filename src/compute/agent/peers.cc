@@ -9,6 +9,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
+#include "compute/agent/standby/relayed_peer.h"
 
 namespace helium::agent {
 namespace {
@@ -23,6 +24,12 @@ json get_json(const HostPort& api, const std::string& path, const auth::ClientTo
   json response = json::parse(http::expect_ok(http::request(token, api, "GET", path, "", kPeerTimeout)).value_or(""),
                               nullptr, false);
   return response.is_object() ? response : json::object();
+}
+
+Result<std::string> fetch_peer_status(const HostPort& api) {
+  if (is_relayed(api)) return fetch_relayed_status(api, kPeerTimeout);
+  return http::expect_ok(
+      http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
 }
 
 Lsn lsn_or_none(const json& value) {
@@ -61,7 +68,8 @@ std::optional<Peers::Primary> Peers::find_primary() const {
   std::optional<Primary> found;
   uint64_t latest_term = 0;
   for (const HostPort& api : apis) {
-    json status = get_json(api, "/v1/status", {.token = "", .server_uid = ::geteuid()});
+    json status = json::parse(fetch_peer_status(api).value_or(""), nullptr, false);
+    if (!status.is_object()) continue;
     if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
     if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() ||
         !status["pid"].is_number_unsigned())
@@ -72,7 +80,8 @@ std::optional<Peers::Primary> Peers::find_primary() const {
     found = Primary{{uses_socket ? "" : api.host, status["pg_port"].get<uint16_t>()},
                     lsn_or_none(status["lsn"]),
                     status["pid"].get<pid_t>(),
-                    latest_term};
+                    latest_term,
+                    api};
   }
   return found;
 }
@@ -88,8 +97,7 @@ std::vector<HostPort> Peers::standby_apis() const {
 }
 
 std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const {
-  const Result<std::string> text = http::expect_ok(
-      http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
+  const Result<std::string> text = fetch_peer_status(api);
   if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
   json status = json::parse(text.value_or(""), nullptr, false);
   if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {

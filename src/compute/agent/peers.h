@@ -33,6 +33,7 @@ class Peers {
     Lsn commit_lsn;
     pid_t agent = 0;
     uint64_t term = 0;
+    HostPort api{};  // The address of its agent.
     std::string describe() const {
       return pg_address.host.empty() ? "the primary" : "the primary at " + to_string(pg_address);
     }

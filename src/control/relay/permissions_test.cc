@@ -17,7 +17,7 @@ TEST(RelayPermissions, OtherTokensAndOtherNodesMayDoNothing) {
     const wire::RelayRequest request{.kind = static_cast<wire::RelayKind>(kind), .link = "x"};
     for (const auth::Role role : {kCompute, kReader, kReplica, kSafekeeper, kPageserver, kBroker})
       EXPECT_FALSE(is_permitted({.role = role}, proxy, request));
-    EXPECT_FALSE(is_permitted({.role = kNode}, other, request));
+    EXPECT_EQ(is_permitted({.role = kNode}, other, request), wire::is_between_agents(request.kind));
     EXPECT_FALSE(is_permitted({.role = kNode}, std::nullopt, request));
     EXPECT_EQ(is_permitted({.role = kNode}, proxy, request), request.kind != wire::RelayKind::kAgentHttp);
   }

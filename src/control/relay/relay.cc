@@ -74,13 +74,19 @@ void Relay::check_for_lost_lease() {
 void Relay::serve_proxy(Fd socket) {
   auth::Channel client(std::move(socket));
   const Result<wire::RelayRequest> request = receive_request(client, kFirstRequestTimeout);
-  if (!request) return;
+  if (!request || wire::is_between_agents(request->kind)) return;
   if (wire::is_stream(request->kind)) {
     if (is_permitted({.role = auth::Role::kNode}, nodes_.find(nodes_.own()), *request))
       serve_stream(client, *request, Origin::kOwnProxy);
     return;
   }
   (void)client.send_all(as_bytes(wire::encode_relay_response(call_for_proxy(client.fd(), *request))));
+}
+
+void Relay::serve_agent(Fd socket) {
+  auth::Channel client(std::move(socket));
+  const Result<wire::RelayRequest> request = receive_request(client, kFirstRequestTimeout);
+  if (request && wire::is_between_agents(request->kind)) serve_between_agents(client, *request, nodes_.own());
 }
 
 void Relay::serve_peer(Fd socket) {
@@ -99,9 +105,10 @@ void Relay::serve_peer(Fd socket) {
           {wire::RelayStatus::kRefused, caller ? "the token does not permit this request" : caller.error().message});
       return;
     }
-    if (wire::is_stream(request->kind)) {
+    if (wire::is_stream(request->kind) || wire::is_between_agents(request->kind)) {
       const auth::TokenWatch removal(caller->claims->node != 0 ? caller->claims->node : nodes_.own(),
                                      [&client] { shutdown_socket(client.fd()); });
+      if (wire::is_between_agents(request->kind)) return serve_between_agents(client, *request, caller->claims->node);
       return serve_stream(client, *request, Origin::kPeer);
     }
     if (!respond(call_locally(*request))) return;

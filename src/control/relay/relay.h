@@ -22,9 +22,10 @@ class Relay {
   // `dir` is the cluster directory, and `routes` is its open directory of routes.
   Relay(std::filesystem::path dir, Fd routes, const KnownNodes& nodes);
 
-  // These two functions serve one connection until it ends.
+  // These functions serve one connection until it ends.
   void serve_proxy(Fd socket);
   void serve_peer(Fd socket);
+  void serve_agent(Fd socket);
 
   // Returns the JSON object for /v1/status.
   std::string status() const;
@@ -47,6 +48,10 @@ class Relay {
   Result<auth::Channel> connect_to(state::NodeId node, const wire::RelayRequest& request) const;
   Result<Fd> connect_locally(const wire::RelayRequest& request) const;
   Status check_target(const OpenStreams::Target& target, Origin origin) const;
+
+  // These functions are in relay_agents.cc. `sender` is the node of the agent that has made the request.
+  void serve_between_agents(auth::Channel& client, wire::RelayRequest request, state::NodeId sender);
+  Result<wire::Route> route_for_agent(const wire::RelayRequest& request, state::NodeId sender) const;
 
   // These functions are in relay_calls.cc.
   wire::RelayResponse call_for_proxy(const Fd& proxy, wire::RelayRequest request);

@@ -4,8 +4,11 @@
 #include <prometheus/registry.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include <atomic>
 #include <functional>
+#include <optional>
 #include <thread>
 
 #include "common/base/daemon.h"
@@ -14,6 +17,7 @@
 #include "common/http/server.h"
 #include "common/io/accept_backoff.h"
 #include "common/io/durable_file.h"
+#include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
 #include "control/node/relay_client.h"
 #include "control/node/relay_daemons.h"
@@ -40,13 +44,21 @@ namespace {
   }
 }
 
-// The socket is open to all users, for a proxy that has dropped root privileges. The directory "run" keeps others out.
-Result<Fd> listen_for_own_proxy(const Fd& routes) {
-  HELIUM_ASSIGN(Fd listener, listen_in(routes, wire::kRelaySocket));
-  if (::fchmodat(routes.get(), wire::kRelaySocket, 0666, 0) != 0)
+// The socket gives access to PostgreSQL without a password, so it is only for the user of the proxy and the agents.
+Result<Fd> listen_locally(const Fd& dir, const char* name) {
+  HELIUM_ASSIGN(Fd listener, listen_in(dir, name));
+  // A node without that user runs neither of them.
+  const std::optional<RunAs> user = choose_postgres_user().value_or(std::nullopt);
+  if (::fchmodat(dir.get(), name, 0600, 0) != 0 || (user && ::fchownat(dir.get(), name, user->uid, user->gid, 0) != 0))
     return fail_errno("set the permissions of the relay's socket", errno);
   ::fcntl(listener.get(), F_SETFL, 0);  // Make the socket blocking.
   return listener;
+}
+
+Result<Fd> accept_locally(const Fd& listener) {
+  Fd socket(::accept4(listener.get(), nullptr, nullptr, SOCK_CLOEXEC));
+  if (!socket) return fail_errno("accept", errno);
+  return socket;
 }
 
 Status serve_relay() {
@@ -61,7 +73,10 @@ Status serve_relay() {
   if (::chmod(routes_dir.parent_path().c_str(), 0700) != 0)
     return fail_errno("set the permissions of directory 'run'", errno);
   HELIUM_ASSIGN(Fd routes, open_file(routes_dir, O_PATH | O_DIRECTORY));
-  HELIUM_ASSIGN(const Fd proxy, listen_for_own_proxy(routes));
+  HELIUM_ASSIGN(const Fd proxy, listen_locally(routes, wire::kRelaySocket));
+  HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
+  HELIUM_ASSIGN(const Fd endpoints, open_file(cluster.endpoints_dir(), O_PATH | O_DIRECTORY));
+  HELIUM_ASSIGN(const Fd agents, listen_locally(endpoints, wire::kAgentsRelaySocket));
 
   // The threads that use these objects are never joined, so the function must not return once they exist.
   KnownNodes nodes(cluster.config);
@@ -74,15 +89,13 @@ Status serve_relay() {
   });
   HELIUM_TRY(server.start(node::relay_daemon(cluster).status));
   relay.emplace(cluster.dir(), std::move(routes), nodes);
-  const auto accept_proxy = [&proxy]() -> Result<Fd> {
-    Fd socket(::accept4(proxy.get(), nullptr, nullptr, SOCK_CLOEXEC));
-    if (!socket) return fail_errno("accept", errno);
-    return socket;
+  const auto serve = [&relay](const char* name, std::function<Result<Fd>()> accept, void (Relay::*handler)(Fd)) {
+    std::thread(accept_forever, name, std::move(accept), std::function<void(Fd)>(std::bind_front(handler, &*relay)))
+        .detach();
   };
-  std::thread([&] { accept_forever("proxy", accept_proxy, std::bind_front(&Relay::serve_proxy, &*relay)); }).detach();
-  std::thread([&] {
-    accept_forever("relay", [&peers] { return tcp_accept(peers); }, std::bind_front(&Relay::serve_peer, &*relay));
-  }).detach();
+  serve("proxy", [&proxy] { return accept_locally(proxy); }, &Relay::serve_proxy);
+  serve("agents", [&agents] { return accept_locally(agents); }, &Relay::serve_agent);
+  serve("relay", [&peers] { return tcp_accept(peers); }, &Relay::serve_peer);
   is_serving = true;
   is_serving.notify_all();
   log::info("relay started", {{"listen", to_string(node::relay_address(*own))}});

@@ -66,7 +66,8 @@ Result<Fd> Relay::connect_locally(const wire::RelayRequest& request) const {
   HELIUM_ASSIGN(const Fd sockets,
                 open_file(dir_ / "endpoints" / request.dir / wire::kSocketDir, O_PATH | O_DIRECTORY | O_NOFOLLOW));
   if (request.kind == kLink) return connect_in(sockets, wire::kAgentSocket);
-  if (request.kind == kPostgres) return connect_in(sockets, wire::postgres_socket(request.port));
+  if (request.kind == kPostgres || request.kind == kPeerPostgres)
+    return connect_in(sockets, wire::postgres_socket(request.port));
   return connect_in(sockets, std::filesystem::path(wire::kAgentHttpSocket).filename().string());
 }
 

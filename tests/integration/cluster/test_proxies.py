@@ -3,6 +3,7 @@ in which a has everything, and p and q have only a proxy."""
 
 import concurrent.futures
 import contextlib
+import copy
 import http.client
 import json
 import os
@@ -169,6 +170,40 @@ def test_routes_reach_a_proxy_that_was_down_and_it_serves_without_the_control_pl
         assert [value_at(added, name, "TABLE t", pooled=name == "p") for name in "apq"] == [1, 1, 1]
     finally:
         cluster.helium("control", "start")
+
+
+def add_standby(branch, **settings):
+    """Returns the branch as its new read replica serves it."""
+    request = {"endpoint": {"branch_id": branch.id, "type": "read_only", "settings": {"pg_settings": settings}}}
+    standby = copy.copy(branch)
+    standby.endpoint_id = branch.api("POST", f"{branch.project}/endpoints", request)["endpoint"]["id"]
+    standby.endpoint = f"{branch.project}/endpoints/{standby.endpoint_id}"
+    standby.uri = branch.uri.replace(branch.endpoint_id, standby.endpoint_id)
+    return standby
+
+
+def wait_for_feedback(branch):
+    query = "SELECT count(backend_xmin) FROM pg_stat_activity WHERE usename = 'cloud_admin' AND datname IS NULL"
+    wait_until(lambda: branch.sql(query) > 0, 120, "the standby's feedback at the primary", 0.2)
+
+
+def test_a_standby_reaches_its_own_primary_and_no_other_through_the_relay(cluster, main):
+    standby, other = add_standby(main, hot_standby_feedback="on"), main.child()
+    assert other.sql("TABLE t") == 1
+    with connect_at(standby, "p") as reader:
+        reader.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
+        wait_for_feedback(main)
+
+    def status_of(branch):
+        request = json.dumps({"kind": "peer_status", "id": branch.endpoint_id, "argument": standby.endpoint_id}).encode()
+        with socket.socket(socket.AF_UNIX) as relay, contextlib.chdir(cluster.host.disk / ".helium/endpoints"):
+            relay.connect(".relay.sock")
+            relay.sendall(struct.pack("!I", len(request)) + request)
+            return json.loads(relay.makefile("rb").read()[4:])["status"]
+
+    assert (status_of(main), status_of(other)) == ("ok", "not_found")
+    assert (cluster.host.disk / ".helium/endpoints/.relay.sock").stat().st_mode & 0o077 == 0
+    cluster.api("DELETE", standby.endpoint)
 
 
 def test_the_relay_refuses_unauthenticated_clients(cluster, main):

@@ -17,6 +17,11 @@ namespace helium::wire {
 inline constexpr const char* kRelaySocket = "relay.sock";
 // The Unix socket in kRoutesDir on which the proxy receives the cancel requests that have arrived at other proxies.
 inline constexpr const char* kCancelSocket = "cancel.sock";
+// The Unix socket in the directory "endpoints" on which the relay serves the agents of its node.
+inline constexpr const char* kAgentsRelaySocket = ".relay.sock";
+// An agent reaches another one through the relay if that one's address is this prefix, the id of the caller, a slash
+// and its own id.
+inline constexpr std::string_view kRelayedAgentPrefix = "relay/";
 inline constexpr size_t kRelayMessageBytes = 16 << 10;
 
 enum class RelayKind {
@@ -24,6 +29,7 @@ enum class RelayKind {
   kLink,
   kPostgres,
   kAgentHttp,
+  kPeerPostgres,
   kWakeSocket,
   kConsoleSocket,
   // Each of these requests gets one response, and another request may follow.
@@ -31,9 +37,14 @@ enum class RelayKind {
   kSavedRole,
   kClaimsKey,
   kWake,
+  kPeerStatus,
   kCancel,
 };
 inline bool is_stream(RelayKind kind) { return kind <= RelayKind::kConsoleSocket; }
+// Returns true for the requests with which an agent reaches another endpoint of its timeline.
+inline bool is_between_agents(RelayKind kind) {
+  return kind == RelayKind::kPeerPostgres || kind == RelayKind::kPeerStatus;
+}
 
 struct RelayRequest {
   RelayKind kind = RelayKind::kConfirmRoute;
@@ -41,7 +52,7 @@ struct RelayRequest {
   std::string dir{};       // The endpoint's directory under endpoints/.
   std::string link{};      // The random name of a link. A session names the link that it belongs to.
   uint16_t port = 0;       // PostgreSQL's port, which is part of its socket's name.
-  std::string argument{};  // A route's digest, a role's name in hexadecimal, or a cancel key in base64.
+  std::string argument{};  // A route's digest, a role's name in hexadecimal, a cancel key in base64, or an agent's id.
   std::string token{};     // Only between nodes.
   friend bool operator==(const RelayRequest&, const RelayRequest&) = default;
 };

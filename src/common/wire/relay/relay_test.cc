@@ -31,6 +31,8 @@ TEST(RelayMessages, TheGoldenMessagesAreWrittenAndRead) {
         {.kind = kSavedRole, .id = "ep-a", .argument = "616e6e"},
         {.kind = kClaimsKey, .id = "ep-a"},
         {.kind = kWake, .id = "ep-a"},
+        {.kind = kPeerStatus, .id = "ep-a", .argument = "ep-b"},
+        {.kind = kPeerPostgres, .id = "ep-a", .port = 5432, .argument = "ep-b"},
         {.kind = kCancel, .argument = "AAAAAQAAAAI="}}) {
     ASSERT_TRUE(std::getline(golden, line));
     EXPECT_EQ(encode_relay_request(request), framed_relay_text(line));

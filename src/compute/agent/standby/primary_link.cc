@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "compute/agent/standby/relayed_peer.h"
 
 namespace helium::agent {
 namespace {
@@ -34,6 +35,8 @@ Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& sto
 // Opens a socket to the primary's PostgreSQL. A standby's agent has no password to log in with. So if authentication is
 // on, it uses the Unix socket in the primary's endpoint directory, which requires no password, instead of TCP.
 Result<Fd> open_primary_socket(const Peers::Primary& primary) {
+  if (is_relayed(primary.api))
+    return connect_to_relayed_postgres(primary.api, primary.pg_address.port, kPrimaryTimeout);
   if (!auth::is_enabled() && !primary.pg_address.host.empty()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
   HELIUM_ASSIGN(const Fd dir,
                 open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));

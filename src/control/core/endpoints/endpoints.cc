@@ -35,6 +35,7 @@
 #include "common/wire/unclean_stop.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "common/wire/endpoint_sockets.h"
+#include "common/wire/relay/relay.h"
 #include "common/http/socket_address.h"
 #include "common/base/text/percent_encoding.h"
 
@@ -87,7 +88,10 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
 
 // Returns the address at which another agent reaches this one. A path is relative to that agent's directory, because it
 // may have no access to the cluster directory.
-std::string peer_address(const state::Cluster& cluster, const Endpoint& endpoint) {
+// On a node, the address leads through the relay, so it stays valid when either endpoint moves.
+std::string peer_address(const state::Cluster& cluster, const Endpoint& caller, const Endpoint& endpoint) {
+  if (!cluster.config.nodes.empty() && endpoint.http_port == 0)
+    return fmt::format("{}{}/{}:0", wire::kRelayedAgentPrefix, caller.id(), endpoint.id());
   return to_string(endpoint.http_port != 0
                        ? agent_address(cluster, endpoint)
                        : http::socket_address(fs::path("..") / endpoint.name / wire::kAgentHttpSocket));
@@ -112,7 +116,8 @@ std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const E
   std::vector<std::string> apis;
   if (endpoint.mode != EndpointMode::kStandby) return apis;
   for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
-    if (other.is_primary() && other.timeline == endpoint.timeline) apis.push_back(peer_address(cluster, other));
+    if (other.is_primary() && other.timeline == endpoint.timeline)
+      apis.push_back(peer_address(cluster, endpoint, other));
   }
   return apis;
 }
@@ -120,7 +125,7 @@ std::vector<std::string> primary_apis_for(const state::Cluster& cluster, const E
 std::vector<std::string> standby_apis_for(const state::Cluster& cluster, const Endpoint& primary) {
   std::vector<std::string> apis;
   for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline})) {
-    if (other.mode == EndpointMode::kStandby) apis.push_back(peer_address(cluster, other));
+    if (other.mode == EndpointMode::kStandby) apis.push_back(peer_address(cluster, primary, other));
   }
   return apis;
 }

@@ -1,0 +1,57 @@
+#include "compute/agent/standby/relayed_peer.h"
+
+#include <fcntl.h>
+
+#include <bit>
+#include <span>
+
+#include "common/io/durable_file.h"
+#include "common/io/unix_socket.h"
+#include "common/wire/relay/relay.h"
+
+namespace helium::agent {
+namespace {
+
+struct RelayExchange {
+  Fd socket;
+  wire::RelayResponse response;
+};
+
+Result<RelayExchange> send_to_relay(const HostPort& api, wire::RelayRequest request, Timeout timeout) {
+  const std::string ids = api.host.substr(wire::kRelayedAgentPrefix.size());
+  request.argument = ids.substr(0, ids.find('/'));
+  request.id = ids.substr(ids.find('/') + 1);
+  HELIUM_ASSIGN(const Fd endpoints, open_file("..", O_PATH | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(endpoints, wire::kAgentsRelaySocket));
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  set_recv_timeout(socket, timeout);
+  HELIUM_TRY(send_all(socket, as_bytes(wire::encode_relay_request(request))));
+  uint32_t length = 0;
+  HELIUM_TRY(recv_exact(socket, std::as_writable_bytes(std::span(&length, 1))));
+  if (std::byteswap(length) > wire::kRelayMessageBytes)
+    return fail(ErrorCode::kCorrupt, "a message of the relay is too long");
+  std::string text(std::byteswap(length), '\0');
+  HELIUM_TRY(recv_exact(socket, std::as_writable_bytes(std::span(text))));
+  HELIUM_ASSIGN(wire::RelayResponse response, wire::parse_relay_response(text));
+  return RelayExchange{std::move(socket), std::move(response)};
+}
+
+}  // namespace
+
+bool is_relayed(const HostPort& api) { return api.host.starts_with(wire::kRelayedAgentPrefix); }
+
+Result<std::string> fetch_relayed_status(const HostPort& api, Timeout timeout) {
+  HELIUM_ASSIGN(const RelayExchange exchange, send_to_relay(api, {.kind = wire::RelayKind::kPeerStatus}, timeout));
+  if (exchange.response.is_ok()) return exchange.response.body;
+  const bool is_silent = exchange.response.status == wire::RelayStatus::kUnavailable;
+  return fail(is_silent ? ErrorCode::kTimeout : ErrorCode::kUnavailable, exchange.response.body);
+}
+
+Result<Fd> connect_to_relayed_postgres(const HostPort& api, uint16_t pg_port, Timeout timeout) {
+  HELIUM_ASSIGN(RelayExchange exchange,
+                send_to_relay(api, {.kind = wire::RelayKind::kPeerPostgres, .port = pg_port}, timeout));
+  if (!exchange.response.is_ok()) return fail(ErrorCode::kUnavailable, exchange.response.body);
+  return std::move(exchange.socket);
+}
+
+}  // namespace helium::agent
