@@ -1,10 +1,13 @@
 """Tests that the proxy of any node serves an endpoint on another (docs/protocols/relay.md). The tests share one cluster,
 in which a has everything, and p and q have only a proxy."""
 
+import base64
 import concurrent.futures
 import contextlib
 import copy
+import functools
 import http.client
+import http.server
 import json
 import os
 import socket
@@ -12,6 +15,7 @@ import ssl
 import struct
 import subprocess
 import tempfile
+import threading
 import urllib.parse
 
 import psycopg
@@ -170,6 +174,32 @@ def test_routes_reach_a_proxy_that_was_down_and_it_serves_without_the_control_pl
         assert [value_at(added, name, "TABLE t", pooled=name == "p") for name in "apq"] == [1, 1, 1]
     finally:
         cluster.helium("control", "start")
+
+
+def test_a_json_web_token_works_through_another_node(cluster, main, tmp_path):
+    def encode(data):
+        return base64.urlsafe_b64encode(data if isinstance(data, bytes) else json.dumps(data).encode()).rstrip(b"=").decode()
+
+    def openssl(*arguments):
+        return subprocess.check_output(["openssl", *arguments], cwd=tmp_path)
+
+    openssl("genpkey", "-algorithm", "ed25519", "-out", "key")
+    public = openssl("pkey", "-in", "key", "-pubout", "-outform", "DER")[-32:]
+    (tmp_path / "jwks").write_text(json.dumps({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": encode(public)}]}))
+    signed = encode({"alg": "EdDSA", "kid": "one"}) + "." + encode({"sub": "ann", "exp": 4_000_000_000})
+    (tmp_path / "signed").write_text(signed)
+    token = signed + "." + encode(openssl("pkeyutl", "-sign", "-rawin", "-inkey", "key", "-in", "signed"))
+
+    cluster.helium("config", "set", "jwks-networks", cluster.network.address)
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=tmp_path)
+    with http.server.HTTPServer((cluster.network.address, 0), handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        cluster.api("POST", f"{main.path}/data-api/neondb", {"jwks_url": f"http://{cluster.network.address}:{server.server_port}/jwks"})
+        server.shutdown()
+    headers = {"Authorization": f"Bearer {token}",
+               "Neon-Connection-String": f"postgresql://authenticated@{urllib.parse.urlsplit(main.uri).hostname}/neondb"}
+    status, body = https_at(main, "p", "POST", "/sql", '{"query": "SELECT auth.user_id()"}', headers)
+    assert (status, json.loads(body).get("rows")) == (200, [{"user_id": "ann"}]), body
 
 
 def add_standby(branch, **settings):
