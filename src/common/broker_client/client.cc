@@ -5,19 +5,25 @@
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <list>
 #include <map>
 #include <set>
+#include <sstream>
 #include <thread>
+#include <vector>
 
+#include "common/auth/identity.h"
 #include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
 #include "common/base/threads/thread.h"
 #include "broker/broker.grpc.pb.h"
 #include "common/broker_client/message.h"
+#include "common/io/durable_file.h"
 
 namespace helium::broker {
 namespace {
@@ -47,17 +53,19 @@ grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& contex
   return run_stream(stub, context);
 }
 
-}  // namespace
-
-// Each connection has its own thread, which opens a stream, uses it until it breaks, waits, and reconnects.
-struct BrokerClient::Impl {
+// The streams to one broker. Each connection has its own thread, which opens a stream, uses it until it breaks, waits,
+// and reconnects.
+struct BrokerLink {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
-  explicit Impl(const HostPort& broker) : address(broker) {
+  explicit BrokerLink(const HostPort& broker) : address(broker) {
     redirect_grpc_log();
     grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
   }
-  ~Impl() { grpc_shutdown(); }
+  ~BrokerLink() {
+    stop();
+    grpc_shutdown();
+  }
 
   const HostPort address;
 
@@ -82,7 +90,7 @@ struct BrokerClient::Impl {
   grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
 };
 
-void BrokerClient::Impl::keep_connected(const char* purpose, const StreamFunction& run_stream) {
+void BrokerLink::keep_connected(const char* purpose, const StreamFunction& run_stream) {
   milliseconds backoff = kReconnectBackoff.first;
   bool outage_logged = false;  // Log once per outage, not once per attempt.
   MutexLock lock(mutex);
@@ -114,7 +122,7 @@ void BrokerClient::Impl::keep_connected(const char* purpose, const StreamFunctio
   }
 }
 
-void BrokerClient::Impl::publish(const TimelineProgress& progress) {
+void BrokerLink::publish(const TimelineProgress& progress) {
   const Key key{progress.id, progress.safekeeper_id};
   {
     const MutexLock lock(mutex);
@@ -123,13 +131,13 @@ void BrokerClient::Impl::publish(const TimelineProgress& progress) {
     unsent.insert(key);
     if (!publisher_started) {
       publisher_started = true;
-      threads.emplace_back([this] { keep_connected("publish", std::bind_front(&Impl::publish_stream, this)); });
+      threads.emplace_back([this] { keep_connected("publish", std::bind_front(&BrokerLink::publish_stream, this)); });
     }
   }
   changed.notify_all();
 }
 
-grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
+grpc::Status BrokerLink::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
   const auto stream = stub.Publish(&context);
   bool broken = false;  // Guarded by mutex.
   // The broker never sends replies. This thread reads only to detect a broken stream while there is nothing to publish.
@@ -167,8 +175,8 @@ grpc::Status BrokerClient::Impl::publish_stream(v1::Broker::Stub& stub, grpc::Cl
   return stream->Finish();
 }
 
-void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
-                                   std::function<void(const TimelineProgress&)> on_progress) {
+void BrokerLink::subscribe(std::optional<TenantTimelineId> id,
+                           std::function<void(const TimelineProgress&)> on_progress) {
   const MutexLock lock(mutex);
   if (stopping) return;
   threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
@@ -183,7 +191,7 @@ void BrokerClient::Impl::subscribe(std::optional<TenantTimelineId> id,
   });
 }
 
-void BrokerClient::Impl::stop() {
+void BrokerLink::stop() {
   std::list<std::thread> threads_to_join;
   {
     const MutexLock lock(mutex);
@@ -195,12 +203,85 @@ void BrokerClient::Impl::stop() {
   for (std::thread& thread : threads_to_join) thread.join();
 }
 
-BrokerClient::BrokerClient(HostPort broker) : impl_(std::make_unique<Impl>(broker)) {}
-BrokerClient::~BrokerClient() { impl_->stop(); }
-void BrokerClient::publish(const TimelineProgress& progress) { impl_->publish(progress); }
+// Returns an empty set if the file is missing or damaged.
+std::set<HostPort> read_broker_list() {
+  std::istringstream lines(read_text_file(std::filesystem::path(own_cluster().dir) / "brokers").value_or(""));
+  std::set<HostPort> brokers;
+  for (std::string line; std::getline(lines, line);) {
+    const Result<HostPort> address = parse_host_port(line);
+    if (!address) return {};
+    brokers.insert(*address);
+  }
+  return brokers;
+}
+
+}  // namespace
+
+struct BrokerClient::Impl {
+  // Connects to the brokers that are new, and disconnects from those that are not listed. An empty set has no effect.
+  void use_brokers(const std::set<HostPort>& brokers) {
+    if (brokers.empty()) return;
+    std::vector<std::unique_ptr<BrokerLink>> ended;  // They are destroyed after the lock, because that takes time.
+    const MutexLock lock(mutex);
+    for (const HostPort& address : brokers) {
+      if (links.contains(address)) continue;
+      auto link = std::make_unique<BrokerLink>(address);
+      for (const TimelineProgress& progress : published_values()) link->publish(progress);
+      for (const auto& [id, on_progress] : subscriptions) link->subscribe(id, on_progress);
+      links[address] = std::move(link);
+    }
+    for (auto each = links.begin(); each != links.end();) {
+      if (!brokers.contains(each->first)) ended.push_back(std::move(each->second));
+      each = each->second ? std::next(each) : links.erase(each);
+    }
+  }
+
+  std::vector<TimelineProgress> published_values() REQUIRES(mutex) {
+    std::vector<TimelineProgress> values;
+    if (links.empty()) return values;
+    BrokerLink& link = *links.begin()->second;  // All links have the same values.
+    const MutexLock lock(link.mutex);
+    for (const auto& [key, progress] : link.published) values.push_back(progress);
+    return values;
+  }
+
+  Mutex mutex;
+  std::vector<std::pair<std::optional<TenantTimelineId>, std::function<void(const TimelineProgress&)>>> subscriptions
+      GUARDED_BY(mutex);
+  std::map<HostPort, std::unique_ptr<BrokerLink>> links GUARDED_BY(mutex);
+  PeriodicTask list_reader;  // It is the last member, so it stops first.
+};
+
+BrokerClient::BrokerClient(HostPort broker) : impl_(std::make_unique<Impl>()) {
+  impl_->use_brokers({broker});
+  if (!auth::has_nodes() || own_cluster().dir.empty()) return;
+  impl_->list_reader = PeriodicTask(milliseconds(500), PeriodicTask::FirstRun::kImmediately,
+                                    [impl = impl_.get()] { impl->use_brokers(read_broker_list()); });
+}
+
+BrokerClient::~BrokerClient() {
+  impl_->list_reader = PeriodicTask();
+  // A callback may still call publish(), so the links end outside the lock.
+  std::map<HostPort, std::unique_ptr<BrokerLink>> ended;
+  const MutexLock lock(impl_->mutex);
+  ended.swap(impl_->links);
+}
+
+void BrokerClient::publish(const TimelineProgress& progress) {
+  const MutexLock lock(impl_->mutex);
+  for (const auto& [address, link] : impl_->links) link->publish(progress);
+}
+
 void BrokerClient::subscribe(std::optional<TenantTimelineId> id,
                              std::function<void(const TimelineProgress&)> on_progress) {
-  impl_->subscribe(std::move(id), std::move(on_progress));
+  const auto serialized = [mutex = std::make_shared<Mutex>(),
+                           on_progress = std::move(on_progress)](const TimelineProgress& progress) {
+    const MutexLock lock(*mutex);
+    on_progress(progress);
+  };
+  const MutexLock lock(impl_->mutex);
+  impl_->subscriptions.emplace_back(id, serialized);
+  for (const auto& [address, link] : impl_->links) link->subscribe(id, serialized);
 }
 
 }  // namespace helium::broker

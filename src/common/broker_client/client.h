@@ -8,6 +8,9 @@
 // subscribe() never block on the network and never fail. Changes of the connection state are logged. The class is
 // thread safe.
 //
+// On a node, the file `brokers` in the cluster directory lists the brokers of all control nodes, and replaces the
+// address that the client was created with. The client uses all of them, so a subscriber gets each value several times.
+//
 // See docs/protocols/broker.md for the protocol. This header must not include gRPC.
 
 #pragma once
@@ -56,7 +59,7 @@ class BrokerClient {
 
   // Subscribes to timeline `id`, or to all timelines if `id` is nullopt. A client thread calls `on_progress` first with
   // the last known value of every safekeeper (and again after each reconnect), and then with each update. The callback
-  // must return quickly and must not destroy this client.
+  // must return quickly and must not destroy this client. It never runs concurrently with itself.
   void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
 
  private:
