@@ -4,10 +4,12 @@
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
+#include "cli/nodes/leader_commands.h"
 #include "cli/nodes/local_node.h"
 #include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
+#include "control/node/leader/remote_command.h"
 #include "control/state/suggest.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/webhooks/events.h"
@@ -150,7 +152,8 @@ int run(int argc, char** argv) {
   add_people_commands(line);
   add_verify_command(line);
   add_layer_commands(line);
-  std::vector<std::string> arguments = expand_remote_shortcut(line.app, {argv + 1, argv + argc});
+  const bool is_forwarded = argc > 1 && std::string_view(argv[1]) == node::kForwardedCommandFlag;
+  std::vector<std::string> arguments = expand_remote_shortcut(line.app, {argv + (is_forwarded ? 2 : 1), argv + argc});
   split_off_psql_arguments(line.app, arguments);
   try {
     line.app.parse(std::vector<std::string>(arguments.rbegin(), arguments.rend()));  // CLI11 takes them in reverse.
@@ -160,7 +163,11 @@ int run(int argc, char** argv) {
   Status status = check_command_supports_context(line.app);
   try {
     if (status) status = check_command_runs_here(line.app);
-    if (status) status = line.action();
+    if (status) {
+      const Result<std::optional<int>> remote = run_on_leader_if_needed(line.app, arguments, is_forwarded);
+      if (remote && *remote) return **remote;
+      status = remote ? line.action() : fail(remote.error());
+    }
   } catch (const std::filesystem::filesystem_error& error) {
     status =
         fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));

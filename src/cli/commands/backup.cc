@@ -21,6 +21,7 @@
 #include "control/node/front.h"
 #include "control/restore/branch_recovery.h"
 #include "control/restore/cluster_restore.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::cli {
 namespace {
@@ -194,6 +195,11 @@ void warn_if_not_uploaded(const Status& uploaded) {
 }
 
 nlohmann::json state_backup_overview(const state::Cluster& cluster) {
+  if (state::etcd::is_follower(cluster.dir()))
+    return {{"status", "uploaded by the leader"},
+            {"lag_seconds", 0},
+            {"is_late", false},
+            {"expiry_is_paused", backup::is_expiry_paused(cluster)}};
   const backup::UploadStatus upload = backup::upload_status(cluster);
   const bool has_store = cluster.object_store().has_value();
   const int64_t lag_seconds = upload.lag ? upload.lag->count() / 1000 : 0;

@@ -5,10 +5,12 @@
 #include "cli/commands/object_store.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer.h"
+#include "control/node/leader/etcd_member.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
 #include "control/node/relay_daemons.h"
 #include "control/node/node_marker.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -22,6 +24,7 @@
 #include "control/clients/history_check.h"
 #include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
+#include "control/state/state_files.h"
 #include "control/state/work_lock.h"
 #include "control/core/operations/command_operations.h"
 #include "control/core/endpoints/endpoint_records.h"
@@ -145,6 +148,22 @@ Status start_storage_node(state::Cluster& cluster) {
   return first_error;
 }
 
+// Starts the daemons of one of several control nodes. It needs no leader, and changes nothing in the state.
+Status start_replica_node(state::Cluster& cluster) {
+  HELIUM_TRY(node::check_not_removed(cluster));
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  HELIUM_TRY(node::start_etcd(cluster, *cluster.config.find_node(cluster.config.own_node)));
+  HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
+  HELIUM_TRY(state::sync_state_files(cluster));
+  HELIUM_TRY(state::publish_trust(cluster));
+  state::select_all_postgres(cluster);
+  // One daemon at a time, so that a daemon which cannot start does not keep the others from starting.
+  Status first_error;
+  for (const node::Daemon& daemon : node::all_daemons(cluster))
+    keep_first_error(first_error, node::start_daemons({daemon}));
+  return first_error;
+}
+
 // Starts the control plane, the proxy and the agent of the first node.
 Status start_front_and_agent(state::Cluster& cluster) {
   Status first_error = start_front(cluster);
@@ -229,6 +248,7 @@ Status start_cluster(bool with_endpoints) {
   HELIUM_TRY(backup::check_restore_is_finished(cluster));
   HELIUM_TRY(node::check_marker_allows_start(cluster));
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return start_storage_node(cluster);
+  if (state::etcd::is_replica(cluster.dir())) return start_replica_node(cluster);
   const bool has_nodes = !cluster.config.nodes.empty();
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
@@ -285,6 +305,7 @@ Status stop_cluster(node::StopMode mode) {
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });
   HELIUM_TRY(node::stop_daemons(front, mode));
+  HELIUM_TRY(node::stop_etcd(cluster, mode));
   if (mode == node::StopMode::kFast) {
     for (const control::Endpoint& endpoint : control::running_among(cluster, control::load_endpoints(cluster)))
       (void)control::save_observed_catalog(cluster, endpoint);

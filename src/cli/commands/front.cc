@@ -20,6 +20,7 @@
 #include "control/people/audit_log.h"
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/work_lock.h"
 #include "control/state/state_files.h"
 
@@ -281,7 +282,7 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     HELIUM_TRY(state::sync_state_files(cluster));
     // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss
     // may have left stale ones.
-    HELIUM_TRY(control::publish_all_routes(cluster));
+    if (!state::etcd::is_follower(cluster.dir())) HELIUM_TRY(control::publish_all_routes(cluster));
   }
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.

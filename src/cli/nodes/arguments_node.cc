@@ -53,14 +53,16 @@ void add_node_commands(CommandLine& line) {
   static TokenOptions token;
   command = add_action(line, group, "token", "Print a token with which one machine can join the cluster.",
                        [] { return with_open_cluster(print_join_token, token); });
-  command->add_option("--roles", token.roles, "Roles that the node may have: any of safekeeper, pageserver and proxy.")
+  command
+      ->add_option("--roles", token.roles,
+                   "Roles that the node may have: any of control, safekeeper, pageserver and proxy.")
       ->capture_default_str();
   command->add_option("--expires-in", token.lifetime, "Time for which the token is valid.")->capture_default_str();
 
   static JoinOptions join;
   command = add_action(line, group, "join", "Make this machine a node of a cluster, and start it.",
                        [] { return join_cluster(join); });
-  command->add_option("control", join.control, "HOST[:PORT] of the first node.")->required();
+  command->add_option("control", join.control, "HOST[:PORT] of a control node.")->required();
   command->add_option("--token-file", join.token_file, "File with the output of 'helium node token'.")->required();
   command->add_option("--roles", join.roles, "Roles of the node. Default: all that the token allows.");
   add_machine_options(command, join.node);

@@ -18,8 +18,10 @@
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
+#include "control/node/leader/etcd_member.h"
 #include "control/node/node_orders.h"
 #include "control/nodes/node_rules.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
 
 namespace helium::cli {
@@ -124,13 +126,15 @@ Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& t
   if (own == nullptr) return fail(ErrorCode::kInvalid, "the planned configuration lacks this node");
   print_line("Checking the object store, PostgreSQL and the ports of this machine.");
   HELIUM_TRY(check_reaches_store(config));
-  if (own->has_role(state::NodeRole::kPageserver)) HELIUM_TRY(check_has_postgres(config, trial.pg_versions));
+  if (own->has_role(state::NodeRole::kPageserver) || own->has_role(state::NodeRole::kControl))
+    HELIUM_TRY(check_has_postgres(config, trial.pg_versions));
   for (const std::string& file : {config.proxy.tls_cert, config.proxy.tls_key}) {
     if (own->has_role(state::NodeRole::kProxy) && !file.empty() && ::access(file.c_str(), R_OK) != 0)
       return fail(ErrorCode::kNotFound, fmt::format("the proxy's file '{}' is missing on this machine", file),
                   "Copy the proxy's certificate and key to the same paths as on the other nodes.");
   }
   std::list<HandshakeListener> listeners;
+  if (own->has_role(state::NodeRole::kControl)) HELIUM_TRY(node::find_etcd_program());
   for (const uint16_t port : nodes::ports_of_node(config, *own)) {
     HELIUM_TRY(process::wait_for_port({own->host, port}, "this node", "Stop that program."));
     HELIUM_ASSIGN(Fd listener, tcp_listen({own->host, port}));
@@ -141,6 +145,8 @@ Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& t
 
 Status check_directory_can_join(state::Cluster& cluster) {
   std::error_code ignored;
+  // The replica of an interrupted join may be too old to load.
+  if (state::etcd::is_replica(cluster.dir())) return node::check_not_removed(cluster);
   if (cluster.exists()) {
     HELIUM_TRY(cluster.load());
     if (!cluster.config.runs_role(state::NodeRole::kControl)) return node::check_not_removed(cluster);
@@ -149,6 +155,29 @@ Status check_directory_can_join(state::Cluster& cluster) {
   }
   return fail(ErrorCode::kExists, fmt::format("a cluster already exists in '{}'", cluster.display_path()),
               "Nothing was changed. Remove that directory, or set HELIUM_REPO_DIR to another one.");
+}
+
+// Starts this node's etcd member, and fills control.db from it.
+Status become_control_node(state::Cluster& cluster, const node::JoinResponse& response) {
+  HELIUM_ASSIGN(const state::ClusterConfig config, state::decode_config(response.orders.config));
+  const state::NodeConfig* const own = config.find_node(response.node);
+  if (own == nullptr) return fail(ErrorCode::kInvalid, "the cluster's configuration lacks this node");
+  HELIUM_TRY(node::install_etcd_member(cluster, response.etcd_files));
+  HELIUM_TRY(state::etcd::mark_as_replica(cluster.dir()));
+  HELIUM_TRY(node::start_etcd(cluster, *own));
+  hit_cli_failpoint();
+  print_line("Copying the control plane's state.");
+  state::SqliteRecordStore replica;
+  HELIUM_TRY(replica.open(cluster.dir() / "control.db", true));
+  // The member serves reads after it has caught up and the leader has promoted it.
+  const auto deadline = std::chrono::steady_clock::now() + 2 * kJoinTimeout;
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    const Status copied = state::etcd::catch_up(cluster.dir(), replica);
+    if (copied) return cluster.load();
+    if (std::chrono::steady_clock::now() > deadline || !node::find_daemon(node::etcd_daemon(cluster, *own)))
+      return fail(ErrorCode::kUnavailable, "could not copy the state: " + copied.error().message,
+                  fmt::format("Check '{}/etcd/etcd.log', and run this command again.", cluster.display_path()));
+  }
 }
 
 }  // namespace
@@ -189,13 +218,17 @@ Status join_cluster(const JoinOptions& options) {
     identity.id = response.node;
     HELIUM_TRY(auth::write_node_identity(keys_dir, identity));
   }
-  state::Cluster::acts_as_node = true;
-  HELIUM_TRY(node::apply_orders(cluster, response.orders));
+  state::Cluster::acts_as_node = response.etcd_files.empty();
+  HELIUM_TRY(response.etcd_files.empty() ? node::apply_orders(cluster, response.orders)
+                                         : become_control_node(cluster, response));
   HELIUM_TRY(start_cluster_and_unit(true));
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(10);
-  while (!check_contact_with_control(cluster) && std::chrono::steady_clock::now() < deadline)
+  while (response.etcd_files.empty() && !check_contact_with_control(cluster) &&
+         std::chrono::steady_clock::now() < deadline)
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   print_line("This machine is now node '{}'.", cluster.config.find_node(response.node)->name);
+  if (!response.etcd_files.empty() && cluster.config.control_addresses().size() == 2)
+    print_line("The control plane now needs both of its nodes. Add a third, so that it survives the loss of one.");
   return {};
 }
 

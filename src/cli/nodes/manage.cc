@@ -11,8 +11,10 @@
 #include "control/clients/health_check.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
+#include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
 
 namespace helium::cli {
@@ -42,6 +44,7 @@ Result<placement::PlacementStatus> fetch_current_placement(const state::Cluster&
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
   for (; std::chrono::steady_clock::now() < deadline; std::this_thread::sleep_for(kNodePollInterval)) {
     const Result<placement::PlacementStatus> status = api::fetch_placement_status(cluster.config);
+    if (!status && state::etcd::is_replica(cluster.dir())) continue;  // The leader may be changing.
     if (!status)
       return fail(ErrorCode::kUnavailable, "the control plane does not respond: " + status.error().message,
                   "Run 'helium start', and then this command again.");
@@ -99,6 +102,30 @@ Status check_is_drained(const state::Cluster& cluster, const state::NodeConfig& 
               fmt::format("Run 'helium node drain {}' first. If the machine is lost, use --force.", node.name));
 }
 
+// A leader that is draining hands over to another control node, if there is one that is not draining.
+void wait_for_other_leader(const state::Cluster& cluster) {
+  const auto can_lead = [](const state::NodeConfig& each) {
+    return each.has_role(state::NodeRole::kControl) && each.status == state::NodeStatus::kActive;
+  };
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(10);
+  while (std::ranges::any_of(cluster.config.nodes, can_lead) && !state::etcd::is_follower(cluster.dir()) &&
+         std::chrono::steady_clock::now() < deadline)
+    std::this_thread::sleep_for(kNodePollInterval);
+}
+
+Status check_control_keeps_majority(const state::Cluster& cluster, const state::NodeConfig& removed) {
+  size_t others = 0, up = 0;
+  for (const api::NodeSummary& each : api::fetch_node_overview(cluster.config).nodes) {
+    if (each.config.id == removed.id || !each.config.has_role(state::NodeRole::kControl)) continue;
+    ++others;
+    up += each.health == "up";
+  }
+  if (up > others / 2) return {};
+  return fail(ErrorCode::kInvalid,
+              fmt::format("without node '{}', only {} of the {} control nodes would be up", removed.name, up, others),
+              "Start the other control nodes, or remove those that are lost first.");
+}
+
 Status request_renewal(const state::Cluster& cluster, const state::NodeConfig& node) {
   if (node.id != cluster.config.own_node) {
     HELIUM_TRY(check_has_control_role(cluster.config, "helium node renew-key " + node.name));
@@ -123,6 +150,7 @@ nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
   for (const api::NodeSummary& each : overview.nodes) {
     list.push_back(each.config);
     list.back().update({{"health", each.health},
+                        {"is_leader", each.is_leader},
                         {"timelines", each.placement.timelines},
                         {"tenants", each.placement.tenants},
                         {"secondaries", each.placement.secondaries},
@@ -159,6 +187,7 @@ Status drain_node(const std::string& name, bool waits) {
     return {};
   }
   print_progress("Draining node '{}'. The drain continues if you interrupt this command ...", name);
+  if (id == cluster.config.own_node) wait_for_other_leader(cluster);
   HELIUM_TRY(wait_until_drained(cluster, id));
   print_line("Node '{}' is drained.", name);
   return {};
@@ -174,7 +203,7 @@ Status undrain_node(const std::string& name) {
 Status remove_node_command(const std::string& name, bool is_forced) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, name));
-  if (!is_forced && !node.has_role(state::NodeRole::kControl)) HELIUM_TRY(check_is_drained(cluster, node));
+  if (!is_forced && node.id != cluster.config.own_node) HELIUM_TRY(check_is_drained(cluster, node));
   HELIUM_TRY(cluster.refresh());
   std::set<std::pair<TimelineId, uint64_t>> copies;
   for (const clients::BranchHealth& branch : clients::check_storage_health(cluster.config).branches) {
@@ -182,12 +211,11 @@ Status remove_node_command(const std::string& name, bool is_forced) {
       if (copy == clients::WalCopy::State::kPresent) copies.emplace(branch.id.timeline, safekeeper);
     }
   }
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) {
-    return nodes::remove_node(config, node.id, [&](const TenantTimelineId& id, uint64_t safekeeper) {
-      return copies.contains({id.timeline, safekeeper});
-    });
+  if (node.has_role(state::NodeRole::kControl) && node.id != cluster.config.own_node)
+    HELIUM_TRY(check_control_keeps_majority(cluster, node));
+  HELIUM_TRY(nodes::remove_node_from_cluster(cluster, node.id, [&](const TenantTimelineId& id, uint64_t safekeeper) {
+    return copies.contains({id.timeline, safekeeper});
   }));
-  HELIUM_TRY(state::publish_trust(cluster));
   warn_of_outdated_nodes(cluster);
   print_line("Node '{}' was removed, and its key is revoked. On that machine, run 'helium stop', and delete the "
              "cluster directory.",

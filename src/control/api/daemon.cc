@@ -37,11 +37,15 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/backup/state_upload.h"
+#include "control/node/leader/election.h"
+#include "control/node/leader/forwarding.h"
+#include "control/node/leadership.h"
 #include "control/nodes/node_api.h"
 #include "control/nodes/route_feed.h"
 #include "control/controller/controller.h"
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::api {
 namespace {
@@ -192,6 +196,40 @@ void repair_restored_branches(state::Cluster& cluster) {
   });
 }
 
+Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
+                       const DirWatch& dir) {
+  HELIUM_TRY(nodes::RouteFeed::claim_routes(cluster));
+  {
+    Result<state::ClusterLock> lock = cluster.take_lock();
+    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0)
+      lock = cluster.take_lock();
+    if (!lock) return fail(lock.error());
+    HELIUM_TRY(cluster.load());
+    HELIUM_TRY(control::sync_derived_files(cluster));
+    HELIUM_TRY(control::publish_all_routes(cluster));
+  }
+  HELIUM_TRY(route_feed.start(cluster));
+  repair_restored_branches(cluster);
+  HELIUM_TRY(jobs::open_jobs(cluster));
+  merges::enable_merge_runner();
+  return engine.resume(cluster);
+}
+
+// Returns when this process has become the leader. Until then it forwards requests. It exits if it is stopped before.
+void follow_until_elected(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
+                          const DirWatch& dir) {
+  log::info("control plane started as a follower");
+  while (!node::has_won_election()) {
+    if (wait_for_stop(dir, 20ms) != 0) std::_Exit(0);
+  }
+  if (const Status prepared = prepare_to_lead(cluster, engine, route_feed, dir); !prepared) {
+    log::warn("could not take over as the leader, so the control plane restarts", {{"error", prepared.error()}});
+    node::resign_leadership();
+    std::_Exit(1);
+  }
+  node::begin_serving_as_leader();
+}
+
 Status serve_cluster() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const DirWatch dir(cluster.dir());
@@ -215,27 +253,16 @@ Status serve_cluster() {
   nodes::RouteFeed route_feed(engine);
   route_feed.add_routes(status);
   add_endpoint_metrics_routes(status, engine);
+  node::add_leader_routes(status);
+  const bool is_replica = state::etcd::is_replica(cluster.dir());
+  HELIUM_TRY(node::start_election(cluster));
   status.set_status([] { return R"({"status":"running"})"; });
   HELIUM_TRY(status.start({cluster.config.host, ports.http_port}));
-  HELIUM_TRY(nodes::RouteFeed::claim_routes(cluster));
-  {
-    Result<state::ClusterLock> lock = cluster.take_lock();
-    while (!lock && lock.error().code == ErrorCode::kTimeout && wait_for_stop(dir, 0ms) == 0)
-      lock = cluster.take_lock();
-    if (!lock) return fail(lock.error());
-    HELIUM_TRY(cluster.load());
-    HELIUM_TRY(control::sync_derived_files(cluster));
-    HELIUM_TRY(control::publish_all_routes(cluster));
-  }
-  HELIUM_TRY(route_feed.start(cluster));
-  repair_restored_branches(cluster);
-  HELIUM_TRY(jobs::open_jobs(cluster));
-  merges::enable_merge_runner();
-  HELIUM_TRY(engine.resume(cluster));
+  if (!is_replica) HELIUM_TRY(prepare_to_lead(cluster, engine, route_feed, dir));
 
   std::atomic<int> active_requests = 0;
   const auto handler = [&](const char* name, auto* serve) {
-    return [&, name, serve](const http::Request& request) {
+    return node::on_leader(name, [&, name, serve](const http::Request& request) {
       const auto begin = std::chrono::steady_clock::now();
       ++active_requests;
       const uint64_t routes_before = route_feed.position();
@@ -245,7 +272,11 @@ Status serve_cluster() {
       --active_requests;
       metrics.record_request(name, response.status, std::chrono::steady_clock::now() - begin);
       return response;
-    };
+    });
+  };
+  // A command asks for the status to learn whether this process runs.
+  const auto admin_handler = [&engine, forwarded = handler("admin", serve_admin)](const http::Request& request) {
+    return request.path == std::vector<std::string>{"status"} ? serve_admin(engine, request) : forwarded(request);
   };
   const auto make_error = [](int code, const std::string& message) {
     return http::Response{code, control::json_text({{"code", ""}, {"message", message}})};
@@ -258,22 +289,24 @@ Status serve_cluster() {
   HELIUM_ASSIGN(
       const auto wake_server,
       http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error, {}, {}, limits}));
-  HELIUM_ASSIGN(
-      const auto admin_server,
-      http::BasicServer::start(std::move(admin_listener), {handler("admin", serve_admin), make_error, {}, {}, limits}));
+  HELIUM_ASSIGN(const auto admin_server,
+                http::BasicServer::start(std::move(admin_listener), {admin_handler, make_error, {}, {}, limits}));
   HELIUM_ASSIGN(const auto console_server,
                 http::BasicServer::start(std::move(console_listener),
                                          {handler("console", serve_console), make_error, {}, {}, limits}));
+  placement.start_detection();
+  if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   placement.start();
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
-  while (wait_for_stop(dir, 100ms) == 0) {
+  while (wait_for_stop(dir, 100ms) == 0 && !nodes::should_hand_over_leadership(engine, node_reports)) {
     engine.retry_due();
     metrics.update(engine.counts());
   }
   for (int waits = 0; active_requests > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);
   log::info("control plane is stopping", {{"open_operations", engine.counts().open}});
+  node::resign_leadership();
   std::_Exit(0);  // Do not join the threads, which may wait for storage for minutes.
 }
 

@@ -21,6 +21,8 @@
 #include "common/wire/json_reader.h"
 #include "control/backup/restore_record.h"
 #include "control/backup/state_archive.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/marker_options.h"
 
 namespace helium::backup {
 namespace {
@@ -83,10 +85,11 @@ class UploadSession {
     const MutexLock lock(mutex_);
     if (!marker_ || location.text != location_.text || location.s3 != location_.s3) {
       HELIUM_ASSIGN(store_, open_store(location));
-      marker_ = std::make_shared<Marker>(store_, Marker::options_for(cluster.identity(), location));
+      marker_ = std::make_shared<Marker>(store_, state::control_marker_options(cluster, location));
       location_ = location;
     }
     HELIUM_TRY(marker_->check());
+    HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));  // An old leader would upload an older state.
     HELIUM_ASSIGN(const std::optional<MarkerRecord> record, marker_->newest_local());
     return writer_.upload(*fenced_store(store_, marker_), key, record ? record->version.incarnation : 1,
                           cluster.state().records(), state::unix_millis());
@@ -152,7 +155,7 @@ Status upload_state(const state::Cluster& cluster) {
 }
 
 Status upload_state_if_changed(state::Cluster opened, std::chrono::milliseconds timeout) {
-  if (!may_upload(opened) || upload_status(opened).is_current) return {};
+  if (!may_upload(opened) || state::etcd::is_follower(opened.dir()) || upload_status(opened).is_current) return {};
   const auto cluster = std::make_shared<state::Cluster>(std::move(opened));
   const auto outcome = std::make_shared<std::promise<Status>>();
   std::future<Status> uploaded = outcome->get_future();

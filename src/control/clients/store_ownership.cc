@@ -4,6 +4,7 @@
 
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "control/state/marker_options.h"
 
 namespace helium::clients {
 
@@ -12,7 +13,7 @@ Status check_store_is_not_foreign(const state::Cluster& cluster) {
   if (!location || !cluster.identity().is_known()) return {};
   const Result<std::shared_ptr<ObjectStore>> store = open_store(*location);
   if (!store) return {};
-  const Status owned = Marker(*store, Marker::options_for(cluster.identity(), *location)).check();
+  const Status owned = Marker(*store, state::control_marker_options(cluster, *location)).check();
   return !owned && owned.error().code == ErrorCode::kFenced ? owned : Status();
 }
 
@@ -20,7 +21,7 @@ Result<bool> take_over_store(const state::Cluster& cluster) {
   const std::optional<StoreLocation> location = cluster.object_store();
   if (!location || !cluster.identity().is_known()) return false;
   HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store(*location));
-  Marker marker(store, Marker::options_for(cluster.identity(), *location));
+  Marker marker(store, state::control_marker_options(cluster, *location));
   const Status owned = marker.check();
   if (owned) return false;
   if (owned.error().code != ErrorCode::kFenced && owned.error().code != ErrorCode::kCorrupt) return fail(owned.error());

@@ -8,6 +8,7 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
+#include "control/node/leadership.h"
 
 namespace helium::controller {
 namespace {
@@ -47,20 +48,22 @@ void log_health_changes(const placement::PlacementStatus& before, const placemen
 
 }  // namespace
 
-void Controller::start() {
-  const auto repeat = [this](placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
-    tasks_.emplace_back(interval, PeriodicTask::FirstRun::kImmediately, [this, task, last = std::string()]() mutable {
-      const auto cluster = engine_.borrow_cluster();
-      if (!cluster || (*cluster)->config.nodes.empty()) return;
-      const Status done = (this->*task)(**cluster);
-      const std::string error = done ? "" : done.error().message;
-      if (std::exchange(last, error) != error && !done)
-        log::info("a placement task failed and will be retried", {{"error", done.error()}});
-    });
-  };
+void Controller::repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
   // `helium cluster enable` restarts the daemon, so one machine needs none of these threads.
   if (const auto cluster = engine_.borrow_cluster(); cluster && (*cluster)->config.nodes.empty()) return;
-  repeat(200ms, &Controller::detect);
+  tasks_.emplace_back(interval, PeriodicTask::FirstRun::kImmediately, [this, task, last = std::string()]() mutable {
+    const auto cluster = engine_.borrow_cluster();
+    if (!cluster || (*cluster)->config.nodes.empty()) return;
+    const Status done = (this->*task)(**cluster);
+    const std::string error = done ? "" : done.error().message;
+    if (std::exchange(last, error) != error && !done)
+      log::info("a placement task failed and will be retried", {{"error", done.error()}});
+  });
+}
+
+void Controller::start_detection() { repeat(200ms, &Controller::detect); }
+
+void Controller::start() {
   repeat(500ms, &Controller::plan_and_act);
   repeat(2s, &Controller::survey);
   repeat(2s, &Controller::maintain);
@@ -72,8 +75,9 @@ placement::PlacementStatus Controller::status() const {
 }
 
 void Controller::add_routes(http::Server& server) {
-  server.route("GET", "/v1/placement",
-               [this](const http::Request&) { return http::Response{200, node::encode_message(status())}; });
+  server.route("GET", "/v1/placement", node::on_leader("placement", [this](const http::Request&) {
+                 return http::Response{200, node::encode_message(status())};
+               }));
 }
 
 placement::Detector Controller::detector() const {

@@ -23,6 +23,10 @@ class Controller {
   Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
       : engine_(engine), reports_(reports), metrics_(registry) {}
 
+  // Starts to judge the nodes' reports. A follower calls it too, so that it knows their health when it becomes the
+  // leader.
+  void start_detection();
+  // Starts all other tasks. Only the leader may call it.
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
@@ -41,6 +45,7 @@ class Controller {
   };
   using RequestKey = std::tuple<placement::Move::Kind, TenantTimelineId, uint64_t, uint64_t>;
 
+  void repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&));
   // The periodic tasks. Each has a thread, so that a slow daemon delays neither detection nor planning.
   Status detect(state::Cluster& cluster);
   Status survey(state::Cluster& cluster);

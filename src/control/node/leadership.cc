@@ -7,12 +7,6 @@
 
 namespace helium::node {
 
-bool is_leader() { return true; }
-
-bool has_current_state() { return true; }
-
-http::Server::Handler on_leader(const std::string&, http::Server::Handler handler) { return handler; }
-
 Result<http::Response> call_control_plane(const state::ClusterConfig& config, std::string_view method,
                                           const std::string& path, const std::string& json_body, Timeout timeout) {
   std::vector<HostPort> addresses = config.control_addresses();

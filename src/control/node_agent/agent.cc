@@ -7,6 +7,7 @@
 #include "common/http/server.h"
 #include "common/process/process.h"
 #include "control/node/node_orders.h"
+#include "control/node/leader/remote_command.h"
 #include "control/node_agent/lease_route.h"
 #include "control/node_agent/marker_watch.h"
 #include "control/node_agent/reporter.h"
@@ -45,6 +46,7 @@ Status serve_node() {
   };
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   add_takeover_route(server);
+  if (own->has_role(state::NodeRole::kControl)) node::add_command_route(server);
   HELIUM_TRY(server.start({own->host, own->port}));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();

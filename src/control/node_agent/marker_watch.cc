@@ -4,6 +4,7 @@
 
 #include "common/base/log.h"
 #include "common/object_store/marker.h"
+#include "control/node/leader/etcd_member.h"
 #include "control/node/front.h"
 #include "control/node/node_marker.h"
 #include "control/node/node_orders.h"
@@ -15,6 +16,8 @@ namespace {
 Status stop_fenced_node(const state::Cluster& cluster) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   std::vector<node::Daemon> daemons = node::all_daemons(cluster);
+  if (node::has_etcd_member(cluster))
+    daemons.push_back(node::etcd_daemon(cluster, *cluster.config.find_node(cluster.config.own_node)));
   std::erase_if(daemons, [](const auto& each) { return each.id == node::kNodeAgentId || !node::find_daemon(each); });
   const Status stopped = node::stop_daemons(daemons, node::StopMode::kImmediate);
   std::error_code error;

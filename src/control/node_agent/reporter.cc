@@ -6,6 +6,8 @@
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "control/node/node_orders.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/keys.h"
 
 namespace helium::node_agent {
 
@@ -48,12 +50,13 @@ void Reporter::report_repeatedly(const HostPort& control) {
     if (std::exchange(was_reachable, reported.has_value()) && !reported)
       log::info("could not report to a control node, retrying", {{"error", reported.error()}});
     lock.lock();
-    last_error_ = reported ? "" : reported.error().message;
+    errors_[control] = reported ? "" : reported.error().message;
     finished_rounds_[control] = round;
     changed_.notify_all();
     changed_.wait_until(lock, next_report, [&]() REQUIRES(mutex_) { return requested_round_ > round; });
   }
   finished_rounds_.erase(control);
+  errors_.erase(control);
 }
 
 Status Reporter::report_to(const HostPort& control) {
@@ -87,6 +90,12 @@ Status Reporter::apply(const node::ReportResponse& response) {
     HELIUM_TRY(node::apply_orders(cluster_, response.orders));
     HELIUM_ASSIGN(const node::NodeOrders saved, node::read_applied_orders(cluster_));
     applied = saved.digest;
+  } else if (state::etcd::is_follower(cluster_.dir())) {
+    // A follower gets the same content through its replica, and confirms the orders when that is in effect.
+    HELIUM_ASSIGN(const state::Revision revision, cluster_.state().records().revision());
+    if (revision < response.orders.revision) return {};
+    HELIUM_TRY(cluster_.refresh());
+    HELIUM_TRY(state::publish_trust(cluster_));
   }
   const MutexLock lock(mutex_);
   applied_digest_ = applied;
@@ -95,7 +104,9 @@ Status Reporter::apply(const node::ReportResponse& response) {
 
 std::string Reporter::last_error() const {
   const MutexLock lock(mutex_);
-  return last_error_;
+  if (errors_.empty()) return "no report has been sent yet";
+  return std::ranges::any_of(errors_, [](const auto& each) { return each.second.empty(); }) ? ""
+                                                                                            : errors_.begin()->second;
 }
 
 void Reporter::report_now(Timeout timeout) {

@@ -19,7 +19,7 @@ class Reporter {
 
   // Reports to all control nodes at once, and waits until all have responded or `timeout` has passed.
   void report_now(Timeout timeout);
-  // Returns why the latest report has failed, or an empty string if it has not.
+  // Returns why the latest report has failed, or an empty string if any control node has accepted its latest one.
   std::string last_error() const;
 
  private:
@@ -37,8 +37,8 @@ class Reporter {
   mutable Mutex mutex_;
   CondVar changed_;
   std::string applied_digest_ GUARDED_BY(mutex_);
-  std::string last_error_ GUARDED_BY(mutex_) = "no report has been sent yet";
-  uint64_t requested_round_ GUARDED_BY(mutex_) = 0;  // The number of calls of report_now().
+  std::map<HostPort, std::string> errors_ GUARDED_BY(mutex_);  // The error of the latest report to each control node.
+  uint64_t requested_round_ GUARDED_BY(mutex_) = 0;            // The number of calls of report_now().
   std::set<HostPort> control_nodes_ GUARDED_BY(mutex_);
   std::map<HostPort, uint64_t> finished_rounds_ GUARDED_BY(mutex_);  // It has an entry for each running thread.
   PeriodicTask task_;

@@ -9,11 +9,11 @@
 #include "common/base/log.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
+#include "control/node/leader/etcd_member.h"
 #include "control/node/front.h"
 #include "control/node/local_daemons.h"
 #include "control/node/node_orders.h"
 #include "control/node/node_marker.h"
-#include "control/node/relay_daemons.h"
 #include "control/state/work_lock.h"
 
 namespace helium::node_agent {
@@ -34,6 +34,19 @@ Status check_disk(const std::filesystem::path& dir) {
 Status check_daemon(const HostPort& status) {
   HELIUM_TRY(http::expect_ok(http::request(status, "GET", "/v1/status", "", kCheckTimeout)));
   return {};
+}
+
+Status check_process(const std::filesystem::path& pid_file) {
+  return process::running_pid(pid_file) ? Status() : fail(ErrorCode::kUnavailable, "it is not running");
+}
+
+// Tells the running safekeepers and pageservers which brokers exist (docs/protocols/broker.md).
+Status write_broker_list(const state::Cluster& cluster) {
+  std::string text;
+  for (const HostPort& control : cluster.config.control_addresses())
+    text += to_string(HostPort{control.host, cluster.config.broker_port}) + "\n";
+  const std::filesystem::path file = cluster.dir() / "brokers";
+  return read_text_file(file) == text ? Status() : write_durable(file, as_bytes(text));
 }
 
 // Returns the running safekeepers and pageservers of the directory by their pid files, whatever the configuration says.
@@ -84,11 +97,22 @@ void Supervisor::reconcile() {
   if (!cluster_.refresh()) return;
   std::set<std::string> names{kDiskCheck};
   const bool is_removed = !node::check_not_removed(cluster_);
-  for (const node::Daemon& daemon : is_removed ? std::vector<node::Daemon>() : node::all_daemons(cluster_)) {
+  (void)write_broker_list(cluster_);  // The next call repeats it.
+  std::vector<node::Daemon> daemons = node::all_daemons(cluster_);
+  if (node::has_etcd_member(cluster_))
+    daemons.push_back(node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
+  for (const node::Daemon& daemon : daemons) {
     if (daemon.id == node::kNodeAgentId) continue;
+    if (is_removed) {
+      if (const auto pid = process::running_pid(daemon.files.pid_file)) unwanted[daemon.files.pid_file] = *pid;
+      continue;
+    }
     unwanted.erase(daemon.files.pid_file);
     names.insert(daemon.id);
-    watch(daemon.id, std::bind_front(check_daemon, daemon.status));
+    if (daemon.id == node::kEtcdId)
+      watch(daemon.id, std::bind_front(check_process, daemon.files.pid_file));
+    else
+      watch(daemon.id, std::bind_front(check_daemon, daemon.status));
     RestartSchedule& schedule = restarts_[daemon.id];
     if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
     // A command that holds the lock is starting or stopping daemons itself.
@@ -98,9 +122,6 @@ void Supervisor::reconcile() {
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started)
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
-  }
-  for (const node::Daemon& daemon : is_removed ? node::relay_and_proxy(cluster_) : std::vector<node::Daemon>()) {
-    if (const std::optional<pid_t> pid = node::find_daemon(daemon)) unwanted[daemon.files.pid_file] = *pid;
   }
   const std::set<pid_t> signaled = std::exchange(stopping_, {});
   for (const auto& [pid_file, pid] : unwanted) {

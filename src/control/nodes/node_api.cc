@@ -10,6 +10,10 @@
 #include "common/base/log.h"
 #include "common/io/pg_distribution.h"
 #include "control/backup/state_upload.h"
+#include "control/node/leader/election.h"
+#include "control/node/leader/etcd_member.h"
+#include "control/node/leader/forwarding.h"
+#include "control/node/leadership.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
@@ -70,10 +74,22 @@ std::set<int> needed_pg_versions(const state::ClusterConfig& config) {
   return versions;
 }
 
+Status check_can_add_control_node(const state::ClusterConfig& config) {
+  const std::string& host = config.control.listen.host;
+  if (host != "0.0.0.0" && host != "::" && host != "127.0.0.1")
+    return fail(ErrorCode::kInvalid, fmt::format("the API listens on {}, which other control nodes do not have", host),
+                "Run 'helium config set api-host 0.0.0.0' first.");
+  if (const Result<std::filesystem::path> found = node::find_etcd_program(); !found)
+    return fail(Error(found.error()).context(fmt::format("on {}", config.host)));
+  return {};
+}
+
 Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& token, const node::JoinRequest& join,
                                       const auth::PublicKey& key) {
   HELIUM_ASSIGN(state::ClusterConfig planned, state::decode_config(state::encode_config(cluster.config)));
   HELIUM_ASSIGN(const state::NodeId planned_id, plan_join(planned, token, join, key));
+  const bool is_control = planned.find_node(planned_id)->has_role(state::NodeRole::kControl);
+  if (is_control) HELIUM_TRY(check_can_add_control_node(planned));
   if (join.is_trial) {
     node::JoinResponse response{.node = planned_id, .orders = {}, .pg_versions = needed_pg_versions(cluster.config)};
     response.orders.config = state::encode_config(planned);
@@ -81,6 +97,10 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   }
   if (cluster.config.find_node(planned_id) == nullptr)
     HELIUM_TRY(connect_back(planned, *planned.find_node(planned_id), key));
+  if (is_control) {
+    HELIUM_TRY(node::move_state_to_etcd(cluster));
+    HELIUM_TRY(node::check_etcd_accepts(cluster, *planned.find_node(planned_id)));
+  }
   HELIUM_ASSIGN(const state::NodeId id, join_with_token(cluster, node::join_token_id(token.secret), join, key));
   log::info("a node has joined", {{"node", id}, {"name", join.name}, {"host", join.host}});
   HELIUM_TRY(state::publish_trust(cluster));
@@ -91,7 +111,11 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   std::erase_if(others.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
   notify_nodes(others);
   HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, id));
-  return node::JoinResponse{id, std::move(orders)};
+  node::JoinResponse response{id, std::move(orders)};
+  if (is_control) {
+    HELIUM_ASSIGN(response.etcd_files, node::add_etcd_member(cluster, *cluster.config.find_node(id)));
+  }
+  return response;
 }
 
 Result<std::string> serve_join(control::Engine& engine, const http::Request& request) {
@@ -100,7 +124,10 @@ Result<std::string> serve_join(control::Engine& engine, const http::Request& req
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> own, auth::read_node_identity(state::keys_dir(*cluster)));
   if (!own) return fail(ErrorCode::kInvalid, "this cluster has no nodes");
-  const node::JoinKeys keys{*request.peer_key, own->key.public_key()};
+  node::JoinKeys keys{*request.peer_key, own->key.public_key()};
+  if (const auto forwarder = request.params.find(node::kForwarderKeyParam); forwarder != request.params.end()) {
+    HELIUM_ASSIGN(keys.control, state::parse_node_key(forwarder->second));
+  }
   HELIUM_ASSIGN(const JoinToken token, find_join_token(*cluster, message, keys));
   HELIUM_ASSIGN(const auto join, node::decode_message<node::JoinRequest>(message.body));
   HELIUM_ASSIGN(const node::JoinResponse response, admit_node(*cluster, token, join, keys.node));
@@ -144,9 +171,13 @@ Result<bool> follow_key_renewal(state::Cluster& cluster, const node::NodeReport&
 
 Result<std::string> accept_report(state::Cluster& cluster, const node::NodeReport& report, NodeReports& reports) {
   reports.add(report.node, report);
+  // An outdated replica could tell a removed node that it still belongs to the cluster.
+  if (!node::is_leader() && !node::has_current_state())
+    return fail(ErrorCode::kUnavailable, "this control node cannot reach most of the control nodes");
   node::ReportResponse response;
   // A renewal that fails, for example on a full disk, must not keep the node from getting its orders.
-  if (follow_key_renewal(cluster, report, reports).value_or(false)) response.accepted_key = report.next_key;
+  if (node::is_leader() && follow_key_renewal(cluster, report, reports).value_or(false))
+    response.accepted_key = report.next_key;
   HELIUM_ASSIGN(node::NodeOrders orders, orders_for(cluster, report.node));
   if (orders.digest != report.orders_digest) response.orders = std::move(orders);
   return node::encode_message(response);
@@ -192,14 +223,38 @@ http::Response response_for(const Result<std::string>& body) {
 
 void add_node_routes(http::Server& server, control::Engine& engine, NodeReports& reports) {
   const auto limit = std::make_shared<UnauthenticatedLimit>();
-  server.route_without_token("POST", "/v1/node/join", [&engine, limit](const http::Request& request) {
-    return response_for(limit->run([&] { return serve_join(engine, request); }));
+  const http::Server::Handler join = node::on_leader(
+      "join", [&engine](const http::Request& request) { return response_for(serve_join(engine, request)); });
+  server.route_without_token("POST", "/v1/node/join", [limit, join](const http::Request& request) {
+    http::Response response;
+    const Result<std::string> admitted = limit->run([&]() -> Result<std::string> {
+      response = join(request);
+      return "";
+    });
+    return admitted ? response : response_for(admitted);
   });
   server.route_without_token("POST", "/v1/node/report", [&engine, &reports, limit](const http::Request& request) {
     return response_for(serve_report(engine, request, reports, *limit));
   });
   server.route("GET", "/v1/node/reports",
                [&reports](const http::Request&) { return http::Response{200, list_reports(reports)}; });
+}
+
+bool should_hand_over_leadership(control::Engine& engine, const NodeReports& reports) {
+  if (!node::known_leader()) return false;  // The cluster has one control node.
+  const auto cluster = engine.borrow_cluster();
+  if (!cluster) return false;
+  const state::ClusterConfig& config = (*cluster)->config;
+  if (config.find_node(config.own_node)->status != state::NodeStatus::kDraining) return false;
+  return std::ranges::any_of(reports.latest(), [&](const auto& each) {
+    const state::NodeConfig* const other = config.find_node(each.first);
+    const auto is_healthy_control = [](const node::DaemonReport& daemon) {
+      return daemon.name == "control" && daemon.is_healthy;
+    };
+    return other != nullptr && other->status == state::NodeStatus::kActive &&
+           std::chrono::steady_clock::now() - each.second.received_at < 2s &&
+           std::ranges::any_of(each.second.report.daemons, is_healthy_control);
+  });
 }
 
 Status maintain_nodes(const state::Cluster& cluster) {

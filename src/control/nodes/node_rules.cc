@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "control/node/leader/etcd_member.h"
 #include "control/node/relay_client.h"
 #include "control/state/names.h"
 
@@ -93,6 +94,7 @@ Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeCo
 }
 
 Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig node) {
+  node.is_added_control = node.has_role(NodeRole::kControl) && !config.control_addresses().empty();
   HELIUM_ASSIGN(const state::NodeId id, append_node(config, node));
   node.id = id;
   // Each node uses the ports of the cluster's first daemon of that kind.
@@ -113,11 +115,10 @@ Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig n
 
 Status check_roles_can_join(const state::NodeRoles& roles) {
   for (const NodeRole role : roles) {
-    if (role == NodeRole::kSafekeeper || role == NodeRole::kPageserver || role == NodeRole::kProxy) continue;
+    if (role != NodeRole::kCompute) continue;
     return fail(ErrorCode::kInvalid,
                 fmt::format("a machine cannot join with the role {}", state::format_node_roles({role})),
-                "Use the roles safekeeper, pageserver and proxy. The control plane and the endpoints run only on "
-                "the first node.");
+                "Use the other roles. The endpoints run only on the first node.");
   }
   return {};
 }
@@ -135,6 +136,8 @@ Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, 
 std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const state::NodeConfig& node) {
   std::vector<uint16_t> ports{node.port};
   if (node::runs_relay(node)) ports.push_back(node::relay_address(node).port);
+  if (node.has_role(NodeRole::kControl))
+    ports.insert(ports.end(), {node::etcd_peer_port(node), config.control.listen.http_port, config.broker_port});
   for (const state::SafekeeperConfig& each : config.safekeepers) {
     if (each.node == node.id) ports.insert(ports.end(), {each.pg_port, each.http_port});
   }
@@ -147,9 +150,13 @@ std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const st
 Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy& has_copy) {
   const state::NodeConfig* const node = config.find_node(id);
   if (node == nullptr) return fail(ErrorCode::kNotFound, fmt::format("there is no node {}", id));
-  if (node->has_role(NodeRole::kControl))
+  if (node->has_role(NodeRole::kControl) && config.control_addresses().size() == 1)
     return fail(ErrorCode::kInvalid, fmt::format("cannot remove node '{}', which runs the control plane", node->name),
-                "To replace that machine, restore the cluster on another one. See docs/operations/backup.md.");
+                "Let another control node join first, or restore the cluster on another machine. See "
+                "docs/operations/backup.md.");
+  if (id == config.own_node)
+    return fail(ErrorCode::kInvalid, fmt::format("cannot remove node '{}' while it is the leader", node->name),
+                fmt::format("Run 'helium node drain {}' first, which makes another node the leader.", node->name));
   for (const state::TenantConfig& tenant : config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines)
       HELIUM_TRY(check_keeps_majority(config, id, tenant.id, timeline, has_copy));
@@ -158,6 +165,8 @@ Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy
     if (each.node == id) each.role = state::SafekeeperRole::kRetired;
   }
   std::erase_if(config.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
+  if (const std::vector<HostPort> controls = config.control_addresses(); !controls.empty())
+    config.advertised_broker = HostPort{controls.front().host, config.broker_port};
   return {};
 }
 

@@ -23,13 +23,13 @@ Status check_roles_can_join(const state::NodeRoles& roles);
 
 // The error lists the existing nodes.
 Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, const std::string& name);
-// Returns the ports on which a node without the control role accepts connections from other nodes.
+// Returns the ports on which a node accepts connections from other nodes.
 std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const state::NodeConfig& node);
 
 // Returns whether a safekeeper has an intact copy of a timeline's WAL.
 using HasCopy = std::function<bool(const TenantTimelineId& timeline, uint64_t safekeeper)>;
 // Removes the node and retires its safekeepers. Its pageservers stay until their tenants have failed over. It fails for
-// a control node, and if a timeline of the node has no majority of intact copies without it.
+// the only control node, for this machine, and if a timeline of the node has no majority of intact copies without it.
 Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy& has_copy);
 
 // Returns the keys to list for a node that reports that it uses `key`, and wants to use `next_key` instead. The first

@@ -62,7 +62,7 @@ Result<std::vector<std::string>> find_outdated_nodes(state::Cluster& cluster,
   HELIUM_TRY(cluster.refresh());
   std::vector<std::string> names;
   for (const state::NodeConfig& each : std::vector(cluster.config.nodes)) {
-    if (each.has_role(state::NodeRole::kControl)) continue;
+    if (each.id == cluster.config.own_node) continue;
     const Result<node::NodeOrders> orders = orders_for(cluster, each.id);
     if (!orders && cluster.config.find_node(each.id) == nullptr) continue;  // It has just been removed.
     if (!orders) return fail(orders.error());

@@ -40,6 +40,10 @@ Status check_may_adopt(const state::ClusterConfig& config, state::NodeId id, con
                 fmt::format("node {} is running, in '{}' on its machine, but the uploaded state does not know it", id,
                             record.dir),
                 "Nothing was changed. Run 'helium stop' on that machine, and let it join again after the restore.");
+  if (node->has_role(state::NodeRole::kControl))
+    return fail(ErrorCode::kExists, fmt::format("control node '{}' is still running", node->name),
+                "Nothing was changed. The cluster needs no restore if most control nodes can be started. Otherwise run "
+                "'helium stop' on that node first.");
   const Status responds = check_node_responds(*node);
   if (responds) return {};
   return fail(ErrorCode::kExists,
@@ -54,7 +58,7 @@ Status check_may_adopt(const state::ClusterConfig& config, state::NodeId id, con
 Result<NodeMarkers> read_node_markers(ObjectStore& store, const state::ClusterConfig& config) {
   HELIUM_ASSIGN(std::vector<uint64_t> ids, list_node_markers(store, config.cluster_id));
   for (const state::NodeConfig& node : config.nodes) {
-    if (!node.has_role(state::NodeRole::kControl)) ids.push_back(node.id);
+    if (!node.has_role(state::NodeRole::kControl) || node.is_added_control) ids.push_back(node.id);
   }
   NodeMarkers markers;
   for (const uint64_t id : std::set(ids.begin(), ids.end())) {

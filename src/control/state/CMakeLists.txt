@@ -1,4 +1,4 @@
-add_component(state DEPS base io auth object_store process LIBS nlohmann_json::nlohmann_json)
+add_component(state DEPS base io auth http object_store process LIBS nlohmann_json::nlohmann_json)
 target_compile_options(state PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 find_package(SQLite3 REQUIRED)
 target_link_libraries(state PRIVATE SQLite::SQLite3)

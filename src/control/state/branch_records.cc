@@ -5,6 +5,7 @@
 #include <map>
 
 #include "common/io/durable_file.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::state {
 namespace {
@@ -14,6 +15,12 @@ constexpr const char* kExpiryRecord = ".expiry";
 
 std::filesystem::path record_file(const Cluster& cluster, const std::string& branch_id, const char* kind) {
   return cluster.dir() / "branch_records" / (branch_id + kind);
+}
+
+// A replica is never an old copy, and its files lack the changes of other leaders.
+Result<std::string> read_branch_record(const Cluster& cluster, const Branch& branch, const char* kind) {
+  if (etcd::is_replica(cluster.dir())) return fail(ErrorCode::kNotFound, "a replica has no records of branches");
+  return read_text_file(record_file(cluster, branch.id, kind));
 }
 
 void write_branch_record(const std::filesystem::path& file, const std::string& text) {
@@ -47,14 +54,13 @@ void update_branch_records(const Cluster& cluster, const StateChanges& changes) 
 }
 
 std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch& branch) {
-  const Result<TimelineId> id =
-      parse_timeline_id(read_text_file(record_file(cluster, branch.id, kTimelineRecord)).value_or(""));
+  const Result<TimelineId> id = parse_timeline_id(read_branch_record(cluster, branch, kTimelineRecord).value_or(""));
   return id ? std::optional(*id) : std::nullopt;
 }
 
 bool has_outdated_expiry(const Cluster& cluster, const Branch& branch) {
   if (branch.expires_at == 0 || branch.deleted) return false;
-  const Result<std::string> recorded = read_text_file(record_file(cluster, branch.id, kExpiryRecord));
+  const Result<std::string> recorded = read_branch_record(cluster, branch, kExpiryRecord);
   return recorded && *recorded != std::to_string(branch.expires_at);
 }
 

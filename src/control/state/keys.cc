@@ -5,6 +5,8 @@
 #include "common/auth/identity.h"
 #include "common/auth/random.h"
 #include "common/base/output.h"
+#include "common/io/durable_file.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/pgpass.h"
 #include "control/state/state_files.h"
 
@@ -18,6 +20,22 @@ std::set<std::string> safekeeper_addresses(const ClusterConfig& config) {
       addresses.insert({to_string(at.pg()), to_string(at.http())});
   }
   return addresses;
+}
+
+// Rewrites the credentials files that differ from the keyring, which the leader has changed on another machine.
+Status follow_keyring(const Cluster& cluster, const auth::Keyring& keys) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator it(keys_dir(cluster) / "holders", error), end; !error && it != end;
+       it.increment(error)) {
+    const Result<auth::Credentials> present = auth::decode_credentials(read_text_file(it->path()).value_or(""));
+    const std::optional<auth::Claims> claims = present ? auth::unverified_claims(present->token) : std::nullopt;
+    if (!claims) continue;
+    auth::Credentials wanted = keys.credentials_for(*claims);
+    wanted.node_key = present->node_key;
+    if (auth::encode_credentials(wanted) != auth::encode_credentials(*present))
+      HELIUM_TRY(keys.issue(it->path().filename(), *claims));
+  }
+  return error ? fail_errno("list the credentials files", error.value()) : Status();
 }
 
 }  // namespace
@@ -73,6 +91,7 @@ std::string credentials_name(const auth::Claims& claims) {
 
 Status publish_trust(const Cluster& cluster) {
   HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
+  if (etcd::is_follower(cluster.dir())) return follow_keyring(cluster, keys);
   if (cluster.config.nodes.empty()) {
     HELIUM_TRY(keys.set_nodes({}, {}));
     return keys.set_safekeepers(safekeeper_addresses(cluster.config));

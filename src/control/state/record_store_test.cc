@@ -3,13 +3,18 @@
 #include "control/state/record_store.h"
 
 #include <gtest/gtest.h>
+#include <unistd.h>
 
+#include <csignal>
 #include <filesystem>
 #include <map>
 #include <memory>
 #include <random>
 #include <thread>
 
+#include "common/process/process.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/etcd/state_log.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 
 namespace helium::state {
@@ -34,8 +39,50 @@ class SqliteStores {
     return open("copy.db");
   }
 
- private:
+ protected:
   std::filesystem::path dir_;
+};
+
+// Opens replicas on the leader's machine. Each instance runs an etcd with one member.
+class EtcdStores : public SqliteStores {
+ public:
+  EtcdStores() {
+    const std::filesystem::path dir = etcd::member_dir(dir_);
+    std::filesystem::create_directory(dir);
+    files_ = {dir, dir / "etcd.pid", dir / "etcd.log"};
+    const std::string client_url = std::string("unix://") + etcd::kClientSocket;
+    EXPECT_TRUE(process::spawn_daemon(
+        {"/usr/bin/env", "etcd", "--listen-client-urls=" + client_url, "--advertise-client-urls=" + client_url,
+         "--listen-peer-urls=unix://peer:0", "--initial-advertise-peer-urls=unix://peer:0",
+         "--initial-cluster=default=unix://peer:0", "--heartbeat-interval=10", "--election-timeout=100"},
+        files_));
+    for (int attempt = 0; !etcd::read_status(client()) && attempt < 3000; ++attempt) ::usleep(20'000);
+    leader_ = etcd::campaign(client(), 1, std::chrono::hours(1)).value();
+    epoch_file_ = etcd::share_epoch(dir_, leader_.epoch).value();
+    SqliteRecordStore first;
+    EXPECT_TRUE(first.open(dir_ / "control.db", true));
+    EXPECT_TRUE(etcd::move_to_etcd(dir_, first));
+  }
+  ~EtcdStores() {
+    process::signal_daemon(files_.pid_file, SIGKILL);
+    process::wait_until_stopped(files_.pid_file, std::chrono::seconds(60));
+  }
+
+  etcd::Client client() const { return etcd::Client(dir_, std::chrono::seconds(60)); }
+  const std::filesystem::path& dir() const { return dir_; }
+  const etcd::Leader& leader() const { return leader_; }
+  // Ignores `history`, and fills a new replica from etcd.
+  std::unique_ptr<RecordStore> create_from(const std::vector<RecordChanges>& = {}, const char* name = "copy.db") const {
+    auto store = std::make_unique<SqliteRecordStore>(8);
+    EXPECT_TRUE(store->open(dir_ / name, true));
+    EXPECT_TRUE(etcd::catch_up(dir_, *store));
+    return store;
+  }
+
+ private:
+  process::DaemonFiles files_;
+  etcd::Leader leader_;
+  Fd epoch_file_;
 };
 
 template <typename Stores>
@@ -51,7 +98,7 @@ class RecordStoreTest : public testing::Test {
   Stores stores_;
   const std::unique_ptr<RecordStore> store_ = stores_.open(), other_ = stores_.open();
 };
-using Implementations = testing::Types<SqliteStores>;
+using Implementations = testing::Types<SqliteStores, EtcdStores>;
 TYPED_TEST_SUITE(RecordStoreTest, Implementations);
 
 // A reader's copy of the state, by key.
@@ -172,6 +219,51 @@ TYPED_TEST(RecordStoreTest, ChangesSinceAnyRevisionLeadToTheCurrentState) {
   EXPECT_EQ(copy->load_all().value(), this->store_->load_all().value());
   EXPECT_EQ(copy->select({.kind = "a", .label = "one"}).value(),
             this->store_->select({.kind = "a", .label = "one"}).value());
+}
+
+using EtcdStoreTest = RecordStoreTest<EtcdStores>;
+
+TEST_F(EtcdStoreTest, AnOldEpochChangesNeitherEtcdNorTheReplica) {
+  ASSERT_TRUE(store_->commit({}, {{"a", "1", "", "x"}}));
+  EXPECT_EQ(etcd::campaign(stores_.client(), 2, std::chrono::hours(1)).error().code, ErrorCode::kExists);
+  ASSERT_TRUE(stores_.client().revoke_lease(stores_.leader().lease));
+  EXPECT_EQ(store_->commit({}, {{"a", "2", "", "x"}}).error().code, ErrorCode::kUnavailable);
+  ASSERT_TRUE(etcd::campaign(stores_.client(), 2, std::chrono::hours(1)));
+  EXPECT_EQ(store_->commit({}, {{"a", "2", "", "x"}}).error().code, ErrorCode::kUnavailable);
+  EXPECT_FALSE(etcd::confirm_leadership(stores_.dir()));
+  EXPECT_FALSE(etcd::replace_snapshot(stores_.client(), stores_.leader().epoch, store_->load_all().value()));
+  EXPECT_EQ(ids({.kind = "a"}), "1");
+  EXPECT_EQ(stores_.create_from()->load_all().value(), store_->load_all().value());
+}
+
+TEST_F(EtcdStoreTest, ACommitThatOnlyEtcdHasIsAppliedBeforeTheNextOne) {
+  ASSERT_TRUE(stores_.create_from()->commit({}, {{"a", "1", "", "x"}}));
+  EXPECT_EQ(store_->commit(0, {{"a", "2", "", "x"}}).error().code, ErrorCode::kExists);
+  EXPECT_EQ(store_->commit({}, {{"a", "3", "", "x"}}).value(), 2);
+  EXPECT_EQ(ids({.kind = "a"}), "31");
+}
+
+TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
+  SqliteRecordStore slow;
+  ASSERT_TRUE(slow.open(stores_.dir() / "slow.db", true));
+  ASSERT_TRUE(store_->commit({}, {{"a", "removed", "", "x"}}));
+  ASSERT_TRUE(etcd::catch_up(stores_.dir(), slow));
+  ASSERT_TRUE(store_->commit({}, {{"a", "removed"}}));
+  for (const char* id : {"1", "2"}) {
+    ASSERT_TRUE(store_->commit({}, {{"a", id, "", "x"}}));
+    ASSERT_TRUE(etcd::replace_snapshot(stores_.client(), stores_.leader().epoch, store_->load_all().value()));
+  }
+  ASSERT_TRUE(etcd::read_commits_after(stores_.client(), 1)->at(0).is_complete) << "the log must have been shortened";
+  ASSERT_TRUE(store_->commit({}, {{"a", "large", "", std::string(1'600'000, 'x')}}));
+  ASSERT_TRUE(etcd::catch_up(stores_.dir(), slow));
+  EXPECT_TRUE(slow.load_all().value() == store_->load_all().value());
+}
+
+TEST_F(EtcdStoreTest, AReplicaThatIsAheadOfEtcdIsReported) {
+  const RecordChanges empty = store_->load_all().value();
+  ASSERT_TRUE(store_->commit({}, {{"a", "1", "", "x"}}));
+  ASSERT_TRUE(etcd::create_log(stores_.client(), stores_.leader().epoch, empty));
+  EXPECT_EQ(store_->commit({}, {{"a", "2", "", "x"}}).error().code, ErrorCode::kCorrupt);
 }
 
 }  // namespace

@@ -14,6 +14,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
@@ -105,7 +106,10 @@ Result<std::string> StateFiles::load(const std::string& path, IfMissing if_missi
     if (!document && !text) return fail(ErrorCode::kNotFound, fmt::format("'{}' does not exist", path));
     if (text ? document && *text == stored.content && stored.replaces.empty() : if_missing == IfMissing::kSkip)
       return stored.content;
-    const bool is_outdated = !text || digest_of(*text) == stored.replaces;
+    // A replica cannot tell an edit from a file that another node's commit has made outdated. The file of the start
+    // numbers is written before its document.
+    const bool follows_document = document && path != kLastStartFile && etcd::is_replica(dir_);
+    const bool is_outdated = !text || follows_document || digest_of(*text) == stored.replaces;
     if (!is_outdated && !is_intact(path, *text)) return *text;
     if (lock.get() < 0) {
       HELIUM_ASSIGN(lock, lock_files(dir_));
@@ -123,7 +127,8 @@ Status StateFiles::store(const std::string& path, const std::string& content,
   HELIUM_ASSIGN(const Fd lock, lock_files(dir_));
   const Result<std::string> old_content = read_text_file(dir_ / path);
   const bool differs = old_content != content;
-  const StoredFile stored{path, content, old_content && differs ? digest_of(*old_content) : ""};
+  const StoredFile stored{path, content,
+                          old_content && differs && !etcd::is_replica(dir_) ? digest_of(*old_content) : ""};
   const Document document{kFileKind, path, "", encode_columns(stored)};
   HELIUM_TRY(commit ? commit(document) : store_.put({document}));
   if (!differs) return {};
@@ -160,7 +165,7 @@ Status sync_state_files(const Cluster& cluster) {
   const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };
   for (const std::string& path : paths) {
     // Deleting only the certificate is how an operator makes the proxy create a new CA.
-    if (path == kCaCertificateFile && exists(kCaKeyFile) && !exists(path)) continue;
+    if (path == kCaCertificateFile && exists(kCaKeyFile) && !exists(path) && !etcd::is_replica(cluster.dir())) continue;
     HELIUM_ASSIGN(const std::optional<std::string> content, unless_missing(load_file(cluster, path)));
     // load() ignores a failed write. Repeat it to get the error, because a daemon would replace the missing file.
     if (content && !exists(path)) HELIUM_TRY(store_file(cluster, path, *content));

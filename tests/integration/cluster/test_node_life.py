@@ -151,7 +151,7 @@ def test_a_join_that_cannot_work_leaves_nothing_behind(cluster, d):
         return error
 
     assert "cannot join with the role compute" in cluster.expect_error("node", "token", "--roles", "safekeeper,compute")
-    assert "cannot join with the role control" in error_of("--roles", "all")
+    assert "cannot join with the role compute" in error_of("--roles", "all")
     assert "node 'b' at b is already in the cluster" in error_of("--name", "b")
     assert "is not an address of this machine" in error_of("--address", "c")
     d.run("ip", "address", "add", "203.0.113.7/32", "dev", "eth0")

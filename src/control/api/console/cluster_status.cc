@@ -11,6 +11,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/node/front.h"
 #include "control/people/audit_log.h"
+#include "control/state/marker_options.h"
 
 namespace helium::api {
 namespace {
@@ -120,7 +121,7 @@ void upload_audit_log(const state::Cluster& cluster) {
     const std::optional<StoreLocation> location = cluster.object_store();
     if (!location) return nullptr;
     HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store(*location));
-    return fenced_store(store, std::make_shared<Marker>(store, Marker::options_for(cluster.identity(), *location)));
+    return fenced_store(store, std::make_shared<Marker>(store, state::control_marker_options(cluster, *location)));
   });
   // This is not a warning, because the storage daemons already warn of an object store that does not work.
   if (!uploaded) log::info("could not upload the audit log, retrying later", {{"error", uploaded.error()}});

@@ -31,11 +31,26 @@ void add_report_findings(const NodeSummary& node, bool are_all_up, std::vector<N
     findings.push_back({true, fmt::format("node '{}' cannot write to its disk: {}", name, error)});
 }
 
+// Sets `leader`, and adds the findings about the control nodes. Returns false if a leader is needed and missing.
+bool describe_control_nodes(const state::ClusterConfig& config, state::NodeId& leader,
+                            std::vector<NodeFinding>& findings) {
+  const size_t count = config.control_addresses().size();
+  if (count == 2)
+    findings.push_back({false, "the cluster has two control nodes, and the control plane needs both. Add a third."});
+  const auto response = get_from_control<nlohmann::json>(config, "/v1/leader");
+  leader = response && response->is_object() ? response->value("node", state::NodeId{0}) : 0;
+  if (leader != 0 || count < 2) return true;
+  findings.push_back({true, "the control plane has no leader, so nothing can be changed and nothing fails over. Check "
+                            "that most control nodes are running and can reach each other."});
+  return false;
+}
+
 }  // namespace
 
 std::string NodeSummary::describe_state() const {
-  if (config.status != state::NodeStatus::kDraining) return health;
-  return health + (placement.is_draining && placement.is_empty ? ", drained" : ", draining");
+  const std::string text = is_leader ? health + ", leader" : health;
+  if (config.status != state::NodeStatus::kDraining) return text;
+  return text + (placement.is_draining && placement.is_empty ? ", drained" : ", draining");
 }
 
 Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterConfig& config) {
@@ -49,10 +64,13 @@ NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
   if (!reports)
     overview.findings.push_back({false, "the health of the nodes is unknown, and nothing fails over, because the "
                                         "control plane does not respond. Run 'helium start'."});
+  state::NodeId leader = 0;
+  const bool has_status = reports && describe_control_nodes(config, leader, overview.findings);
   const auto status =
-      reports ? fetch_placement_status(config).value_or(placement::PlacementStatus()) : placement::PlacementStatus();
+      has_status ? fetch_placement_status(config).value_or(placement::PlacementStatus()) : placement::PlacementStatus();
   for (const state::NodeConfig& each : config.nodes) {
     NodeSummary& node = overview.nodes.emplace_back(NodeSummary{.config = each});
+    node.is_leader = each.id == leader;
     if (const std::string id = std::to_string(each.id); reports && reports->contains(id)) {
       node.report = reports->at(id).at("report");
       if (reports->at(id).at("age_ms") < 5000) node.health = "up";  // The placement may not know the node yet.

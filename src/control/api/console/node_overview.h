@@ -14,8 +14,9 @@ struct NodeSummary {
   std::string health = "unknown";  // "up", "down" or "unknown".
   placement::NodePlacement placement{};
   nlohmann::json report{};  // Its latest report, or null.
+  bool is_leader = false;   // It is set only after a second control node has joined.
 
-  // Returns the health, and whether it is draining or has been drained, such as "up, drained".
+  // Returns the health, and whether it is the leader, is draining or has been drained, such as "up, drained".
   std::string describe_state() const;
 };
 

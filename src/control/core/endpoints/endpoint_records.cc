@@ -16,6 +16,7 @@
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/routes.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/names.h"
 #include "control/state/state_files.h"
 #include "control/state/suggest.h"
@@ -248,6 +249,8 @@ Status sync_system_settings(const state::Cluster& cluster, const Endpoint& endpo
 }
 
 Status import_endpoint_directories(const state::Cluster& cluster) {
+  // Another leader may have deleted an endpoint whose directory is still on this machine.
+  if (state::etcd::is_replica(cluster.dir())) return {};
   state::RecordStore& records = cluster.state().records();
   // The commit fails if an endpoint was created or destroyed during the scan.
   for (int attempt = 1;; ++attempt) {

@@ -10,6 +10,8 @@
 
 #include "common/base/failpoint.h"
 #include "common/io/durable_file.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/etcd/state_log.h"
 #include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
@@ -31,6 +33,7 @@ Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_creat
     return fail(ErrorCode::kCorrupt, "control.db, which stores the tenants and branches, is missing",
                 fmt::format("Restore '{}' from a backup.", file.string()));
   const MutexLock lock(mutex_);
+  dir_ = file.parent_path();
   HELIUM_TRY(db_.open(file, may_create));
   int64_t version = 0;
   const auto read_version = [&]() REQUIRES(mutex_) -> Status {
@@ -195,8 +198,26 @@ Status SqliteRecordStore::write(const Document& document, Revision revision, int
   return {};
 }
 
+Status SqliteRecordStore::set_revision(Revision revision) {
+  if (revision % retained_ == 0) {
+    HELIUM_TRY(db_.run("DELETE FROM removals WHERE revision <= ?", {revision - retained_}));
+    HELIUM_TRY(db_.run("UPDATE revisions SET oldest = max(oldest, ?)", {revision - retained_}));
+  }
+  return db_.run("UPDATE revisions SET newest = ?", {revision});
+}
+
 Result<Revision> SqliteRecordStore::commit(std::optional<Revision> expected, const std::vector<Document>& writes,
                                            const std::vector<std::string>& kinds) {
+  bool is_behind = false;
+  Result<Revision> revision = try_commit(expected, writes, kinds, is_behind);
+  if (!is_behind) return revision;
+  // An earlier commit has reached etcd but not this file, because its process died or did not learn the outcome.
+  HELIUM_TRY(etcd::catch_up(dir_, *this));
+  return try_commit(expected, writes, kinds, is_behind);
+}
+
+Result<Revision> SqliteRecordStore::try_commit(std::optional<Revision> expected, const std::vector<Document>& writes,
+                                               const std::vector<std::string>& kinds, bool& is_behind) {
   const MutexLock lock(mutex_);
   Revision revision = 0;
   HELIUM_TRY(db_.transaction(!writes.empty(), [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
@@ -210,11 +231,13 @@ Result<Revision> SqliteRecordStore::commit(std::optional<Revision> expected, con
     if (writes.empty()) return {};
     ++revision;
     for (const Document& document : writes) HELIUM_TRY(write(document, revision));
-    if (revision % retained_ == 0) {
-      HELIUM_TRY(db_.run("DELETE FROM removals WHERE revision <= ?", {revision - retained_}));
-      HELIUM_TRY(db_.run("UPDATE revisions SET oldest = max(oldest, ?)", {revision - retained_}));
-    }
-    return db_.run("UPDATE revisions SET newest = ?", {revision});
+    HELIUM_TRY(set_revision(revision));
+    if (!etcd::is_replica(dir_)) return {};
+    // The transaction is still open, so no reader sees the change before etcd has it.
+    HELIUM_ASSIGN(const RecordChanges changes, read_changes(revision - 1, {}));
+    const Status appended = etcd::append_commit(etcd::Client(dir_), etcd::shared_epoch(dir_), changes);
+    is_behind = !appended && appended.error().code == ErrorCode::kExists;
+    return appended;
   }));
   return revision;
 }
@@ -244,16 +267,39 @@ Result<std::vector<Document>> SqliteRecordStore::select(const DocumentQuery& que
   return found;
 }
 
+Status SqliteRecordStore::adopt_changes(const RecordChanges& changes, bool keeps_removals) {
+  if (changes.is_complete) HELIUM_TRY(db_.run("DELETE FROM documents"));
+  for (const Document& document : changes.removed) HELIUM_TRY(write(document, changes.revision));
+  for (const Document& document : changes.written) HELIUM_TRY(write(document, changes.revision, document.number));
+  HELIUM_TRY(db_.run("DELETE FROM sqlite_sequence"));
+  HELIUM_TRY(db_.run("INSERT INTO sqlite_sequence VALUES ('documents', ?)", {changes.last_number}));
+  if (keeps_removals) return set_revision(changes.revision);
+  HELIUM_TRY(db_.run("DELETE FROM removals"));
+  return db_.run("UPDATE revisions SET newest = ?1, oldest = ?1", {changes.revision});
+}
+
 Status SqliteRecordStore::replay(const RecordChanges& changes) {
   const MutexLock lock(mutex_);
+  return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS { return adopt_changes(changes, false); });
+}
+
+Status SqliteRecordStore::follow(const RecordChanges& changes) {
+  const MutexLock lock(mutex_);
   return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
-    if (changes.is_complete) HELIUM_TRY(db_.run("DELETE FROM documents"));
-    for (const Document& document : changes.removed) HELIUM_TRY(write(document, changes.revision));
-    for (const Document& document : changes.written) HELIUM_TRY(write(document, changes.revision, document.number));
-    HELIUM_TRY(db_.run("DELETE FROM removals"));
-    HELIUM_TRY(db_.run("DELETE FROM sqlite_sequence"));
-    HELIUM_TRY(db_.run("INSERT INTO sqlite_sequence VALUES ('documents', ?)", {changes.last_number}));
-    return db_.run("UPDATE revisions SET newest = ?1, oldest = ?1", {changes.revision});
+    Revision newest = 0;
+    HELIUM_TRY(db_.run("SELECT newest FROM revisions", {}, [&](SqlRow row) { newest = row.number(); }));
+    if (changes.revision <= newest) return {};
+    if (!changes.is_complete && changes.revision != newest + 1)
+      return fail(ErrorCode::kCorrupt, fmt::format("the commit after revision {} of the state is missing", newest));
+    return adopt_changes(changes, !changes.is_complete);
+  });
+}
+
+Status SqliteRecordStore::with_commits_blocked(const std::function<Status(const RecordChanges&)>& work) {
+  const MutexLock lock(mutex_);
+  return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
+    HELIUM_ASSIGN(const RecordChanges state, read_changes(0, {}));
+    return work(state);
   });
 }
 

@@ -1,0 +1,76 @@
+#include "control/node/leader/etcd_certificates.h"
+
+#include <arpa/inet.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include <memory>
+#include <utility>
+#include <vector>
+
+#include "common/auth/certificates.h"
+#include "common/base/ids.h"
+
+namespace helium::node {
+namespace {
+
+std::shared_ptr<BIO> pem_reader(const std::string& text) {
+  return {BIO_new_mem_buf(text.data(), static_cast<int>(text.size())), BIO_free};
+}
+
+std::string written_pem(BIO* memory) {
+  char* text = nullptr;
+  const long size = BIO_get_mem_data(memory, &text);
+  return {text, static_cast<size_t>(size)};
+}
+
+// If `ca` is null, the certificate is self-signed.
+Result<PemIdentity> issue_identity(const std::string& name, const PemIdentity* ca,
+                                   const std::vector<std::pair<int, std::string>>& extensions) {
+  const std::shared_ptr<EVP_PKEY> key(EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", "P-256"), EVP_PKEY_free);
+  const std::shared_ptr<X509> certificate(X509_new(), X509_free);
+  std::shared_ptr<EVP_PKEY> issuer_key = key;
+  std::shared_ptr<X509> issuer = certificate;
+  if (ca != nullptr) {
+    issuer_key.reset(PEM_read_bio_PrivateKey(pem_reader(ca->key).get(), nullptr, nullptr, nullptr), EVP_PKEY_free);
+    issuer.reset(PEM_read_bio_X509(pem_reader(ca->certificate).get(), nullptr, nullptr, nullptr), X509_free);
+  }
+  X509* const x509 = certificate.get();
+  // The last date means "no expiration" (RFC 5280, section 4.1.2.5).
+  bool is_ok = key && x509 && issuer_key && issuer && X509_set_version(x509, X509_VERSION_3) &&
+               X509_set_pubkey(x509, key.get()) && ASN1_INTEGER_set_uint64(X509_get_serialNumber(x509), random_u64()) &&
+               ASN1_TIME_set_string(X509_getm_notBefore(x509), "700101000000Z") &&
+               ASN1_TIME_set_string(X509_getm_notAfter(x509), "99991231235959Z") &&
+               X509_NAME_add_entry_by_txt(X509_get_subject_name(x509), "CN", MBSTRING_ASC,
+                                          reinterpret_cast<const uint8_t*>(name.c_str()), -1, -1, 0) &&
+               X509_set_issuer_name(x509, X509_get_subject_name(issuer.get()));
+  for (const auto& [nid, value] : extensions) {
+    const std::shared_ptr<X509_EXTENSION> extension(X509V3_EXT_conf_nid(nullptr, nullptr, nid, value.c_str()),
+                                                    X509_EXTENSION_free);
+    is_ok = is_ok && extension && X509_add_ext(x509, extension.get(), -1);
+  }
+  const std::shared_ptr<BIO> key_text(BIO_new(BIO_s_mem()), BIO_free), text(BIO_new(BIO_s_mem()), BIO_free);
+  if (!is_ok || X509_sign(x509, issuer_key.get(), EVP_sha256()) <= 0 || !PEM_write_bio_X509(text.get(), x509) ||
+      !PEM_write_bio_PrivateKey(key_text.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr))
+    return auth::openssl_failed("create a certificate for etcd");
+  return PemIdentity{written_pem(key_text.get()), written_pem(text.get())};
+}
+
+}  // namespace
+
+Result<PemIdentity> create_etcd_ca() {
+  return issue_identity(
+      "Helium etcd CA", nullptr,
+      {{NID_basic_constraints, "critical,CA:TRUE,pathlen:0"}, {NID_key_usage, "critical,keyCertSign"}});
+}
+
+Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::string& host) {
+  in_addr address{};
+  const bool is_address = host.contains(':') || ::inet_pton(AF_INET, host.c_str(), &address) == 1;
+  return issue_identity("Helium etcd member", &ca,
+                        {{NID_subject_alt_name, (is_address ? "IP:" : "DNS:") + host},
+                         {NID_key_usage, "critical,digitalSignature"},
+                         {NID_ext_key_usage, "serverAuth,clientAuth"}});
+}
+
+}  // namespace helium::node

@@ -1,0 +1,20 @@
+// Issues the certificates with which etcd's members authenticate each other. They have P-256 keys and never expire, so
+// a wrong clock cannot stop etcd. The functions do no I/O. Errors: kInvalid with OpenSSL's message.
+
+#pragma once
+
+#include <string>
+
+#include "common/base/result.h"
+
+namespace helium::node {
+
+struct PemIdentity {
+  std::string key, certificate;
+};
+
+Result<PemIdentity> create_etcd_ca();
+// Returns a new key, and a certificate for a server and client at `host`, which is a name or an IP address.
+Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::string& host);
+
+}  // namespace helium::node

@@ -1,0 +1,49 @@
+// The etcd member of a control node: its files, its process, and its place among the other members.
+//
+// The members verify each other's certificates with a CA that serves nothing else. The functions block and are thread
+// safe. Errors: those of state/etcd/client.h and of file I/O.
+
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "control/node/daemons.h"
+
+namespace helium::node {
+
+inline constexpr const char* kEtcdId = "etcd";
+
+// The contents of the files in a member's directory, by name.
+using EtcdFiles = std::map<std::string, std::string>;
+
+inline uint16_t etcd_peer_port(const state::NodeConfig& node) { return static_cast<uint16_t>(node.port + 3); }
+
+// Returns the path of the program, or kNotFound with advice.
+Result<std::filesystem::path> find_etcd_program();
+
+bool has_etcd_member(const state::Cluster& cluster);
+// Describes this node's member. It has no /v1/status, so use start_etcd() instead of start_daemons().
+Daemon etcd_daemon(const state::Cluster& cluster, const state::NodeConfig& own);
+// Starts the member unless it is running. It does not wait, because a member is ready only when most members run.
+Status start_etcd(const state::Cluster& cluster, const state::NodeConfig& own);
+// Stops the member, if this node has one.
+Status stop_etcd(const state::Cluster& cluster, StopMode mode);
+
+// Writes the files of a member, unless this node has one.
+Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files);
+// Creates a CA and the files of a new etcd cluster's only member, unless this node has a member.
+Status create_first_etcd_member(const state::Cluster& cluster);
+
+// The following functions run on the leader's machine.
+
+// Returns kUnavailable if the node is no member, and another node is still a learner.
+Status check_etcd_accepts(const state::Cluster& cluster, const state::NodeConfig& node);
+// Adds the node as a learner unless it is a member, and returns its files.
+Result<EtcdFiles> add_etcd_member(const state::Cluster& cluster, const state::NodeConfig& node);
+// Does nothing if the node is no member.
+Status remove_etcd_member(const state::Cluster& cluster, const state::NodeConfig& node);
+// Promotes a learner that has caught up, and removes the members that belong to no control node.
+Status maintain_etcd_members(state::Cluster& cluster);
+
+}  // namespace helium::node

@@ -1,0 +1,52 @@
+// The state in etcd, which is a snapshot and a log of the later commits, and the leader's key (docs/formats/etcd.md).
+//
+// Every write names an *epoch*, which is the revision at which etcd created the leader's key. It fails with
+// kUnavailable if that key is gone or newer. The functions block and are thread safe. Other errors: those of Client.
+
+#pragma once
+
+#include <filesystem>
+#include <optional>
+#include <vector>
+
+#include "control/state/etcd/client.h"
+#include "control/state/nodes.h"
+#include "control/state/record_store.h"
+
+namespace helium::state::etcd {
+
+using Epoch = int64_t;
+
+struct Leader {
+  NodeId node = 0;
+  Epoch epoch = 0;
+  int64_t lease = 0;
+};
+
+struct LogStatus {
+  std::optional<Revision> head;  // The revision of the last commit. It is unset until the first snapshot.
+  Revision snapshot = 0;         // The revision of the snapshot.
+  std::optional<Leader> leader;
+  int64_t etcd_revision = 0;
+};
+
+Result<LogStatus> read_status(const Client& client);
+// Returns when the head or the leader may differ from `status`, or after the timeout.
+void wait_for_new_status(const Client& client, const LogStatus& status, Timeout timeout);
+
+// Creates the leader's key under a new lease. Returns kExists if there is a leader.
+Result<Leader> campaign(const Client& client, NodeId node, std::chrono::seconds lease_duration);
+std::unexpected<Error> not_the_leader();
+
+// Appends the commit with the next revision. Returns kExists if the log has another commit with that revision. After
+// kTimeout, the commit may still be appended, but only until another one is.
+Status append_commit(const Client& client, Epoch epoch, const RecordChanges& changes);
+// Returns some of the commits after `revision`, in order. If the log no longer has them, returns the snapshot.
+Result<std::vector<RecordChanges>> read_commits_after(const Client& client, Revision revision);
+
+// Replaces whatever etcd has with a complete state.
+Status create_log(const Client& client, Epoch epoch, const RecordChanges& state);
+// Stores a complete state as the snapshot, and removes the commits up to the previous snapshot.
+Status replace_snapshot(const Client& client, Epoch epoch, const RecordChanges& state);
+
+}  // namespace helium::state::etcd
