@@ -12,6 +12,7 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/old_primaries.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
@@ -190,6 +191,9 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
       endpoint = lock.endpoint;
       HELIUM_TRY(check_may_start(cluster, endpoint));
+      // A compute on this machine is outdated if the endpoint has been started on another node since.
+      if (!is_local(cluster.config, endpoint) && find_compute(cluster, endpoint))
+        HELIUM_TRY(stop_computes(cluster, {endpoint}, node::StopMode::kImmediate, kEndpointImmediateStopTimeout));
       if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
         print_line("endpoint {} is already running, pid: {}", name, *pid);
         compute.pid = *pid;
@@ -308,6 +312,8 @@ Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const Cluste
       HELIUM_ASSIGN(std::tie(current.pg_port, current.http_port), choose_endpoint_ports(cluster));
     }
   }
+  // The compute starts on this machine, so the route must lead here. Its election fences a primary on the old node.
+  if (!is_local(cluster.config, current)) current.node = cluster.config.own_node;
   endpoint = std::move(current);
   return sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage);
 }

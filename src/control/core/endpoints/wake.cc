@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "control/core/catalog/catalog.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/operation_store.h"
@@ -50,7 +51,7 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
     HELIUM_TRY(wake_endpoint(cluster, primary->name, condition));
   }
   const ComputeState state = compute_state(cluster, endpoint);
-  if (state == ComputeState::kRunning && !is_catalog_pending) return {};
+  if (state == ComputeState::kRunning && !is_catalog_pending && is_local(cluster.config, endpoint)) return {};
   const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
   if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));

@@ -1,0 +1,78 @@
+"""Tests the node lease and the proxies of a cluster with three control nodes (docs/protocols/relay.md)."""
+
+import json
+import time
+
+import psycopg
+import pytest
+
+from harness.cluster import wait_until
+from harness.expected_logs import STORAGE_UNAVAILABLE
+from test_proxies import connect_at, value_at
+
+
+def relay_status(host):
+    return json.loads(host.run("curl", "--silent", "--noproxy", "*", "http://127.0.0.1:7492/v1/status").stdout)
+
+
+def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine):
+    cluster = one_machine
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    main = cluster.api.project()
+    main.sql("CREATE TABLE t AS SELECT 1 AS x")
+    cluster.enable()
+    for name in "bc":
+        cluster.join(name, "control,safekeeper,proxy")
+    a, b, c = cluster.hosts.values()
+    assert [value_at(main, name, "TABLE t") for name in "abc"] == [1, 1, 1]
+    for file in ("ca.crt", "secret"):
+        assert len({(host.disk / ".helium/proxy" / file).read_bytes() for host in (a, b, c)}) == 1
+
+    # The safekeeper nodes grant the lease. The statements outlast each lease that a control node has granted.
+    for host in (a, b, c):
+        cluster.helium("control", "stop", on=host)
+    assert [value_at(main, name, "SELECT x FROM t, pg_sleep(2)") for name in "abc"] == [1, 1, 1]
+    for host in (a, b, c):
+        cluster.helium("control", "start", on=host)
+    wait_until(lambda: all(relay_status(host)["gets_routes"] for host in (a, b, c)), 90, "a leader", 0.2)
+
+    stranded = connect_at(main, "a")
+    cluster.network.partition(a)
+    wait_until(lambda: not relay_status(a)["may_serve"], 60, "the end of the lease", 0.2)
+    with pytest.raises(psycopg.OperationalError):
+        stranded.execute("SELECT 1")
+    wait_until(lambda: json.loads((b.disk / ".helium/config.json").read_text())["nodes"][0].get("excluded"), 90, "the exclusion")
+
+    # The endpoint's node gets a lease again only with the routes that it has missed.
+    cluster.host = b
+    allowed = {"project": {"settings": {"allowed_ips": {"ips": [cluster.network.address]}}}}
+    wait_until(lambda: cluster.api.send("PATCH", main.project, allowed)[0] == 200, 90, "a change through the API", 0.2)
+    cluster.host = a
+    cluster.network.heal()
+    wait_until(lambda: relay_status(a)["may_serve"], 90, "a new lease")
+    assert cluster.network.address in (a.disk / f".helium/run/routes/{main.endpoint_id}.json").read_text()
+    assert [value_at(main, name, "TABLE t") for name in "abc"] == [1, 1, 1]
+
+
+def test_a_waiting_client_gets_through_after_the_loss_of_the_node_with_the_leader_and_the_endpoint(one_machine):
+    cluster = one_machine
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.enable()
+    cluster.helium("cluster", "placement", "--return-delay", "0s")
+    for name in "bc":
+        cluster.join(name, "control,safekeeper,pageserver,proxy")
+    cluster.wait_until_healthy()
+    main = cluster.api.project()
+    main.sql("CREATE TABLE t AS SELECT 1 AS x")
+
+    def is_spread():
+        status = json.loads(cluster.run("cluster", "placement", "--json", check=False).stdout or "{}")
+        return status.get("is_settled") and all(each["timelines"] for each in status["nodes"])
+
+    wait_until(is_spread, 120, "a safekeeper on each node", 0.5)
+    assert value_at(main, "c", "INSERT INTO t VALUES (2) RETURNING x") == 2
+    cluster.host.crash()
+    begin = time.monotonic()
+    assert value_at(main, "c", "INSERT INTO t VALUES (3) RETURNING x") == 3
+    print(f"next commit after {time.monotonic() - begin:.1f} s")
+    assert value_at(main, "b", "SELECT sum(x) FROM t", pooled=True) == 6
