@@ -27,6 +27,7 @@ struct InitOptions {
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
+  bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
 };
 Status init_cluster(InitOptions options);
 // Starts the storage daemons. If `with_endpoints` is set, also starts the control plane, the proxy, and the endpoints

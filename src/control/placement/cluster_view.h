@@ -58,6 +58,9 @@ struct NodeView {
   uint32_t zone = 0;  // Nodes of one zone have the same number.
   bool is_draining = false;
   Health health{};
+  // True if the node is about to restart. Its tenants and running computes move away as in a drain, also to nodes that
+  // have only just returned. Its timelines and secondaries stay.
+  bool is_stopping = false;
 };
 
 // A safekeeper that is not retired, or a pageserver. If its node is not in the view, it has been removed.
@@ -78,6 +81,7 @@ struct MemberView {
   };
   uint64_t id = 0;
   Copy copy = Copy::kUnknown;
+  bool is_behind = false;  // True if its copy lacks WAL that was committed some seconds ago.
 };
 
 struct TimelineView {
