@@ -28,12 +28,15 @@ struct NodeReport {
   std::string disk_error;     // Set if the node could not write to its disk.
   std::vector<DaemonReport> daemons;
   state::NodeId node = 0;
-  std::string key{};          // The public key that all processes of the node use. Empty while that is not certain.
-  std::string next_key{};     // The public key that the node wants to use instead, during a renewal.
-  int64_t started_at_ms = 0;  // When helium_node started, by the node's clock. A change shows a restart.
+  std::string key{};             // The public key that all processes of the node use. Empty while that is not certain.
+  std::string next_key{};        // The public key that the node wants to use instead, during a renewal.
+  int64_t started_at_ms = 0;     // When helium_node started, by the node's clock. A change shows a restart.
+  uint32_t cluster_version = 1;  // That of the release (state/release.h).
+  // The daemons that still run a program which has been replaced on disk, so their release may be an older one.
+  std::vector<std::string> outdated_daemons{};
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node,
-                                                key, next_key, started_at_ms)
+                                                key, next_key, started_at_ms, cluster_version, outdated_daemons)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {
@@ -62,12 +65,13 @@ struct JoinRequest {
   uint16_t port = state::kDefaultNodePort;
   std::string roles;  // Empty for all roles that the token allows.
   std::map<std::string, std::string> labels;
-  state::NodeId node = 0;  // The id that the machine's directory already has, or 0.
-  bool is_trial = false;   // If set, nothing changes, and the response has only the planned configuration.
-  bool replaces = false;   // If set, a node with the same name and host is removed first.
+  state::NodeId node = 0;        // The id that the machine's directory already has, or 0.
+  bool is_trial = false;         // If set, nothing changes, and the response has only the planned configuration.
+  bool replaces = false;         // If set, a node with the same name and host is removed first.
+  uint32_t cluster_version = 1;  // That of the release (state/release.h).
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinRequest, version, name, host, zone, port, roles, labels, node,
-                                                is_trial, replaces)
+                                                is_trial, replaces, cluster_version)
 
 struct JoinResponse {
   state::NodeId node = 0;

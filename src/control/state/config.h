@@ -107,6 +107,7 @@ struct TimelineConfig {
   UnixMillis forked_at = 0;  // The time of the branch point in the ancestor's history. 0 if it is unknown.
   // Set for a schema-only or anonymized copy and its descendants: the id of the timeline that the copy created.
   std::optional<TimelineId> copy_root{};
+  std::string unknown_columns{};  // The stored fields that a later release has added. They are written back unchanged.
   friend bool operator==(const TimelineConfig&, const TimelineConfig&) = default;
 
   // Returns true if a majority of the members has created the timeline. This happens when the branch's first endpoint
@@ -133,6 +134,7 @@ struct TenantConfig {
   std::set<uint64_t> left_at;
   Project project{};
   uint64_t assignment = 0;  // The number of the latest order to attach the tenant. A pageserver refuses lower ones.
+  std::string unknown_columns{};  // As in TimelineConfig.
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
 
   void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
@@ -234,6 +236,10 @@ struct ClusterConfig {
   std::optional<TenantId> default_tenant;
   std::vector<TenantConfig> tenants;
   std::vector<TenantTimelineId> deletions;  // Deleted timelines that not all safekeepers have been notified of.
+  // With nodes, the version of the formats and protocols that all of them can use (release.h). Otherwise it is 0.
+  uint32_t cluster_version = 0;
+  // With nodes, the fields of config.json that a later release has added, as JSON. They are written back unchanged.
+  std::string unknown_fields{};
   friend bool operator==(const ClusterConfig&, const ClusterConfig&) = default;
 
   HostPort broker() const { return {host, broker_port}; }
