@@ -1,0 +1,110 @@
+#include "control/placement/plan_computes.h"
+
+#include <algorithm>
+#include <optional>
+#include <tuple>
+#include <utility>
+
+namespace helium::placement {
+namespace {
+
+// A node in another zone than the pageserver counts as if it ran this many more endpoints.
+constexpr size_t kOtherZoneLoad = 4;
+
+size_t count_compute_nodes(std::span<const ComputeNodeView> nodes) {
+  return static_cast<size_t>(std::ranges::count_if(nodes, &ComputeNodeView::has_compute_role));
+}
+
+bool have_most_compute_nodes_just_failed(std::span<const ComputeNodeView> nodes, const Policy& policy) {
+  size_t silent = 0, silent_for_long = 0;
+  for (const ComputeNodeView& node : nodes) {
+    if (!node.has_compute_role || node.health.is_up()) continue;
+    ++silent;
+    silent_for_long += node.health.silence >= policy.mass_failure_delay;
+  }
+  const size_t half = count_compute_nodes(nodes) / 2;
+  return silent > half && silent_for_long <= half;
+}
+
+}  // namespace
+
+void ComputeHistory::record_failover(const std::string& endpoint, Millis now, const Policy& policy) {
+  std::erase_if(last_failover_, [&](const auto& each) { return now - each.second >= policy.failover_window; });
+  std::erase_if(next_failover_, [&](const auto& each) { return each.second <= now; });
+  if (last_failover_.contains(endpoint)) next_failover_[endpoint] = now + policy.failover_window;
+  last_failover_[endpoint] = now;
+}
+
+bool ComputeHistory::may_fail_over(const std::string& endpoint, Millis now) const {
+  const auto found = next_failover_.find(endpoint);
+  return found == next_failover_.end() || found->second <= now;
+}
+
+bool is_compatible(const ComputeNodeView& node, const ComputeView& compute) {
+  const auto platform = node.platforms.find(compute.pg_version);
+  return node.has_compute_role && platform != node.platforms.end() &&
+         (compute.platform.empty() || platform->second == compute.platform);
+}
+
+uint64_t choose_compute_node(std::span<const ComputeNodeView> nodes, const ComputeView& compute, Urgency urgency) {
+  std::optional<std::tuple<bool, bool, size_t, bool, uint64_t>> best;
+  for (const ComputeNodeView& node : nodes) {
+    if (node.id == compute.node || !node.health.is_up() || !is_compatible(node, compute)) continue;
+    if (node.is_leaving() && urgency < Urgency::kAcceptsAny) continue;
+    if (!node.health.takes_work() && urgency < Urgency::kAcceptsHeldBack) continue;
+    const size_t load = node.load + (node.zone == compute.pageserver_zone ? 0 : kOtherZoneLoad);
+    const std::tuple rank(node.is_leaving(), !node.health.takes_work(), load, node.is_control, node.id);
+    if (!best || rank < *best) best = rank;
+  }
+  return best ? std::get<4>(*best) : 0;
+}
+
+ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const ComputeView> computes,
+                          const ComputeHistory& history, Millis now, const Policy& policy) {
+  using enum ComputeMove::Kind;
+  ComputePlan plan;
+  const bool may_fail_over = !policy.is_paused && !have_most_compute_nodes_just_failed(nodes, policy);
+  for (const ComputeNodeView& node : nodes) {
+    if (may_fail_over && node.health.is_down()) plan.failed_nodes.insert(node.id);
+  }
+  const size_t urgent_max = policy.failovers_max + policy.repairs_max;
+  auto in_progress = static_cast<size_t>(std::ranges::count_if(computes, &ComputeView::is_busy));
+  const auto add = [&](ComputeMove::Kind kind, const ComputeView& compute, uint64_t to, size_t limit) {
+    if (compute.is_busy || in_progress >= limit) return;
+    ++in_progress;
+    plan.moves.push_back({kind, compute.name, compute.node, to});
+    if (kind != kStart && to != 0 && compute.is_active()) ++std::ranges::find(nodes, to, &ComputeNodeView::id)->load;
+  };
+  // Plan the urgent moves first, so that a drain cannot delay them.
+  std::vector<std::pair<const ComputeView*, Urgency>> to_drain;
+  for (const ComputeView& compute : computes) {
+    const auto node = std::ranges::find(nodes, compute.node, &ComputeNodeView::id);
+    const bool is_removed = node == nodes.end();
+    if (is_removed || (node->health.is_down() && compute.is_active())) {
+      const bool may_leave = is_removed || (may_fail_over && history.may_fail_over(compute.name, now));
+      const bool needs_node = compute.is_active() && !compute.is_temporary;
+      if (const uint64_t to = may_leave && needs_node ? choose_compute_node(nodes, compute, Urgency::kAcceptsAny) : 0)
+        add(kFailOver, compute, to, urgent_max);
+      else if (is_removed || (may_leave && compute.is_temporary))
+        add(kRelease, compute, 0, policy.repairs_max);
+      else if (needs_node)
+        plan.unavailable.push_back(compute.name);
+    } else if (compute.needs_start) {
+      if (node->health.is_up()) add(kStart, compute, compute.node, urgent_max);
+    } else if (!compute.is_temporary && count_compute_nodes(nodes) > 1) {
+      if (node->is_stopping && compute.is_running)
+        to_drain.emplace_back(&compute, Urgency::kAcceptsHeldBack);
+      else if (node->is_draining)
+        to_drain.emplace_back(&compute, Urgency::kNone);
+    }
+  }
+  for (const auto& [compute, urgency] : to_drain) {
+    if (const uint64_t to = policy.is_paused ? 0 : choose_compute_node(nodes, *compute, urgency))
+      add(kDrain, *compute, to, policy.repairs_max);
+    else
+      plan.drain_blocked.push_back(compute->name);
+  }
+  return plan;
+}
+
+}  // namespace helium::placement
