@@ -1,5 +1,6 @@
 // Declares the commands for endpoints, and their options.
 #include "cli/arguments.h"
+#include "cli/nodes/node_commands.h"
 
 namespace helium::cli {
 
@@ -145,6 +146,14 @@ void add_endpoint_commands(CommandLine& line) {
                     "Also delete the endpoint and its local files. The branch and its data are "
                     "kept.");
   command->callback([&line] { line.action = [] { return stop_endpoint(name, mode, destroy); }; });
+
+  static std::string node;
+  command = add_command(*group, "move",
+                        "Move an endpoint to another node. A running endpoint restarts there, and pooled clients wait "
+                        "for that. Its unlogged tables are emptied.");
+  command->add_option("name", name, "Name of the endpoint.")->required();
+  command->add_option("node", node, "Name of a node with the role compute.")->required();
+  command->callback([&line] { line.action = [] { return move_endpoint_to_node(name, node); }; });
 
   static std::string tenant_id;
   static bool as_json = false;

@@ -5,6 +5,7 @@
 
 #include "cli/commands/commands.h"
 #include "common/http/client.h"
+#include "control/core/computes/saved_assignments.h"
 
 namespace helium::cli {
 
@@ -25,7 +26,7 @@ inline std::vector<AuthProbe> probe_authentication(const state::Cluster& cluster
   for (const node::Daemon& daemon : node::storage_daemons(cluster)) {
     if (node::find_daemon(daemon)) probe(daemon.name, daemon.status);
   }
-  for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+  for (const control::Endpoint& endpoint : control::local_endpoints(cluster)) {
     if (control::find_compute(cluster, endpoint))
       probe("endpoint " + endpoint.name, control::agent_address(cluster, endpoint));
   }

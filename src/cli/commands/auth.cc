@@ -9,6 +9,7 @@
 #include "cli/nodes/local_node.h"
 #include "cli/text.h"
 #include "common/base/failpoint.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
@@ -87,12 +88,14 @@ Status rotate_keys_of_nodes(state::Cluster& cluster) {
   };
   HELIUM_ASSIGN(const auth::SecretKey key, add_key());
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  std::this_thread::sleep_for(std::chrono::seconds(2));  // Each node passes the key on to its endpoints once a second.
   print_line("All nodes accept the new key.");
   {
     HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
     HELIUM_TRY(keys.use_signing_key(key));
   }
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
+  HELIUM_TRY(control::renew_all_compute_tokens(cluster));
   print_line("All processes now have tokens signed with the new key.");
   std::this_thread::sleep_for(std::chrono::seconds(1));
   HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));

@@ -5,6 +5,8 @@
 #include "cli/commands/object_store.h"
 #include "cli/commands/commands.h"
 #include "cli/commands/transfer.h"
+#include "control/core/computes/saved_assignments.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/node/leader/etcd_member.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
@@ -287,6 +289,7 @@ Status start_cluster(bool with_endpoints) {
   if (!has_nodes) keep_first_error(first_error, start_front(cluster));
   std::vector<std::string> autostart_names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+    if (!control::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
     // Skip an endpoint that suspends itself when idle, because its next client connection starts it. Also skip one that
     // is not allowed to start, for example because it is disabled.
     if (endpoint.api_settings.effective_suspend_timeout_seconds() > 0 || !control::check_may_start(cluster, endpoint))
@@ -307,13 +310,13 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(node::stop_daemons(front, mode));
   HELIUM_TRY(node::stop_etcd(cluster, mode));
   if (mode == node::StopMode::kFast) {
-    for (const control::Endpoint& endpoint : control::running_among(cluster, control::load_endpoints(cluster)))
+    for (const control::Endpoint& endpoint : control::running_among(cluster, control::local_endpoints(cluster)))
       (void)control::save_observed_catalog(cluster, endpoint);
   }
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
   HELIUM_TRY(cluster.load());
-  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  const std::vector<control::Endpoint> endpoints = control::local_endpoints(cluster);
   const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
   Status computes = control::stop_computes(cluster, endpoints, mode,
                                            mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);

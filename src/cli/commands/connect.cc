@@ -1,6 +1,8 @@
 // Implements `helium psql` and `helium connection-string`.
 
 #include <fcntl.h>
+#include <spawn.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -10,6 +12,9 @@
 #include "cli/commands/backup.h"
 #include "cli/psql_session.h"
 #include "common/base/text/percent_encoding.h"
+#include "control/core/computes/endpoint_sockets.h"
+#include "control/core/endpoints/endpoint_node.h"
+#include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
@@ -67,6 +72,21 @@ Result<control::Endpoint> running_endpoint_for(state::Cluster& cluster, const Co
   return control::load_endpoint(cluster, endpoint.name);
 }
 
+// A follower cannot create or start an endpoint, but it forwards `helium connection-string` to the leader.
+Result<control::Endpoint> start_through_leader(state::Cluster& cluster, const ConnectTarget& target) {
+  HELIUM_ASSIGN(const std::filesystem::path helium, state::sibling_program("helium"));
+  std::vector<std::string> command{helium.string(), "connection-string"};
+  if (!target.tenant_id.empty()) command.insert(command.end(), {"--tenant-id", target.tenant_id});
+  if (!target.name.empty()) command.push_back(target.name);
+  HELIUM_ASSIGN(const process::ProgramResult started, process::run_program(command, ""));
+  if (started.status != 0) {
+    fmt::print(stderr, "{}", started.error);
+    return fail(ErrorCode::kUnavailable, "the leader could not start the endpoint");
+  }
+  HELIUM_TRY(cluster.refresh());
+  return endpoint_for(cluster, target);
+}
+
 // Returns the endpoint with the port that its running compute has. `endpoint set` may have changed the stored port
 // since the start.
 control::Endpoint with_current_port(const state::Cluster& cluster, control::Endpoint endpoint) {
@@ -91,14 +111,15 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
   }
   if (!arguments.empty() && arguments.front() == "--") arguments.erase(arguments.begin());
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const control::Endpoint endpoint, running_endpoint_for(cluster, target));
+  HELIUM_ASSIGN(const control::Endpoint endpoint, state::etcd::is_follower(cluster.dir())
+                                                      ? start_through_leader(cluster, target)
+                                                      : running_endpoint_for(cluster, target));
   warn_if_not_uploaded(upload_state_without_daemon());  // The exec skips the upload at the end of a command.
   // Refer to the socket directory by a file descriptor, because its path may be too long for a socket address.
-  HELIUM_ASSIGN(const Fd sockets,
-                open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
-  ::fcntl(sockets.get(), F_SETFD, 0);
+  HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
+  ::fcntl(sockets.dir.get(), F_SETFD, 0);
   arguments.insert(arguments.begin(),
-                   {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.get()), "-p",
+                   {"psql", "-h", fmt::format("/proc/self/fd/{}", sockets.dir.get()), "-p",
                     std::to_string(control::socket_port(with_current_port(cluster, endpoint))), "-U", "cloud_admin"});
   ::setenv("PGDATABASE", "postgres", 0);
   for (const char* variable : {"PGHOSTADDR", "PGSERVICE"}) ::unsetenv(variable);
@@ -111,8 +132,20 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
   std::vector<char*> argv;
   for (std::string& word : arguments) argv.push_back(word.data());
   argv.push_back(nullptr);
-  ::execvp(argv[0], argv.data());
-  return fail_errno("could not run psql (from the Debian package postgresql-client)", errno);
+  const char* const failure = "could not run psql (from the Debian package postgresql-client)";
+  if (sockets.forwarder == nullptr) {
+    ::execvp(argv[0], argv.data());
+    return fail_errno(failure, errno);
+  }
+  // This process forwards the connections to the endpoint's node, so it has to outlive psql.
+  pid_t psql = 0;
+  if (const int error = ::posix_spawnp(&psql, argv[0], nullptr, nullptr, argv.data(), environ))
+    return fail_errno(failure, error);
+  for (const int signal : {SIGINT, SIGQUIT, SIGPIPE}) std::signal(signal, SIG_IGN);
+  int status = 0;
+  while (::waitpid(psql, &status, 0) < 0 && errno == EINTR) continue;
+  sockets.forwarder.reset();
+  std::_Exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 }
 
 std::string uri_part(std::string_view text) { return percent_encode(text, "-_"); }
@@ -125,6 +158,10 @@ Status print_connection_string(const ConnectTarget& target, const std::string& d
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     user += ":" + uri_part(keys.state().admin_password);
   }
+  if (!control::is_local(cluster.config, endpoint) || state::etcd::is_replica(cluster.dir()))
+    print_progress("This URI works only on node '{}', where the endpoint runs now. 'helium branch connection-string' "
+                   "prints one that works on all nodes.",
+                   control::node_name_of(cluster.config, endpoint));
   print_line("{}", control::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
   return {};
 }

@@ -10,6 +10,7 @@
 #include "cli/commands/commands.h"
 #include "cli/text.h"
 #include "control/core/endpoints/endpoint_host.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
@@ -108,7 +109,7 @@ Status check_endpoint_name_unused(const state::Cluster& cluster, const std::stri
   const Result<control::Endpoint> found = control::find_endpoint(cluster, name);
   if (!found && found.error().code == ErrorCode::kNotFound) return {};
   if (found && found->api_settings.created_at == 0 && (branch_id.empty() || branch_id == found->branch_id) &&
-      !std::filesystem::exists(cluster.endpoint_files(name).dir))
+      control::is_local(cluster.config, *found) && !std::filesystem::exists(cluster.endpoint_files(name).dir))
     return {};
   return fail(ErrorCode::kExists, fmt::format("endpoint '{}' already exists", name),
               fmt::format("Start it with 'helium endpoint start {0}', change it with 'helium endpoint set {0}', or "
@@ -383,11 +384,16 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
                     {"lsn", lsn},
                     {"settings", endpoint.settings},
                     {"status", state}});
+    if (cluster.config.nodes.empty()) continue;
+    rows.back().insert(rows.back().begin() + 1, control::node_name_of(cluster.config, endpoint));
+    list.back()["node"] = rows.back()[1];
   }
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    fmt::print("{}", format_table({"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"}, rows));
+    std::vector<std::string> header{"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"};
+    if (!cluster.config.nodes.empty()) header.insert(header.begin() + 1, "NODE");
+    fmt::print("{}", format_table(header, rows));
   }
   return {};
 }

@@ -8,6 +8,8 @@
 #include "cli/arguments.h"
 #include "cli/colour.h"
 #include "cli/log_reader.h"
+#include "control/core/computes/saved_assignments.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/node/front.h"
 #include "control/state/names.h"
 
@@ -38,7 +40,7 @@ std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& clust
 
 Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& cluster,
                                                      const std::vector<std::string>& names) {
-  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  const std::vector<control::Endpoint> endpoints = control::local_endpoints(cluster);
   const auto logs = logs_of(cluster, endpoints);
   std::map<std::string, LogReader> chosen;
   for (const std::string& requested : names.empty() ? std::vector<std::string>{""} : names) {
@@ -56,6 +58,12 @@ Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& clust
     for (const control::Endpoint& endpoint : endpoints)
       if (endpoint.branch_name == requested || endpoint.branch_id == requested) is_known |= choose(endpoint.name);
     if (is_known) continue;
+    const Result<control::Endpoint> remote = control::find_endpoint(cluster, requested.substr(0, requested.find('/')));
+    if (remote && !control::is_local(cluster.config, *remote))
+      return fail(
+          ErrorCode::kNotFound,
+          fmt::format("endpoint '{}' is on node '{}'", remote->name, control::node_name_of(cluster.config, *remote)),
+          "Run 'helium logs' there, or read its log in the console.");
     const auto known = std::views::keys(logs);
     return fail(ErrorCode::kNotFound,
                 fmt::format("there is no log named '{}', and no endpoint on a branch of that name", requested),

@@ -11,13 +11,12 @@ namespace helium::cli {
 namespace {
 
 struct TokenOptions {
-  std::string roles = nodes::kJoinableRoles, lifetime = "1h";
+  std::string roles = "safekeeper,pageserver", lifetime = "1h";
 };
 
 Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
   HELIUM_TRY(check_has_nodes(cluster));
   HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
-  HELIUM_TRY(nodes::check_roles_can_join(roles));
   HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime));
   const auto lifetime_ms = static_cast<state::UnixMillis>(1000 * std::min<uint64_t>(seconds, 365 * 86400));
   HELIUM_ASSIGN(const std::string token,
@@ -55,7 +54,7 @@ void add_node_commands(CommandLine& line) {
                        [] { return with_open_cluster(print_join_token, token); });
   command
       ->add_option("--roles", token.roles,
-                   "Roles that the node may have: any of control, safekeeper, pageserver and proxy.")
+                   "Roles that the node may have: all, or any of control, safekeeper, pageserver, compute and proxy.")
       ->capture_default_str();
   command->add_option("--expires-in", token.lifetime, "Time for which the token is valid.")->capture_default_str();
 

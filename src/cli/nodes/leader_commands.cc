@@ -39,14 +39,13 @@ constexpr std::string_view kLeaderCommands[] = {"api-key",
                                                 "org",
                                                 "pageserver drain",
                                                 "pageserver remove",
-                                                "psql",
                                                 "sso",
                                                 "tenant",
                                                 "timeline",
                                                 "user",
                                                 "verify"};
 // These commands need the leader's machine too, but they use the files or the terminal of the user's machine.
-constexpr std::string_view kUnforwardableCommands[] = {"psql", "timeline import", "timeline export"};
+constexpr std::string_view kUnforwardableCommands[] = {"timeline import", "timeline export"};
 
 constexpr auto kLeaderTimeout = std::chrono::seconds(15);
 

@@ -1,4 +1,4 @@
-// Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`.
+// Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`, and `helium endpoint move`.
 
 #include <thread>
 
@@ -9,6 +9,8 @@
 #include "common/http/client.h"
 #include "control/api/console/node_overview.h"
 #include "control/clients/health_check.h"
+#include "control/core/computes/compute_moves.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
 #include "control/nodes/node_removal.h"
@@ -16,6 +18,7 @@
 #include "control/nodes/orders.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
+#include "control/state/notice.h"
 
 namespace helium::cli {
 namespace {
@@ -63,8 +66,11 @@ std::string describe_load(const placement::NodePlacement& node) {
   const auto count = [](uint64_t number, const char* one, const char* several) {
     return fmt::format("{} {}", number, number == 1 ? one : several);
   };
-  return fmt::format("the WAL of {}, the pages of {}, and {}", count(node.timelines, "branch", "branches"),
-                     count(node.tenants, "project", "projects"), count(node.secondaries, "secondary", "secondaries"));
+  const std::string storage =
+      fmt::format("the WAL of {}, the pages of {}, and {}", count(node.timelines, "branch", "branches"),
+                  count(node.tenants, "project", "projects"), count(node.secondaries, "secondary", "secondaries"));
+  if (node.endpoints > 0) return count(node.endpoints, "running endpoint", "running endpoints") + ", " + storage;
+  return node.timelines + node.tenants + node.secondaries == 0 ? "sleeping endpoints, or moves in progress" : storage;
 }
 
 Status wait_until_drained(const state::Cluster& cluster, state::NodeId id) {
@@ -154,6 +160,7 @@ nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
                         {"timelines", each.placement.timelines},
                         {"tenants", each.placement.tenants},
                         {"secondaries", each.placement.secondaries},
+                        {"endpoints", each.placement.endpoints},
                         {"report", each.report}});
   }
   return list;
@@ -166,9 +173,10 @@ std::string nodes_as_table(const api::NodeOverview& overview) {
     const state::NodeConfig& node = each.config;
     rows.push_back({node.name, node.host, node.zone,
                     node.roles == state::all_node_roles() ? "all" : state::format_node_roles(node.roles),
-                    count(each.placement.timelines), count(each.placement.tenants), each.describe_state()});
+                    count(each.placement.timelines), count(each.placement.tenants), count(each.placement.endpoints),
+                    each.describe_state()});
   }
-  return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "STATE"}, rows);
+  return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "RUNNING", "STATE"}, rows);
 }
 
 Status list_nodes(bool as_json) {
@@ -197,6 +205,18 @@ Status undrain_node(const std::string& name) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(set_node_status(cluster, name, state::NodeStatus::kActive));
   print_line("Node '{}' takes data again.", name);
+  return {};
+}
+
+Status move_endpoint_to_node(const std::string& endpoint, const std::string& node_name) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, node_name));
+  {
+    const state::WaitNotice notice("the endpoint's transactions to end, and for its start");
+    HELIUM_TRY(control::move_endpoint(cluster, endpoint, node.id));
+  }
+  HELIUM_ASSIGN(const control::Endpoint moved, control::load_endpoint(cluster, endpoint));
+  print_line("Endpoint '{}' is on node '{}'.", endpoint, control::node_name_of(cluster.config, moved));
   return {};
 }
 

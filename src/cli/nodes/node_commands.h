@@ -38,6 +38,7 @@ Status list_nodes(bool as_json);
 // Moves all data off the node. With `waits`, it prints the progress, and returns when the node is empty.
 Status drain_node(const std::string& name, bool waits);
 Status undrain_node(const std::string& name);
+Status move_endpoint_to_node(const std::string& endpoint, const std::string& node_name);
 // Without `is_forced`, the node must be empty.
 Status remove_node_command(const std::string& name, bool is_forced);
 // Renews a key now, and waits until the old one is no longer accepted. An empty name means this machine, which may be

@@ -12,6 +12,7 @@
 #include "common/base/threads/periodic_task.h"
 #include "control/core/branch_parents.h"
 #include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
@@ -101,9 +102,12 @@ class ControlMetrics {
 // at the next call, or at the endpoint's next start.
 void import_changed_settings(const state::Cluster& cluster, control::RunningEndpoints& running) {
   std::vector<control::Endpoint> stopped;
-  for (const control::Endpoint& each : running.list(cluster, &stopped))
-    (void)control::import_system_settings(cluster, each);
-  for (const control::Endpoint& each : stopped) (void)control::import_system_settings(cluster, each);
+  std::vector<control::Endpoint> endpoints = running.list(cluster, &stopped);
+  endpoints.insert(endpoints.end(), stopped.begin(), stopped.end());
+  for (const control::Endpoint& each : endpoints) {
+    // The controller learns of a change on another node.
+    if (control::is_local(cluster.config, each)) (void)control::import_system_settings(cluster, each);
+  }
 }
 
 // Starts a task that calls `work` with `state` at once, and then at intervals.

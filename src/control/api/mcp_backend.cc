@@ -14,6 +14,7 @@
 #include "control/api/admission.h"
 #include "control/api/api.h"
 #include "control/api/console/sql_access.h"
+#include "control/core/computes/endpoint_sockets.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/log_limiter.h"
@@ -51,9 +52,8 @@ control::Endpoint wake_for_login(state::Cluster& cluster, const json& login) {
   return or_throw(control::find_endpoint(cluster, name));
 }
 
-Result<Fd> connect_to_socket(const std::filesystem::path& dir, uint16_t port) {
-  HELIUM_ASSIGN(const Fd socket_dir, open_file(dir, O_PATH | O_DIRECTORY | O_NOFOLLOW));
-  HELIUM_ASSIGN(Fd socket, connect_in(socket_dir, wire::postgres_socket(port)));
+Result<Fd> connect_to_socket(const std::shared_ptr<const control::SocketDir>& sockets, uint16_t port) {
+  HELIUM_ASSIGN(Fd socket, connect_in(sockets->dir, wire::postgres_socket(port)));
   const timeval send_timeout{.tv_sec = 10, .tv_usec = 0};
   if (::fcntl(socket.get(), F_SETFL, 0) != 0 ||
       ::setsockopt(socket.get(), SOL_SOCKET, SO_SNDTIMEO, &send_timeout, sizeof(send_timeout)) != 0)
@@ -64,9 +64,10 @@ Result<Fd> connect_to_socket(const std::filesystem::path& dir, uint16_t port) {
 // Returns kInvalid, with a message for the caller, if another attempt would not help.
 Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const json& login) {
   const control::Endpoint endpoint = wake_for_login(cluster, login);
+  HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
   HELIUM_ASSIGN(mcp::SqlSession session,
                 mcp::SqlSession::log_in(
-                    std::bind_front(connect_to_socket, cluster.endpoint_files(endpoint.name).dir / wire::kSocketDir,
+                    std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
                                     control::socket_port(endpoint)),
                     {login.value("role", ""), login.value("database", ""), login.value("password", "")}));
   HELIUM_ASSIGN(const mcp::SqlResults found, session.run(kIsSuperuserQuery, std::nullopt, std::chrono::seconds(10)));

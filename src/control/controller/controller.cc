@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "common/base/log.h"
+#include "common/base/output.h"
 #include "common/base/threads/thread.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
@@ -65,6 +66,7 @@ void Controller::start_detection() { repeat(200ms, &Controller::detect); }
 
 void Controller::start() {
   repeat(500ms, &Controller::plan_and_act);
+  repeat(500ms, &Controller::watch_computes);
   repeat(2s, &Controller::survey);
   repeat(2s, &Controller::maintain);
 }
@@ -149,6 +151,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   }
   run_stored_moves(records);
   run_requests(plan, survey);
+  keep_first_error(first_error, computes_.plan_and_act(cluster, view.nodes, policy, status));
   metrics_.publish(status);
   const MutexLock lock(mutex_);
   log_health_changes(status_, status);

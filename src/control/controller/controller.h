@@ -11,6 +11,7 @@
 
 #include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
+#include "control/controller/compute_controller.h"
 #include "control/controller/observation.h"
 #include "control/controller/report.h"
 #include "control/core/endpoints/running_endpoints.h"
@@ -21,7 +22,7 @@ namespace helium::controller {
 class Controller {
  public:
   Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
-      : engine_(engine), reports_(reports), metrics_(registry) {}
+      : engine_(engine), reports_(reports), metrics_(registry), computes_(engine, metrics_) {}
 
   // Starts to judge the nodes' reports. A follower calls it too, so that it knows their health when it becomes the
   // leader.
@@ -51,6 +52,7 @@ class Controller {
   Status survey(state::Cluster& cluster);
   Status maintain(state::Cluster& cluster);
   Status plan_and_act(state::Cluster& cluster);
+  Status watch_computes(state::Cluster& cluster) { return computes_.watch_nodes(cluster); }
 
   placement::Detector detector() const;
   Status commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy)
@@ -63,6 +65,7 @@ class Controller {
   control::Engine& engine_;
   const nodes::NodeReports& reports_;
   PlacementMetrics metrics_;
+  ComputeController computes_;
 
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);

@@ -44,15 +44,13 @@ constexpr RuleText kRuleTexts[] = {
     {"mass_failure", true, "most pageserver nodes look down, so failovers wait for a minute",
      "Check the network of the control node."},
     {"paused", false, "automatic moves and failovers are paused", "Run 'helium cluster placement --resume'."},
+    {"endpoint_unavailable", true, "an endpoint cannot leave a node that is down",
+     "Helium fails over if another compute node with the same PostgreSQL is up, but at most twice in ten minutes. "
+     "'helium endpoint move' moves it at once."},
 };
 
 const char* health_name(const placement::Health& health) {
   return health.is_up() ? "up" : health.is_down() ? "down" : "unknown";
-}
-
-std::string name_node(const state::ClusterConfig& config, state::NodeId id) {
-  const state::NodeConfig* node = config.find_node(id);
-  return node == nullptr ? "removed node" : fmt::format("node '{}'", node->name);
 }
 
 std::string name_safekeeper(const state::ClusterConfig& config, uint64_t id) {
@@ -83,26 +81,6 @@ std::string name_violator(const state::ClusterConfig& config, const placement::V
     case Rule::kPaused: return "";
     default: return name_object(config, violation.timeline);
   }
-}
-
-std::vector<placement::ViolationStatus> summarize_violations(const state::ClusterConfig& config,
-                                                             const std::vector<placement::Violation>& violations) {
-  std::map<Rule, placement::ViolationStatus> by_rule;
-  for (const placement::Violation& violation : violations) {
-    const RuleText& text = kRuleTexts[static_cast<size_t>(violation.rule)];
-    placement::ViolationStatus& summary = by_rule[violation.rule];
-    if (summary.count == 0) summary = {text.name, 0, text.is_error, text.message, text.hint};
-    if (++summary.count > kNamedObjectsMax) continue;
-    if (const std::string name = name_violator(config, violation); !name.empty())
-      summary.message += (summary.count == 1 ? ": " : ", ") + name;
-  }
-  std::vector<placement::ViolationStatus> summaries;
-  for (auto& [rule, summary] : by_rule) {
-    if (summary.count > kNamedObjectsMax)
-      summary.message += fmt::format(" and {} more", summary.count - kNamedObjectsMax);
-    summaries.push_back(std::move(summary));
-  }
-  return summaries;
 }
 
 std::vector<placement::NodePlacement> describe_nodes(const state::ClusterConfig& config,
@@ -186,6 +164,25 @@ const char* explain_reason(placement::Move::Reason reason) {
 
 }  // namespace
 
+std::string name_node(const state::ClusterConfig& config, state::NodeId id) {
+  const state::NodeConfig* node = config.find_node(id);
+  return node == nullptr ? "removed node" : fmt::format("node '{}'", node->name);
+}
+
+void add_violation(placement::PlacementStatus& status, Rule rule, const std::string& object) {
+  const RuleText& text = kRuleTexts[static_cast<size_t>(rule)];
+  auto summary = std::ranges::find(status.violations, text.name, &placement::ViolationStatus::rule);
+  if (summary == status.violations.end())
+    summary = status.violations.insert(summary, {text.name, 0, text.is_error, text.message, text.hint});
+  std::string& message = summary->message;
+  if (++summary->count <= kNamedObjectsMax) {
+    if (!object.empty()) message += (summary->count == 1 ? ": " : ", ") + object;
+    return;
+  }
+  if (summary->count > kNamedObjectsMax + 1) message.resize(message.rfind(" and "));
+  message += fmt::format(" and {} more", summary->count - kNamedObjectsMax);
+}
+
 std::string describe_move(const state::ClusterConfig& config, const placement::Move& move) {
   using enum placement::Move::Kind;
   const std::string object = name_object(config, key_of(move));
@@ -217,8 +214,15 @@ std::string describe_move(const state::ClusterConfig& config, const placement::M
 placement::PlacementStatus describe_placement(const state::ClusterConfig& config, const placement::ClusterView& view,
                                               const placement::Plan& plan,
                                               const std::map<TenantTimelineId, std::string>& errors) {
-  placement::PlacementStatus status{.nodes = describe_nodes(config, view),
-                                    .violations = summarize_violations(config, plan.violations)};
+  placement::PlacementStatus status{.nodes = describe_nodes(config, view)};
+  std::vector<placement::Violation> violations = plan.violations;
+  std::ranges::stable_sort(violations, {}, &placement::Violation::rule);
+  for (const placement::Violation& each : violations) {
+    // Naming an object costs a search, and only the first few of each rule are shown.
+    const bool is_shown = status.violations.empty() || status.violations.back().count < kNamedObjectsMax ||
+                          status.violations.back().rule != kRuleTexts[static_cast<size_t>(each.rule)].name;
+    add_violation(status, each.rule, is_shown ? name_violator(config, each) : "");
+  }
   const auto add = [&](const std::optional<placement::MoveInProgress>& each) {
     if (!each) return;
     const placement::Move& move = each->move;
@@ -232,12 +236,12 @@ placement::PlacementStatus describe_placement(const state::ClusterConfig& config
   return status;
 }
 
-void PlacementMetrics::count_move(placement::Move::Kind kind, const char* outcome) {
+void PlacementMetrics::count_move(const char* kind, const char* outcome) {
   prometheus::BuildCounter()
       .Name("helium_control_placement_moves_total")
       .Help("Number of moves that finished, and of attempts that failed")
       .Register(registry_)
-      .Add({{"kind", kind_name(kind)}, {"outcome", outcome}})
+      .Add({{"kind", kind}, {"outcome", outcome}})
       .Increment();
 }
 
@@ -257,6 +261,7 @@ void PlacementMetrics::publish(const placement::PlacementStatus& status) {
     set("node_draining", "1 if the node is draining", labels, node.is_draining);
     set("node_timelines", "Number of copies of WAL on the node", labels, node.timelines);
     set("node_tenants", "Number of tenants that are attached on the node", labels, node.tenants);
+    set("node_endpoints", "Number of endpoints that run on the node", labels, node.endpoints);
     set("node_secondaries", "Number of secondaries on the node", labels, node.secondaries);
   }
   for (const RuleText& rule : kRuleTexts) {

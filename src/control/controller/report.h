@@ -12,6 +12,11 @@
 
 namespace helium::controller {
 
+// Returns "node 'NAME'", or "removed node".
+std::string name_node(const state::ClusterConfig& config, state::NodeId id);
+// Counts one more object that violates the rule. The message names the first few, unless their name is empty.
+void add_violation(placement::PlacementStatus& status, placement::Violation::Rule rule, const std::string& object);
+
 // Returns a line such as "moving project 'shop' from pageserver 1 (node 'a') to pageserver 2 (node 'b'), because ...".
 std::string describe_move(const state::ClusterConfig& config, const placement::Move& move);
 
@@ -25,7 +30,8 @@ class PlacementMetrics {
  public:
   explicit PlacementMetrics(prometheus::Registry& registry) : registry_(registry) {}
 
-  void count_move(placement::Move::Kind kind, const char* outcome);
+  void count_move(const char* kind, const char* outcome);
+  void count_move(placement::Move::Kind kind, const char* outcome) { count_move(kind_name(kind), outcome); }
   void publish(const placement::PlacementStatus& status);
 
  private:

@@ -1,3 +1,3 @@
 find_package(OpenSSL REQUIRED)
-add_component(core DEPS auth http object_store clients backup LIBS OpenSSL::Crypto FUZZED operations/operation_store.cc)
+add_component(core DEPS auth http object_store clients backup placement LIBS OpenSSL::Crypto FUZZED operations/operation_store.cc)
 target_compile_options(core PRIVATE ${HELIUM_BARELY_OPTIMIZED})

@@ -11,6 +11,7 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "control/core/catalog/password_encryption.h"
+#include "control/core/computes/endpoint_sockets.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/points_in_time.h"
@@ -75,9 +76,11 @@ Status register_and_wake(state::Cluster& cluster, const control::Endpoint& endpo
 }
 
 Result<Connection> open_connection(const state::Cluster& cluster, const control::Endpoint& endpoint, Login login) {
-  HELIUM_ASSIGN(Fd socket_dir,
-                open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
-  return Connection{.socket_dir = std::move(socket_dir), .port = control::socket_port(endpoint), .login = login};
+  HELIUM_ASSIGN(control::SocketDir sockets, control::open_socket_dir(cluster, endpoint));
+  return Connection{.socket_dir = std::move(sockets.dir),
+                    .port = control::socket_port(endpoint),
+                    .login = login,
+                    .forwarder = std::move(sockets.forwarder)};
 }
 
 }  // namespace

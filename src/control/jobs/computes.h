@@ -2,6 +2,7 @@
 // through its primary. The functions block. Errors about the user's input have public codes (error_codes.h).
 #pragma once
 
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -28,6 +29,7 @@ struct Connection {
   uint16_t port = 0;
   Login login{};
   std::string password{};
+  std::shared_ptr<void> forwarder{};  // See control::SocketDir.
   // Returns libpq's parameters as a JSON object of strings: host, port, dbname, user and perhaps password.
   json parameters() const;
 };

@@ -8,6 +8,7 @@
 #include "common/process/process.h"
 #include "control/node/node_orders.h"
 #include "control/node/leader/remote_command.h"
+#include "control/node_agent/compute_routes.h"
 #include "control/node_agent/lease_route.h"
 #include "control/node_agent/marker_watch.h"
 #include "control/node_agent/reporter.h"
@@ -46,6 +47,7 @@ Status serve_node() {
   };
   server.route("GET", "/v1/last_report", describe_last_report, auth::Action::kCallAsNode);
   add_takeover_route(server);
+  HELIUM_ASSIGN(const std::vector<PeriodicTask> compute_tasks, add_compute_routes(server));
   if (own->has_role(state::NodeRole::kControl)) node::add_command_route(server);
   HELIUM_TRY(server.start({own->host, own->port}));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});

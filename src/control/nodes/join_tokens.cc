@@ -45,7 +45,6 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
   HELIUM_ASSIGN(const state::NodeRoles allowed, state::parse_node_roles(token.roles));
   HELIUM_ASSIGN(const state::NodeRoles roles,
                 state::parse_node_roles(request.roles.empty() ? token.roles : request.roles));
-  HELIUM_TRY(check_roles_can_join(roles));
   if (!std::ranges::includes(allowed, roles))
     return fail(ErrorCode::kInvalid, fmt::format("the join token allows only the roles {}", token.roles),
                 kNewTokenHint);

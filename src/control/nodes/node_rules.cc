@@ -113,16 +113,6 @@ Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig n
   return id;
 }
 
-Status check_roles_can_join(const state::NodeRoles& roles) {
-  for (const NodeRole role : roles) {
-    if (role != NodeRole::kCompute) continue;
-    return fail(ErrorCode::kInvalid,
-                fmt::format("a machine cannot join with the role {}", state::format_node_roles({role})),
-                "Use the other roles. The endpoints run only on the first node.");
-  }
-  return {};
-}
-
 Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, const std::string& name) {
   std::vector<std::string> names;
   for (const state::NodeConfig& each : config.nodes) {

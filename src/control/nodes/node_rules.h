@@ -17,9 +17,6 @@ inline constexpr const char* kLostHost = "255.255.255.255";
 Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node);
 // Adds a node, and a new safekeeper and pageserver if it has those roles. Returns its id.
 Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig node);
-// The roles that a machine can join with. The others exist only on the first node.
-inline constexpr const char* kJoinableRoles = "safekeeper,pageserver";
-Status check_roles_can_join(const state::NodeRoles& roles);
 
 // The error lists the existing nodes.
 Result<state::NodeConfig> find_node_by_name(const state::ClusterConfig& config, const std::string& name);

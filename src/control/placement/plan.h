@@ -27,6 +27,7 @@ struct Violation {
     kDrainBlocked,       // id of the node. There is one violation for each timeline or tenant that cannot leave.
     kMassFailure,
     kPaused,
+    kEndpointUnavailable,  // See plan_computes().
   };
   Rule rule = Rule::kNodeDown;
   uint64_t id = 0;

@@ -25,17 +25,19 @@ struct NodePlacement {
   int64_t silent_ms = 0;  // For how long the control plane has listened without getting a good report.
   bool is_draining = false;
   bool takes_work = false;  // False unless it is up, has a correct clock, has not just returned and is not draining.
-  bool is_empty = false;    // True if no timeline, tenant, secondary or move needs the node.
+  bool is_empty = false;    // True if no timeline, tenant, secondary, endpoint or move needs the node.
   uint64_t timelines = 0, tenants = 0, secondaries = 0;
   std::vector<DaemonStatus> daemons{};
+  uint64_t endpoints = 0;  // Those that run, or are about to.
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodePlacement, id, name, zone, health, silent_ms, is_draining,
-                                                takes_work, is_empty, timelines, tenants, secondaries, daemons)
+                                                takes_work, is_empty, timelines, tenants, secondaries, daemons,
+                                                endpoints)
 
 struct MoveStatus {
-  std::string kind;  // "change_member", "fail_over" or "migrate".
+  std::string kind;  // Such as "change_member", "fail_over", "migrate" or "move_endpoint".
   std::string tenant_id, timeline_id;
-  uint64_t from = 0, to = 0;  // The ids of safekeepers or pageservers.
+  uint64_t from = 0, to = 0;  // The ids of safekeepers, pageservers or, for an endpoint, nodes.
   std::string message;        // A line for the operator.
   std::string error{};        // Why the last attempt failed, if it did.
 };

@@ -11,6 +11,7 @@
 #include "control/backup/restore_record.h"
 #include "control/clients/pageserver_call.h"
 #include "control/clients/timelines.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/operation_store.h"
 #include "control/restore/storage_recovery.h"
@@ -63,7 +64,10 @@ Status continue_on_successor(state::Cluster& cluster, const TenantTimelineId& id
   }
   std::vector<control::Endpoint> endpoints = control::endpoints_on(cluster, id);
   std::erase_if(endpoints, [](const control::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
-  HELIUM_TRY(control::stop_computes(cluster, endpoints, node::StopMode::kImmediate, kComputeStopTimeout));
+  // A compute on a node that is down cannot be fenced without safekeepers. It never gets a client of the new timeline.
+  std::vector<control::Endpoint> reachable = endpoints;
+  std::erase_if(reachable, [&](const control::Endpoint& each) { return control::is_on_down_node(cluster, each); });
+  HELIUM_TRY(control::stop_computes(cluster, reachable, node::StopMode::kImmediate, kComputeStopTimeout));
   HELIUM_ASSIGN(const WalCopies copies,
                 find_wal_copies(cluster, id.tenant, *cluster.config.find_timeline(id), IfStopped::kCountAsLost));
   if (copies.is_complete) {

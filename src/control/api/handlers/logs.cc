@@ -4,7 +4,7 @@
 
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
-#include "control/core/endpoint_file.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/endpoints/postgres_log.h"
 #include "control/core/operations/named_lock.h"
 #include "control/api/views.h"
@@ -49,11 +49,17 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
     reject_request(control::kObjectLocked, "another log search is running", "Try again later.");
   const std::shared_ptr<void> slot(nullptr, [](void*) { free_slots.release(); });
   for (const control::Endpoint& endpoint : endpoints) {
-    const std::string path = call.cluster.endpoint_files(endpoint.name).dir / "postgres.log", id = endpoint.id();
+    const std::string id = endpoint.id();
     std::string text;
-    for (int age = kLogFiles - 1; age >= 0; --age)
-      text += control::read_endpoint_file(age == 0 ? path : fmt::format("{}.{}", path, age), 2 * kLogFileBytes,
-                                          window.from / 1000 - 2);
+    for (int age = kLogFiles - 1; age >= 0; --age) {
+      const std::string file = age == 0 ? "postgres.log" : fmt::format("postgres.log.{}", age);
+      const Result<control::ComputeReply> read =
+          control::fetch_endpoint_file(call.cluster, endpoint, file, 2 * kLogFileBytes, window.from / 1000 - 2);
+      if (read) text += read->data;
+      if (!read && read.error().code == ErrorCode::kUnavailable)
+        reject_request(control::kTemporarilyUnavailable, "the node with an endpoint's log does not respond",
+                       "Try again later.");
+    }
     std::map<state::UnixMillis, int> seen;
     control::visit_postgres_log(text, [&](const control::PostgresRecord& record) {
       if (record.time >= window.from && record.time < window.upto)

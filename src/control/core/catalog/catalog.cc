@@ -2,8 +2,8 @@
 
 #include "common/auth/random.h"
 #include "common/auth/scram.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/documents.h"
-#include "control/core/endpoint_file.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/operations/named_lock.h"
 #include "common/http/client.h"
@@ -72,18 +72,15 @@ Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& pri
 // Merges into `known` the list of roles and databases that the primary saved when it suspended. Ignores a list that is
 // older than `known`, which happens if another primary has run since.
 Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& primary, const Catalog& known) {
-  const std::filesystem::path path = cluster.endpoint_files(primary.name).dir / wire::kCatalogCopy;
-  const std::string copy = read_endpoint_file(path, wire::kCatalogCopyBytes);
+  const Result<ComputeReply> file = fetch_endpoint_file(cluster, primary, wire::kCatalogCopy, wire::kCatalogCopyBytes);
   const std::string header = to_string(primary.timeline) + "\n";
-  struct stat file{};
-  if (!copy.starts_with(header) || ::lstat(path.c_str(), &file) != 0) return known;
+  if (!file || !file->data.starts_with(header)) return known;
+  const std::string& copy = file->data;
   // Use the file's mtime as the time of the role changes in it. A restore keeps the newer of two passwords, so with the
   // current time these changes would wrongly override later ones on other branches.
   const state::UnixMillis now = state::unix_millis();
-  const bool is_plausible = file.st_mtim.tv_sec > 0 && file.st_mtim.tv_sec <= std::time(nullptr);
-  const state::UnixMillis written_at =
-      is_plausible ? static_cast<state::UnixMillis>(file.st_mtim.tv_sec * 1000 + file.st_mtim.tv_nsec / 1'000'000)
-                   : now;
+  const bool is_plausible = file->written_ms >= 1000 && file->written_ms / 1000 <= now / 1000;
+  const state::UnixMillis written_at = is_plausible ? file->written_ms : now;
   const Result<Catalog> observed = merge_catalog(known, copy.substr(header.size()), written_at);
   return observed && observed->seen_lsn >= known.seen_lsn ? *observed : known;
 }

@@ -6,6 +6,7 @@
 
 #include <semaphore>
 
+#include "control/core/computes/endpoint_sockets.h"
 #include "control/core/error_codes.h"
 #include "control/core/operations/named_lock.h"
 #include "common/io/durable_file.h"
@@ -62,8 +63,7 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
 Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint,
                                     const std::string& database) {
   static std::counting_semaphore<> large_slots(kLargeDumpsMax);
-  HELIUM_ASSIGN(const Fd socket_dir,
-                open_file(cluster.endpoint_files(endpoint.name).dir / "sock", O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+  HELIUM_ASSIGN(const SocketDir sockets, open_socket_dir(cluster, endpoint));
   const NamedLock named_lock("schema " + to_string(endpoint.tenant), kDumpQueueTimeout);
   const auto busy = [] {
     return fail(kTemporarilyUnavailable, "too many schema dumps are running", "Try again later.");
@@ -71,7 +71,7 @@ Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoin
   if (!named_lock) return busy();
   const bool is_large = large_slots.try_acquire();
   const Result<std::vector<std::string>> command =
-      dump_command(cluster, endpoint, socket_dir, database, is_large ? kLargeDumpMemoryBytes : kSmallDumpMemoryBytes);
+      dump_command(cluster, endpoint, sockets.dir, database, is_large ? kLargeDumpMemoryBytes : kSmallDumpMemoryBytes);
   Result<process::ProgramResult> dumped = command ? process::run_program(*command, "") : fail(command.error());
   if (is_large) large_slots.release();
   HELIUM_TRY(dumped);

@@ -1,10 +1,12 @@
 #include "control/core/endpoints/endpoint_keys.h"
 
+#include <algorithm>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "control/core/endpoints/endpoint_host.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/state/keys.h"
 #include "common/base/output.h"
 #include "control/state/pgpass.h"
@@ -16,13 +18,6 @@
 
 namespace helium::control {
 namespace {
-
-std::string credentials_name(const std::string& name) { return "endpoint-" + name; }
-
-auth::Claims claims_of(const Endpoint& endpoint, uint64_t start_number) {
-  const auth::Role role = endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader;
-  return {role, start_number, {endpoint.tenant, endpoint.timeline}};
-}
 
 uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const TenantTimelineId& id) {
   const state::TenantConfig* tenant = config.find_tenant(id.tenant);
@@ -36,31 +31,51 @@ uint64_t latest_start_at_safekeepers(const state::ClusterConfig& config, const T
 
 }  // namespace
 
-Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
-                                           std::vector<std::string>& argv) {
-  if (!cluster.config.auth) return 0;
-  auth::Claims claims = claims_of(endpoint, 0);
-  uint64_t latest_start = 0;
+auth::Claims compute_claims(const Endpoint& endpoint, uint64_t start_number, state::NodeId node) {
+  return {.role = endpoint.is_primary() ? auth::Role::kCompute : auth::Role::kReader,
+          .number = start_number,
+          .timeline = {endpoint.tenant, endpoint.timeline},
+          .node = node};
+}
+
+Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known) {
   if (endpoint.is_primary()) {
     // The new start number must exceed that of every earlier primary. The local counter and the safekeepers may both
     // have been restored from older copies, so also derive a lower bound from the pageserver's latest term.
+    const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
     const uint64_t term =
-        clients::pageserver_history(cluster.config, claims.timeline).value_or(clients::PageserverHistory()).latest_term;
-    latest_start = std::max(latest_start_at_safekeepers(cluster.config, claims.timeline), term / wire::kTermsPerStart);
+        clients::pageserver_history(cluster.config, id).value_or(clients::PageserverHistory()).latest_term;
+    highest_known =
+        std::max({highest_known, latest_start_at_safekeepers(cluster.config, id), term / wire::kTermsPerStart});
   }
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  HELIUM_ASSIGN(claims.number, keys.next_start_number(latest_start));
-  HELIUM_ASSIGN(const std::filesystem::path file, keys.issue(credentials_name(endpoint.name), claims));
-  argv.insert(argv.end(), {"--credentials", file.string()});
-  if (!cluster.config.pgpass || endpoint.pg_port == 0) return claims.number;
-  const Status updated = state::change_pgpass([&](const std::string& text) {
+  return keys.next_start_number(highest_known);
+}
+
+void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!cluster.config.pgpass || endpoint.pg_port == 0) return;
+  const Result<auth::Keyring> keys = state::open_keys(cluster);
+  const auto add = [&](const std::string& text) {
     return state::with_admin_password(text, {endpoint_host(cluster.config), endpoint.pg_port},
-                                      keys.state().admin_password);
-  });
-  if (!updated)
+                                      keys->state().admin_password);
+  };
+  if (const Status updated = keys ? state::change_pgpass(add) : fail(keys.error()); !updated)
     print_progress("warning: could not add the password to '{}': {}. Run 'helium auth password' to see it.",
                    state::pgpass_file().string(), updated.error().message);
-  return claims.number;
+}
+
+Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
+                                           std::vector<std::string>& argv) {
+  if (!cluster.config.auth) return 0;
+  HELIUM_ASSIGN(const uint64_t number, choose_start_number(cluster, endpoint, 0));
+  {
+    HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
+    HELIUM_ASSIGN(const std::filesystem::path file,
+                  keys.issue(compute_credentials_name(endpoint.name), compute_claims(endpoint, number)));
+    argv.insert(argv.end(), {"--credentials", file.string()});
+  }
+  add_to_password_file(cluster, endpoint);
+  return number;
 }
 
 Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id) {
@@ -75,13 +90,16 @@ Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const
   struct stat dir{};
   if (::stat(cluster.endpoint_files(name).dir.c_str(), &dir) != 0)
     return fail_errno("stat the endpoint's directory", errno);
-  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  const std::filesystem::path file = state::credentials_file(cluster, credentials_name(name));
-  if (::access(file.c_str(), F_OK) != 0) {  // Signing the same claims again gives the token that the agent has.
+  std::optional<auth::Keyring> keys;  // A node without the role control has none.
+  if (cluster.config.runs_role(state::NodeRole::kControl)) {
+    HELIUM_ASSIGN(keys, state::open_keys(cluster));
+  }
+  const std::filesystem::path file = state::credentials_file(cluster, compute_credentials_name(name));
+  if (keys && ::access(file.c_str(), F_OK) != 0) {  // Signing the same claims again gives the token that the agent has.
     const Result<Endpoint> endpoint = find_endpoint(cluster, name);
     const uint64_t start_number = recorded_start_number(cluster, name).value_or(0);
     if (endpoint && start_number != 0)
-      HELIUM_TRY(keys.issue(credentials_name(name), claims_of(*endpoint, start_number)));
+      HELIUM_TRY(keys->issue(compute_credentials_name(name), compute_claims(*endpoint, start_number)));
   }
   const Result<auth::Credentials> credentials = auth::decode_credentials(read_text_file(file).value_or(""));
   if (!credentials)
@@ -93,7 +111,7 @@ Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const
 void remove_credentials(const state::Cluster& cluster, const std::string& name) {
   const Result<auth::Keyring> keys = state::open_keys(cluster);
   if (!keys) return;
-  ::unlink(state::credentials_file(cluster, credentials_name(name)).c_str());
+  ::unlink(state::credentials_file(cluster, compute_credentials_name(name)).c_str());
   const Result<Endpoint> endpoint = find_endpoint(cluster, name);
   if (!endpoint || !cluster.config.pgpass || endpoint->pg_port == 0) return;
   std::ignore = state::change_pgpass([&](const std::string& text) {
@@ -103,6 +121,10 @@ void remove_credentials(const state::Cluster& cluster, const std::string& name) 
 }
 
 bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) {
+    const uint64_t number = recorded_start_number(cluster, endpoint.name).value_or(0);
+    return number != 0 && latest_start_at_safekeepers(cluster.config, {endpoint.tenant, endpoint.timeline}) > number;
+  }
   const auto claims =
       auth::unverified_claims(agent_credentials(cluster, endpoint.name).value_or(auth::ClientToken()).token);
   return claims && latest_start_at_safekeepers(cluster.config, claims->timeline) > claims->number;

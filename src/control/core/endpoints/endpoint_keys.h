@@ -8,6 +8,15 @@
 
 namespace helium::control {
 
+// Returns the name of an endpoint's credentials file.
+inline std::string compute_credentials_name(const std::string& name) { return "endpoint-" + name; }
+// Returns the claims of the token with which the endpoint runs on a node.
+auth::Claims compute_claims(const Endpoint& endpoint, uint64_t start_number, state::NodeId node = 0);
+// Returns a new start number that is higher than `highest_known`, and than that of every earlier primary.
+Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known);
+// Adds the password of cloud_admin for the endpoint's TCP port to the user's password file. Prints errors as warnings.
+void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint);
+
 // Prepares the launch of an agent: assigns a new start number (which determines the terms that a primary may use in
 // elections), issues credentials and adds them to `argv`, and updates the user's password file. The caller must hold
 // the timeline's lock, so that start numbers follow the order of launches.

@@ -19,6 +19,12 @@ inline state::NodeId node_of(const state::ClusterConfig& config, const Endpoint&
   return first;
 }
 
+// Returns the name of that node, or "-" if there is none.
+inline std::string node_name_of(const state::ClusterConfig& config, const Endpoint& endpoint) {
+  const state::NodeConfig* const node = config.find_node(node_of(config, endpoint));
+  return node == nullptr ? "-" : node->name;
+}
+
 // Returns true if the endpoint's directory and processes are on this machine.
 inline bool is_local(const state::ClusterConfig& config, const Endpoint& endpoint) {
   return config.nodes.empty() || node_of(config, endpoint) == config.own_node;

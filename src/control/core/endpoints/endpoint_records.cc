@@ -7,14 +7,17 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <functional>
 
 #include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/routes.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/names.h"
@@ -119,23 +122,55 @@ Status write_system_settings(const std::filesystem::path& file, const std::strin
   return ::rename(temporary.c_str(), file.c_str()) == 0 ? Status() : fail_errno("rename postgresql.auto.conf", errno);
 }
 
+// Reads a file in the directory of an endpoint, which may be on another node. Returns kNotFound if it does not exist.
+using SettingsReader = std::function<Result<std::string>(const std::string& file)>;
+
+SettingsReader local_settings_reader(const state::Cluster& cluster, const std::string& name) {
+  return [dir = cluster.endpoint_files(name).dir](const std::string& file) {
+    return read_untrusted_file(dir / file, kSystemSettingsBytesMax);
+  };
+}
+
+SettingsReader settings_reader(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (is_local(cluster.config, endpoint)) return local_settings_reader(cluster, endpoint.name);
+  return [&](const std::string& file) -> Result<std::string> {
+    HELIUM_ASSIGN(ComputeReply reply, fetch_endpoint_file(cluster, endpoint, file, kSystemSettingsBytesMax));
+    if (reply.file_bytes > kSystemSettingsBytesMax) return fail(ErrorCode::kInvalid, "the file is too large");
+    return std::move(reply.data);
+  };
+}
+
+// What a directory says about the stored settings. The agent reports a file that cannot be read. It renames the file
+// while it tries to start without the settings, and again if they were the reason why PostgreSQL did not start
+// (docs/protocols/compute_spec.md).
+enum class SettingsFile { kPresentOrUnknown, kRefused, kMissing };
+
+SettingsFile check_settings_file(const SettingsReader& read, const Result<std::string>& text,
+                                 const std::string& stored) {
+  const auto is_missing = [](const Result<std::string>& each) {
+    return !each && each.error().code == ErrorCode::kNotFound;
+  };
+  const std::string name = kSystemSettingsName;
+  if (!is_missing(text) || !is_missing(read(name + ".aside"))) return SettingsFile::kPresentOrUnknown;
+  const Result<std::string> refused = read(name + ".refused");
+  return refused && encode_system_settings(*refused) == stored ? SettingsFile::kRefused : SettingsFile::kMissing;
+}
+
 Status reconcile_system_settings(const state::Cluster& cluster, const Endpoint& endpoint, bool may_write) {
-  const std::string file = cluster.endpoint_files(endpoint.name).dir / kSystemSettingsName;
-  const Result<state::Document> stored = cluster.state().find(kSystemSettingsKind, endpoint.name);
-  if (!stored && stored.error().code != ErrorCode::kNotFound) return fail(stored.error());
-  const Result<std::string> text = read_untrusted_file(file, kSystemSettingsBytesMax);
+  HELIUM_ASSIGN(const std::string stored, stored_system_settings(cluster, endpoint.name));
+  const SettingsReader read = settings_reader(cluster, endpoint);
+  const Result<std::string> text = read(kSystemSettingsName);
   if (text) {
     const std::string body = encode_system_settings(*text);
-    if (stored && stored->body == body) return {};
+    if (stored == body) return {};
     return cluster.state().put({{kSystemSettingsKind, endpoint.name, to_string(endpoint.tenant), body}});
   }
-  // The agent reports a file that cannot be read. It renames the file while it tries to start without the settings, and
-  // again if they were the reason why PostgreSQL did not start (docs/protocols/compute_spec.md).
-  if (!stored || text.error().code != ErrorCode::kNotFound || ::access((file + ".aside").c_str(), F_OK) == 0) return {};
-  const Result<std::string> refused = read_untrusted_file(file + ".refused", kSystemSettingsBytesMax);
-  if (refused && encode_system_settings(*refused) == stored->body)
-    return cluster.state().put({{kSystemSettingsKind, endpoint.name}});
-  return may_write ? write_system_settings(file, stored->body) : Status();
+  if (text.error().code == ErrorCode::kUnavailable) return fail(text.error());
+  if (stored.empty()) return {};
+  const SettingsFile found = check_settings_file(read, text, stored);
+  if (found == SettingsFile::kRefused) return cluster.state().put({{kSystemSettingsKind, endpoint.name}});
+  if (found != SettingsFile::kMissing || !may_write) return {};
+  return write_system_settings(cluster.endpoint_files(endpoint.name).dir / kSystemSettingsName, stored);
 }
 
 }  // namespace
@@ -205,7 +240,7 @@ Status store_endpoint(const state::Cluster& cluster, const Endpoint& endpoint, c
   HELIUM_ASSIGN(const std::vector<state::Document> writes, endpoint_writes(cluster, endpoint));
   if (!writes.empty()) HELIUM_TRY(cluster.state().put(writes));
   publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
-  return write_registration(cluster, endpoint.name, registration);
+  return is_local(cluster.config, endpoint) ? write_registration(cluster, endpoint.name, registration) : Status();
 }
 
 Status stage_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
@@ -216,7 +251,7 @@ Status stage_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
 
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name) {
   const std::vector<state::Document> removals{
-      {state::kEndpointKind, name}, {kSystemSettingsKind, name}, {kLaunchKind, name}};
+      {state::kEndpointKind, name}, {kSystemSettingsKind, name}, {kLaunchKind, name}, {kAssignmentKind, name}};
   if (cluster.state().can_write()) return cluster.state().put(removals);
   // control.db was opened on a full disk. Removing the endpoint's directory may have freed enough space.
   state::StateStore reopened;
@@ -224,12 +259,16 @@ Status remove_endpoint_record(const state::Cluster& cluster, const std::string& 
   return reopened.put(removals);
 }
 
-void record_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t start_number) {
+std::vector<state::Document> launch_documents(const Endpoint& endpoint, uint64_t start_number) {
   std::vector<state::Document> writes{
       {kLaunchKind, endpoint.name, to_string(endpoint.tenant), std::to_string(start_number)}};
   if (start_number != 0)
     writes.push_back(state::file_document(state::kLastStartFile, fmt::format("{}\n", start_number)));
-  (void)cluster.state().put(writes);
+  return writes;
+}
+
+void record_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t start_number) {
+  (void)cluster.state().put(launch_documents(endpoint, start_number));
 }
 
 Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std::string& name) {
@@ -246,6 +285,18 @@ Status sync_system_settings(const state::Cluster& cluster, const Endpoint& endpo
   const std::filesystem::path dir = cluster.endpoint_files(endpoint.name).dir;
   const auto exists = [&](const std::string& name) { return ::access((dir / name).c_str(), F_OK) == 0; };
   return exists(kSystemSettingsName) || exists(kSystemSettingsName + std::string(".refused")) ? Status() : synced;
+}
+
+Result<std::string> stored_system_settings(const state::Cluster& cluster, const std::string& name) {
+  Result<state::Document> stored = cluster.state().find(kSystemSettingsKind, name);
+  if (!stored && stored.error().code != ErrorCode::kNotFound) return fail(stored.error());
+  return stored ? std::move(stored->body) : "";
+}
+
+Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored) {
+  const SettingsReader read = local_settings_reader(cluster, name);
+  if (check_settings_file(read, read(kSystemSettingsName), stored) != SettingsFile::kMissing) return {};
+  return write_system_settings(cluster.endpoint_files(name).dir / kSystemSettingsName, stored);
 }
 
 Status import_endpoint_directories(const state::Cluster& cluster) {
@@ -282,6 +333,7 @@ Status sync_derived_files(const state::Cluster& cluster) {
   HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
   // The start of an endpoint repeats this work and reports its errors, so they do not affect the other endpoints.
   for (const Endpoint& endpoint : load_endpoints(cluster)) {
+    if (!is_local(cluster.config, endpoint)) continue;
     (void)sync_system_settings(cluster, endpoint);
     // An existing registration stays, because it may show that control.db is an older copy (endpoint_start.cc).
     if (::access((cluster.endpoint_files(endpoint.name).dir / "endpoint.json").c_str(), F_OK) != 0)

@@ -19,6 +19,8 @@ Status remove_endpoint_record(const state::Cluster& cluster, const std::string& 
 
 // Records that the endpoint's agent has been launched, so that RunningEndpoints finds it. This is best effort.
 void record_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t start_number);
+// Returns the writes of record_launch().
+std::vector<state::Document> launch_documents(const Endpoint& endpoint, uint64_t start_number);
 // Returns the start number that the last record_launch() stored.
 Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std::string& name);
 
@@ -26,6 +28,10 @@ Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std:
 Status import_system_settings(const state::Cluster& cluster, const Endpoint& endpoint);
 // Writes these settings from control.db if the directory lacks them, and otherwise imports them.
 Status sync_system_settings(const state::Cluster& cluster, const Endpoint& endpoint);
+// These functions do the first half of that for an endpoint on another node. The leader loads the stored settings,
+// which are empty if there are none, and the node writes them if its directory lacks them.
+Result<std::string> stored_system_settings(const state::Cluster& cluster, const std::string& name);
+Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored);
 
 // Imports the endpoints that have a directory but no document, because an earlier release created them or control.db
 // was replaced by an older copy. Skips directories whose registration is damaged or cannot be trusted.

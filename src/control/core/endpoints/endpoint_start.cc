@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <tuple>
 
+#include "control/core/computes/compute_moves.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/state/branch_records.h"
 #include "common/base/output.h"
@@ -132,7 +134,7 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
     if (primary.state == ComputeState::kStarting) continue;  // stop_starting_primaries() has already stopped it.
     record_takeover(cluster, primary.endpoint, endpoint.name);
     if (!primary.is_serving()) continue;
-    if (process::wait_until_stopped(cluster.endpoint_files(primary.endpoint.name).pid_file, kFencedExitTimeout)) {
+    if (wait_for_compute_exit(cluster, primary.endpoint, kFencedExitTimeout)) {
       print_line("Endpoint '{}' was stopped: '{}' took over branch '{}'", primary.endpoint.name, endpoint.name,
                  endpoint.branch_name);
     } else {
@@ -151,8 +153,11 @@ void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<Ru
                              const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < primaries.size(); ++i) {
     // Skip an endpoint whose agent pid has changed. It was started again and may now be the branch's current primary.
-    if (primaries[i].state == ComputeState::kUnresponsive && find_compute(cluster, primaries[i].endpoint) == agents[i])
-      kill_postgres_of(cluster, primaries[i].endpoint);
+    const Endpoint& replaced = primaries[i].endpoint;
+    if (primaries[i].state != ComputeState::kUnresponsive || find_compute(cluster, replaced) != agents[i]) continue;
+    kill_postgres_of(cluster, replaced);
+    // The controller would otherwise fail it over. If this fails, that start finds the branch in use.
+    if (!is_local(cluster.config, replaced)) (void)end_assignment(cluster, replaced);
   }
 }
 
@@ -174,6 +179,16 @@ std::vector<std::string> agent_flags(CacheStartOptions cache_options) {
   return flags;
 }
 
+// Unlike find_compute(), it fails if the endpoint's node does not respond, and while clients must wait for a move.
+Result<std::optional<pid_t>> find_compute_for_launch(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (is_being_moved(cluster, endpoint.name))
+    return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{}' is moving to another node", endpoint.name),
+                "Try again in a few seconds.");
+  if (is_local(cluster.config, endpoint)) return find_compute(cluster, endpoint);
+  HELIUM_ASSIGN(const pid_t pid, ask_for_remote_pid(cluster, endpoint.name));
+  return pid == 0 ? std::nullopt : std::optional(pid);
+}
+
 // Starts the endpoint. Sets `attempted` before it does anything that could stop another primary, so that the caller
 // knows to restart that primary after a failure.
 Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
@@ -191,14 +206,14 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
       endpoint = lock.endpoint;
       HELIUM_TRY(check_may_start(cluster, endpoint));
-      // A compute on this machine is outdated if the endpoint has been started on another node since.
-      if (!is_local(cluster.config, endpoint) && find_compute(cluster, endpoint))
-        HELIUM_TRY(stop_computes(cluster, {endpoint}, node::StopMode::kImmediate, kEndpointImmediateStopTimeout));
-      if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
+      HELIUM_TRY(place_endpoint(cluster, endpoint));
+      HELIUM_ASSIGN(const std::optional<pid_t> pid, find_compute_for_launch(cluster, endpoint));
+      if (pid) {
         print_line("endpoint {} is already running, pid: {}", name, *pid);
         compute.pid = *pid;
         std::error_code error;
-        compute.log_offset = fs::file_size(cluster.endpoint_files(name).log_file, error);
+        if (is_local(cluster.config, endpoint))
+          compute.log_offset = fs::file_size(cluster.endpoint_files(name).log_file, error);
       } else {
         if (condition) HELIUM_TRY(condition(endpoint));
         HELIUM_ASSIGN(storage, clients::check_pageserver(cluster.config, endpoint.tenant));
@@ -223,6 +238,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
         HELIUM_TRY(prepare_timeline(cluster, endpoint));
         HELIUM_TRY(check_state_is_current(cluster, endpoint));
         takes_over |= !primaries.empty();
+        // An agent on another node makes no trial start before it replaces the primary.
+        if (takes_over && !is_local(cluster.config, endpoint)) HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
         // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
         HELIUM_TRY(register_launch(cluster, endpoint, storage, /*sets_autostart=*/!takes_over));
         attempted = endpoint;
@@ -236,7 +253,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
     const Status ready = wait_for_compute(cluster, endpoint, compute);
     if (!ready) {
       compute.cancel_pipe.reset();  // Closing the pipe makes the agent exit, unless it was already elected.
-      process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kFencedExitTimeout);
+      wait_for_compute_exit(cluster, endpoint, kFencedExitTimeout);
     }
     if (ready) kill_replaced_primaries(cluster, primaries, primary_agents);
     if (ready || has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, primaries);
@@ -249,7 +266,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       return {};
     }
     // Retry if an outgoing connection took the port between the check and the launch.
-    const bool port_was_taken = endpoint.pg_port != 0 && !find_compute(cluster, endpoint) &&
+    const bool port_was_taken = endpoint.pg_port != 0 && is_local(cluster.config, endpoint) &&
+                                !find_compute(cluster, endpoint) &&
                                 !process::is_port_free({endpoint_host(cluster.config), endpoint.pg_port});
     if (!port_was_taken || attempt == kPortAttempts) return ready;
   }
@@ -312,8 +330,7 @@ Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const Cluste
       HELIUM_ASSIGN(std::tie(current.pg_port, current.http_port), choose_endpoint_ports(cluster));
     }
   }
-  // The compute starts on this machine, so the route must lead here. Its election fences a primary on the old node.
-  if (!is_local(cluster.config, current)) current.node = cluster.config.own_node;
+  current.node = node_of(cluster.config, current);
   endpoint = std::move(current);
   return sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage);
 }
@@ -340,6 +357,7 @@ Status start_endpoints(state::Cluster& cluster, const std::vector<std::string>& 
 
 Status stop_compute(const state::Cluster& cluster, const std::string& name, node::StopMode mode) {
   HELIUM_ASSIGN(const Endpoint endpoint, load_endpoint(cluster, name));
+  HELIUM_TRY(cancel_pending_start(cluster, name));
   if (find_compute(cluster, endpoint)) {
     if (mode != node::StopMode::kFast) return stop_computes(cluster, {endpoint}, mode, kEndpointImmediateStopTimeout);
     HELIUM_TRY(stop_computes(cluster, {endpoint}, mode, kEndpointFastStopTimeout));
@@ -381,6 +399,7 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
     return find_endpoint(cluster, name).value_or(endpoint).branch_id != endpoint.branch_id;
   };
   if (is_replaced()) return {};
+  HELIUM_TRY(end_assignment(cluster, endpoint, /*removes_files=*/true));
   // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
   std::error_code error;

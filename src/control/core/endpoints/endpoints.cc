@@ -14,7 +14,11 @@
 #include <thread>
 #include <tuple>
 
+#include "control/core/computes/compute_moves.h"
+#include "control/core/computes/remote_computes.h"
+#include "control/core/endpoints/agent_process.h"
 #include "control/core/endpoints/endpoint_host.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/node/disk_reserve.h"
 #include "common/base/failpoint.h"
 #include "control/state/names.h"
@@ -265,6 +269,7 @@ Status write_registration(const state::Cluster& cluster, const std::string& name
 }
 
 Status refresh_registration(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) return {};  // The controller sends it to the endpoint's node.
   HELIUM_ASSIGN(const std::string content, build_registration(cluster, endpoint, {}));
   return write_registration(cluster, endpoint.name, content);
 }
@@ -318,6 +323,7 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
 }
 
 Status acquire_ports(const state::Cluster& cluster, Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) return {};  // The agent reports a port that is in use on its node.
   const std::string host = endpoint_host(cluster.config);
   const std::string hint =
       fmt::format("Stop that program, or give the endpoint other ports with 'helium endpoint set {} "
@@ -365,6 +371,7 @@ std::string direct_uri(const state::Cluster& cluster, const Endpoint& endpoint, 
 }
 
 std::optional<pid_t> find_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) return find_remote_compute(cluster, endpoint);
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   if (endpoint.http_port != 0) return process::find_daemon("compute_ctl", files, endpoint.http_port);
   if (const std::optional<pid_t> pid = process::running_pid(files.pid_file)) return pid;
@@ -394,13 +401,16 @@ std::string_view to_string(ComputeState state) {
 
 Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
+  if (!is_local(cluster.config, endpoint)) return call_remote_agent(cluster, endpoint, method, path, body, timeout);
   HELIUM_ASSIGN(const auth::ClientToken token, agent_credentials(cluster, endpoint.name));
   return http::request(token, agent_address(cluster, endpoint), method, path, body, timeout);
 }
 
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {
-  return http::expect_ok(
-      http::request(agent_address(cluster, endpoint), "GET", "/v1/status", "", std::chrono::seconds(2)));
+  constexpr std::chrono::seconds kTimeout{2};
+  return http::expect_ok(is_local(cluster.config, endpoint)
+                             ? http::request(agent_address(cluster, endpoint), "GET", "/v1/status", "", kTimeout)
+                             : call_remote_agent(cluster, endpoint, "GET", "/v1/status", "", kTimeout));
 }
 
 namespace {
@@ -411,7 +421,8 @@ Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, co
   // Retry for this long, because an agent that has just started may not have opened its HTTP port yet.
   constexpr std::chrono::seconds kTimeout{10};
   const auto deadline = std::chrono::steady_clock::now() + kTimeout;
-  while (find_compute(cluster, endpoint)) {
+  // The endpoint of a node that is down moves. If the node returns first, the controller sends the current values.
+  while (!is_on_down_node(cluster, endpoint) && find_compute(cluster, endpoint)) {
     const auto response = call_agent(cluster, endpoint, "PUT", "/v1/" + resource, body, kTimeout);
     hit_cli_failpoint();
     const Result<std::string> sent = http::expect_ok(response);
@@ -461,6 +472,12 @@ void notify_primaries(const state::Cluster& cluster, const Endpoint& standby) {
 }
 
 ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) {
+    // Listing many sleeping endpoints must not need a request for each.
+    const std::optional<Assignment> assignment = load_assignment(cluster, endpoint.name).value_or(std::nullopt);
+    return assignment && assignment->is_running ? remote_compute_state(cluster, endpoint).first
+                                                : ComputeState::kStopped;
+  }
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
     return fs::exists(cluster.endpoint_files(endpoint.name).dir / kFencedFile, ignored) ? ComputeState::kFenced
@@ -478,6 +495,10 @@ ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoi
 }
 
 std::string describe_state(const state::Cluster& cluster, const Endpoint& endpoint, ComputeState state) {
+  if (!is_local(cluster.config, endpoint)) {
+    const bool has_details = state == ComputeState::kStopped || state == ComputeState::kFenced;
+    return has_details ? remote_compute_state(cluster, endpoint).second : std::string(to_string(state));
+  }
   const fs::path dir = cluster.endpoint_files(endpoint.name).dir;
   if (state == ComputeState::kStopped && !endpoint.api_settings.is_disabled &&
       wire::find_in_roles_copy(read_endpoint_file(dir / wire::kRolesCopy, wire::kRolesCopyBytes),
@@ -507,11 +528,15 @@ std::vector<RunningPrimary> conflicting_primaries(const state::Cluster& cluster,
 void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {
   for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     const fs::path dir = cluster.endpoint_files(other.name).dir;
-    if (other.conflicts_with(endpoint) && ::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
+    if (!other.conflicts_with(endpoint)) continue;
+    if (::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
+    // Its node must not wake it either. If that cannot be ensured, this endpoint's election still fences it.
+    if (!cluster.config.nodes.empty() && !find_compute(cluster, other)) (void)end_assignment(cluster, other);
   }
 }
 
 void record_takeover(const state::Cluster& cluster, const Endpoint& primary, const std::string& successor) {
+  if (!is_local(cluster.config, primary)) return;
   const fs::path file = cluster.endpoint_files(primary.name).dir / kTakeoverFile;
   if (!write_durable(file, as_bytes(successor)))
     print_line("warning: could not record which endpoint took over from '{}'", primary.name);
@@ -536,8 +561,8 @@ void free_space_for_launch(const state::Cluster& cluster, const Endpoint& endpoi
                endpoint.name);
 }
 
-Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
-                                       const std::vector<std::string>& flags) {
+Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                    const std::vector<std::string>& flags) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program("compute_ctl"));
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
   LaunchedCompute launched;
@@ -546,17 +571,14 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
   if (error) launched.log_offset = 0;
   for (const char* stale_file : {kTakeoverFile, kElectedFile, wire::kHeartbeatFile})
     fs::remove(files.dir / stale_file, error);
-  drop_stale_role_caches(cluster, endpoint);
   // Agents that run as PostgreSQL's user reach each other's sockets through this directory.
   if (endpoint.http_port == 0 && ::geteuid() == 0) ::chmod(cluster.endpoints_dir().c_str(), 0711);
-  HELIUM_TRY(sync_system_settings(cluster, endpoint));
   std::vector<std::string> argv{program.string(), "--endpoint-dir", files.dir.string()};
   argv.insert(argv.end(), flags.begin(), flags.end());
   const uint64_t temp_limit =
       endpoint.temp_limit_bytes != 0 ? endpoint.temp_limit_bytes : cluster.config.temp_limit_bytes.value_or(0);
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", node::disk_reserve_at(cluster, files.dir)));
-  HELIUM_ASSIGN(const uint64_t start_number, issue_compute_credentials(cluster, endpoint, argv));
   add_primary_lock(cluster, endpoint, argv);
   Fd cancel_pipe_read_end;
   if (takes_over) {
@@ -567,11 +589,23 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
     launched.cancel_pipe = Fd(ends[1]);
   }
   HELIUM_ASSIGN(launched.pid, process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe));
+  return launched;
+}
+
+Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+                                       const std::vector<std::string>& flags) {
+  drop_stale_role_caches(cluster, endpoint);
+  if (!cluster.config.nodes.empty()) return launch_on_node(cluster, endpoint, takes_over, flags);
+  HELIUM_TRY(sync_system_settings(cluster, endpoint));
+  std::vector<std::string> all_flags = flags;
+  HELIUM_ASSIGN(const uint64_t start_number, issue_compute_credentials(cluster, endpoint, all_flags));
+  HELIUM_ASSIGN(LaunchedCompute launched, spawn_agent(cluster, endpoint, takes_over, all_flags));
   record_launch(cluster, endpoint, start_number);
   return launched;
 }
 
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute) {
+  if (!is_local(cluster.config, endpoint)) return wait_for_remote_compute(cluster, endpoint, compute);
   return node::wait_until_ready("endpoint " + endpoint.name, compute.pid, agent_address(cluster, endpoint),
                                 cluster.endpoint_files(endpoint.name), compute.log_offset, kEndpointStartTimeout,
                                 compute_readiness, parse_waiting_for, compute.ready_pipe);
@@ -619,8 +653,15 @@ Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<En
   std::string message;
   for (const Endpoint& endpoint : endpoints) {
     const fs::path file = cluster.endpoint_files(endpoint.name).dir / wire::kUncleanStopFile;
-    if (std::error_code ignored; !fs::exists(file, ignored)) continue;
-    std::string reason = read_endpoint_file(file, kReasonBytesMax);
+    std::string reason;
+    if (is_local(cluster.config, endpoint)) {
+      if (std::error_code ignored; !fs::exists(file, ignored)) continue;
+      reason = read_endpoint_file(file, kReasonBytesMax);
+    } else {
+      const Result<ComputeReply> read = fetch_endpoint_file(cluster, endpoint, wire::kUncleanStopFile, kReasonBytesMax);
+      if (!read && read.error().code != ErrorCode::kUnavailable) continue;
+      reason = read ? read->data : read.error().message;
+    }
     std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
     if (reason.empty()) reason = "its log has the reason";
     message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
@@ -632,14 +673,19 @@ Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<En
 Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
                      Timeout timeout) {
   std::vector<const Endpoint*> stopping;
+  std::vector<Endpoint> remote;
   for (const Endpoint& endpoint : endpoints) {
+    if (!is_local(cluster.config, endpoint)) {
+      remote.push_back(endpoint);
+      continue;
+    }
     find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
     const bool signalled = process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file,
                                                   mode == node::StopMode::kFast ? SIGTERM : SIGINT);
     if (signalled) stopping.push_back(&endpoint);
   }
   const auto deadline = std::chrono::steady_clock::now() + timeout;
-  Status status;
+  Status status = stop_remote_computes(cluster, remote, mode, timeout);
   for (const Endpoint* endpoint : stopping) {
     const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
     if (wait_for_agent_exit(cluster, *endpoint, remaining, mode == node::StopMode::kFast ? timeout : Timeout(0))) {

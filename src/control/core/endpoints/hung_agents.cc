@@ -12,6 +12,7 @@
 
 #include "common/base/log.h"
 #include "common/base/output.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "common/io/durable_file.h"
 #include "common/wire/agent_heartbeat.h"
@@ -67,7 +68,7 @@ Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
   Endpoint endpoint = lock.endpoint;
   const process::DaemonFiles files = cluster.endpoint_files(name);
   // The agent may have recovered or exited while this thread waited for the locks.
-  if (read_heartbeat(files) != heartbeat) return {};
+  if (read_heartbeat(files) != heartbeat || !is_local(cluster.config, endpoint)) return {};
   const bool was_stopping = has_pending_stop(heartbeat.pid);
   log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", heartbeat.pid}});
   if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not exit after SIGKILL");
@@ -146,11 +147,20 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoi
   return true;
 }
 
+bool kill_if_hung(const state::Cluster& cluster, const Endpoint& endpoint, HeartbeatWatch& watch, Timeout limit) {
+  const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
+  const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(files);
+  if (limit == Timeout(0) || watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) return false;
+  watch = {};
+  return !waits_for_disk(heartbeat->pid) && kill_hung_agent(endpoint, files);
+}
+
 void HungAgentMonitor::replace_hung(state::Cluster& cluster) {
   const Timeout limit = agent_timeout();
   if (limit == Timeout(0)) return;
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
   for (const Endpoint& endpoint : running_endpoints_.list(cluster)) {
+    if (!is_local(cluster.config, endpoint)) continue;  // Its own node watches it.
     HeartbeatWatch& watch = watches_[endpoint.name] = before[endpoint.name];
     const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(cluster.endpoint_files(endpoint.name));
     if (watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) continue;

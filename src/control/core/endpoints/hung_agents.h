@@ -49,6 +49,10 @@ class HeartbeatWatch {
 // but not before it is clear whether the agent hangs.
 bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout);
 
+// Observes the agent's heartbeat. Kills the agent and returns true if it has been missing for `limit`, unless that is
+// 0.
+bool kill_if_hung(const state::Cluster& cluster, const Endpoint& endpoint, HeartbeatWatch& watch, Timeout limit);
+
 class HungAgentMonitor {
  public:
   explicit HungAgentMonitor(Engine& engine) : replacements_(engine) {}

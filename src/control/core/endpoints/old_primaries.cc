@@ -8,6 +8,7 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/io/process_tree.h"
+#include "control/core/endpoints/endpoint_node.h"
 
 namespace helium::control {
 namespace {
@@ -48,6 +49,7 @@ bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timel
 }
 
 void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_local(cluster.config, endpoint)) return;
   const std::optional<pid_t> agent = find_compute(cluster, endpoint);
   if (agent && !simulates_separate_machines() && !kill_descendants(*agent, std::chrono::seconds(10)))
     print_progress("warning: could not kill all PostgreSQL processes of endpoint {}", endpoint.name);

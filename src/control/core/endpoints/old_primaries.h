@@ -18,7 +18,8 @@ void remove_unused_primary_lock(const state::Cluster& cluster, const Endpoint& d
 // Returns true if the PostgreSQL of some primary of the timeline runs on this machine, whatever the state says.
 bool is_primary_lock_held(const state::Cluster& cluster, const TimelineId& timeline);
 
-// Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped.
+// Kills all PostgreSQL processes of the endpoint without the help of its agent, which may be stopped. Does nothing
+// for an endpoint on another node.
 void kill_postgres_of(const state::Cluster& cluster, const Endpoint& endpoint);
 
 }  // namespace helium::control

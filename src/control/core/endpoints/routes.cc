@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "common/base/output.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/operations/pending_work.h"
@@ -114,7 +115,9 @@ bool publish_timeline(const state::Cluster& cluster, const state::TenantConfig& 
   // Without a primary, there are no roles to authenticate point-in-time clients against.
   else
     remove_route(cluster, timeline.branch.id);
+  const bool is_branch_gated = route.gated;
   for (const Endpoint& endpoint : endpoints) {
+    route.gated = is_branch_gated || is_being_moved(cluster, endpoint.name);
     route.dir = endpoint.name;
     route.node = node_of(cluster.config, endpoint);
     route.roles_from = primary && endpoint.mode != EndpointMode::kStatic ? primary->id() : endpoint.id();

@@ -1,5 +1,7 @@
 #include "control/core/endpoints/running_endpoints.h"
 
+#include "control/core/computes/assignments.h"
+#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
 
 namespace helium::control {
@@ -8,6 +10,15 @@ std::vector<Endpoint> RunningEndpoints::list(const state::Cluster& cluster, std:
   const auto is_running = [&](const std::string& name) {
     return process::running_pid(cluster.endpoint_files(name).pid_file).has_value();
   };
+  std::set<std::string> remote;
+  for (const state::NodeConfig& node : cluster.config.nodes) {
+    if (!may_run_endpoints(node)) continue;
+    for (const Assignment& each : active_assignments_on(cluster, node.id).value_or(std::vector<Assignment>())) {
+      if (!each.is_running) continue;
+      names_.insert(each.name);  // This also finds an endpoint that this node has woken without the control plane.
+      if (node.id != cluster.config.own_node) remote.insert(each.name);
+    }
+  }
   if (const auto launches = cluster.state().records().changes_since(revision_, {kLaunchKind})) {
     revision_ = launches->revision;
     for (const state::Document& launch : launches->written) {
@@ -24,10 +35,10 @@ std::vector<Endpoint> RunningEndpoints::list(const state::Cluster& cluster, std:
   }
   std::vector<Endpoint> running;
   std::erase_if(names_, [&](const std::string& name) {
-    const bool runs = is_running(name);
+    Result<Endpoint> endpoint = find_endpoint(cluster, name);
+    const bool runs = endpoint && !is_local(cluster.config, *endpoint) ? remote.contains(name) : is_running(name);
     std::vector<Endpoint>* destination = runs ? &running : stopped;
-    if (Result<Endpoint> endpoint = find_endpoint(cluster, name); endpoint && destination != nullptr)
-      destination->push_back(std::move(*endpoint));
+    if (endpoint && destination != nullptr) destination->push_back(std::move(*endpoint));
     return !runs;
   });
   return running;

@@ -1,5 +1,6 @@
 // RunningEndpoints finds the endpoints whose agent runs, for periodic tasks. It follows the launches that control.db
-// records, so its cost does not depend on the number of suspended endpoints. Not thread safe.
+// records, so its cost does not depend on the number of suspended endpoints. For an endpoint on another node, it
+// knows what the controller has last seen. Not thread safe.
 #pragma once
 
 #include <chrono>

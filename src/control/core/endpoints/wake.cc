@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "control/core/catalog/catalog.h"
+#include "control/core/computes/remote_computes.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
@@ -38,6 +40,10 @@ Status check_not_stopped_since(const state::Cluster& cluster, const Endpoint& en
 Status wake_endpoint(state::Cluster& cluster, const std::string& name, const LaunchCondition& condition) {
   const NamedLock named_lock("start " + name, kWakeTimeout);
   if (!named_lock) return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
+  // Clients wait for a planned move, which takes some seconds.
+  const auto deadline = std::chrono::steady_clock::now() + kWakeTimeout;
+  while (is_being_moved(cluster, name) && std::chrono::steady_clock::now() < deadline)
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
   HELIUM_TRY(check_may_start(cluster, endpoint));
@@ -51,9 +57,11 @@ Status wake_endpoint(state::Cluster& cluster, const std::string& name, const Lau
     HELIUM_TRY(wake_endpoint(cluster, primary->name, condition));
   }
   const ComputeState state = compute_state(cluster, endpoint);
-  if (state == ComputeState::kRunning && !is_catalog_pending && is_local(cluster.config, endpoint)) return {};
+  // A temporary endpoint of an earlier leader has to start again on this node.
+  const bool is_in_place = !is_temporary(endpoint) || is_local(cluster.config, endpoint);
+  if (state == ComputeState::kRunning && !is_catalog_pending && is_in_place) return {};
   const bool is_exiting = state == ComputeState::kStopping || state == ComputeState::kFailed;
-  if (is_exiting && !process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kWakeTimeout))
+  if (is_exiting && !wait_for_compute_exit(cluster, endpoint, kWakeTimeout))
     return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to stop", name));
   Status started = start_one_endpoint(cluster, name, IfBranchInUse::kRefuse, {}, condition);
   // Retry once if the agent died during the start. It may have been killed while starting, or it may have been a hung

@@ -6,6 +6,7 @@
 
 #include "common/base/failpoint.h"
 #include "control/core/catalog/catalog.h"
+#include "control/core/computes/compute_moves.h"
 #include "control/core/copies/copy.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
@@ -42,9 +43,12 @@ void maybe_crash(std::string_view when, StepKind kind) {
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
 // compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
 // branch.
-Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+Status stop_or_kill_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   // Wait for launches that began before the endpoints were closed or disabled.
-  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(state::lock_timeline(cluster, endpoint.timeline));
+  for (const Endpoint& endpoint : endpoints) {
+    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+    HELIUM_TRY(cancel_pending_start(cluster, endpoint.name));
+  }
   std::vector<Endpoint> to_check = running_among(cluster, endpoints);
   // On one machine, all timelines share the safekeepers, and each check would wait again for one that hangs.
   if (cluster.config.nodes.empty() && !to_check.empty()) to_check.erase(to_check.begin() + 1, to_check.end());
@@ -60,6 +64,18 @@ Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endp
   return stopped;
 }
 
+enum class NodeMayWake { kNo, kYes };
+
+// Like stop_or_kill_computes(). With nodes, it also ends the assignments, so that no node starts an endpoint again. If
+// a node may do that, its assignment ends only if the compute could not be stopped.
+Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints,
+                           NodeMayWake node_may_wake = NodeMayWake::kNo) {
+  const Status stopped = stop_or_kill_computes(cluster, endpoints);
+  if (cluster.config.nodes.empty() || (stopped && node_may_wake == NodeMayWake::kYes)) return stopped;
+  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(end_assignment(cluster, endpoint));
+  return running_among(cluster, endpoints).empty() ? Status() : stopped;
+}
+
 // Registers an endpoint as a command has described it. Unlike the API, a command can set every field, also the ports.
 Status put_endpoint_of_command(state::Cluster& cluster, const std::string& registration) {
   HELIUM_ASSIGN(Endpoint requested, decode_endpoint(registration));
@@ -69,6 +85,7 @@ Status put_endpoint_of_command(state::Cluster& cluster, const std::string& regis
   if (existing && existing->branch_id != requested.branch_id)
     return fail(ErrorCode::kExists, fmt::format("endpoint name '{}' is now used on another branch", requested.name));
   requested.autostart = existing && existing->autostart;
+  requested.node = existing ? existing->node : node_for_new_endpoint(cluster, requested);
   // Another endpoint may have been given the same ports since the command chose them.
   if (!requested.has_fixed_ports && !check_ports_unused(cluster, requested)) {
     HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
@@ -96,6 +113,7 @@ Status put_endpoint(state::Cluster& cluster, const std::string& registration) {
       if (requested.api_settings.created_at == 0) {
         HELIUM_ASSIGN(std::tie(requested.pg_port, requested.http_port), choose_endpoint_ports(cluster));
       }
+      requested.node = node_for_new_endpoint(cluster, requested);
     }
     HELIUM_TRY(store_endpoint(cluster, requested, cluster.identity()));
   }
@@ -114,7 +132,8 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   if (find_compute(cluster, endpoint))
     (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   const std::optional<pid_t> agent = find_compute(cluster, endpoint);
-  const Status stopped = force_stop_computes(cluster, {endpoint});
+  const Status stopped =
+      force_stop_computes(cluster, {endpoint}, is_quota_suspension(step) ? NodeMayWake::kNo : NodeMayWake::kYes);
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   // A primary that survives SIGKILL must commit nothing more. If it has a successor, that one's election was the fence.
   if (!stopped && endpoint.is_primary() && agent && find_compute(cluster, endpoint) == agent &&
@@ -205,7 +224,8 @@ Status resume_process_command(state::Cluster& cluster, const Operation& operatio
   const std::optional<pid_t> agent = exists ? find_compute(cluster, *endpoint) : std::nullopt;
   if (step.kind == StepKind::kSuspend) {
     if (!exists || (agent && std::to_string(*agent) != step.input)) return {};
-    return is_restart ? force_stop_computes(cluster, {*endpoint}) : suspend_endpoint(cluster, *endpoint, step);
+    return is_restart ? force_stop_computes(cluster, {*endpoint}, NodeMayWake::kYes)
+                      : suspend_endpoint(cluster, *endpoint, step);
   }
   if (agent) return {};
   if (exists && is_restart && state::unix_millis() - operation.created_at < kRestartLifetimeMs)

@@ -1,0 +1,59 @@
+// ComputeController fails endpoints over, and moves them off draining nodes (docs/concepts/placement.md).
+//
+// A move needs no record of its own, because the endpoint's assignment shows what is left to do. Only the leader may
+// use the class.
+
+#pragma once
+
+#include <map>
+#include <span>
+#include <string>
+
+#include "common/base/threads/mutex.h"
+#include "control/controller/compute_watch.h"
+#include "control/controller/report.h"
+#include "control/placement/cluster_view.h"
+
+namespace helium::controller {
+
+class ComputeController {
+ public:
+  ComputeController(control::Engine& engine, PlacementMetrics& metrics)
+      : metrics_(metrics), watch_(engine), work_(engine) {}
+
+  // See ComputeWatch::tick().
+  Status watch_nodes(state::Cluster& cluster) { return watch_.tick(cluster); }
+  // Stores the health of the nodes, starts the moves that are due in the background, and adds endpoints to `status`.
+  // Call it from one thread.
+  Status plan_and_act(state::Cluster& cluster, std::span<const placement::NodeView> nodes,
+                      const placement::Policy& policy, placement::PlacementStatus& status);
+
+ private:
+  // The attempts to move one endpoint.
+  struct Attempts {
+    placement::ComputeMove move;
+    bool is_running = false;
+    unsigned failed = 0;
+    std::string error{};
+    placement::Millis retry_at{};
+  };
+
+  placement::Health health_for_computes(const state::NodeConfig& node, placement::Health health, placement::Millis now);
+  Result<std::vector<placement::ComputeView>> view_computes(const state::Cluster& cluster,
+                                                            const control::ComputeNodeRecords& records,
+                                                            std::span<const placement::ComputeNodeView> nodes)
+      REQUIRES(mutex_);
+  void attempt(state::Cluster& cluster, const placement::ComputeMove& move, const placement::Policy& policy);
+
+  PlacementMetrics& metrics_;
+  ComputeWatch watch_;
+  std::map<state::NodeId, placement::Millis> excluded_at_;
+
+  Mutex mutex_;
+  std::map<std::string, Attempts> attempts_ GUARDED_BY(mutex_);  // By endpoint.
+  placement::ComputeHistory history_ GUARDED_BY(mutex_);
+
+  control::BackgroundWork work_;
+};
+
+}  // namespace helium::controller

@@ -1,0 +1,188 @@
+#include "control/controller/compute_watch.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/log.h"
+#include "common/base/output.h"
+#include "control/core/catalog/catalog.h"
+#include "control/core/computes/remote_computes.h"
+#include "control/core/endpoints/endpoint_node.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/endpoints/endpoint_start.h"
+
+namespace helium::controller {
+namespace {
+
+using control::Assignment;
+using control::ComputeAction;
+
+constexpr uint64_t kPollsPerCompleteList = 60;
+
+// Ends a compute that no assignment covers. Its node was unreachable when the endpoint was moved, reset or deleted.
+Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const control::ListedCompute& listed) {
+  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+  if (!endpoint && endpoint.error().code != ErrorCode::kNotFound) return fail(endpoint.error());
+  const bool keeps_files = endpoint && control::node_of(cluster.config, *endpoint) == node;
+  if (keeps_files && listed.is_ended && !listed.is_running) return {};
+  if (listed.is_running) log::info("ending a compute that is no longer assigned", {{"endpoint", listed.name}});
+  // The node ignores the order if it has got a later one.
+  HELIUM_TRY(control::send_compute_order(cluster, node,
+                                         {.action = ComputeAction::kEnd,
+                                          .name = listed.name,
+                                          .start_number = listed.start_number,
+                                          .removes_files = !keeps_files}));
+  return {};
+}
+
+// The node's list may be from before a launch, so this function asks again under the lock of launches.
+Status record_stop(state::Cluster& cluster, const Assignment& assignment) {
+  HELIUM_ASSIGN(const control::Endpoint endpoint, control::find_endpoint(cluster, assignment.name));
+  {
+    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
+    if (!lock) return {};
+    HELIUM_ASSIGN(const pid_t pid, control::ask_for_remote_pid(cluster, assignment.name));
+    if (pid != 0) return {};
+    HELIUM_TRY(control::import_system_settings(cluster, endpoint));
+    HELIUM_TRY(control::update_assignment(cluster, assignment, [](Assignment& each) { each.is_running = false; }));
+  }
+  // Under the cluster lock, the list of roles that a suspended endpoint has saved cannot be read from another node.
+  return control::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
+}
+
+// Returns true for an endpoint that `helium start` would start on one machine.
+bool starts_with_its_node(const state::Cluster& cluster, const std::string& name) {
+  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  return endpoint && endpoint->autostart && endpoint->api_settings.effective_suspend_timeout_seconds() == 0 &&
+         control::check_may_start(cluster, *endpoint);
+}
+
+Status send_registration(state::Cluster& cluster, state::NodeId node, const std::string& name) {
+  const Result<control::Endpoint> before = control::find_endpoint(cluster, name);
+  if (!before) return {};
+  // The lock keeps these addresses from replacing those of a later start or failover.
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, before->timeline, Timeout(0)));
+  HELIUM_TRY(cluster.refresh());
+  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, control::load_assignment(cluster, name));
+  if (!endpoint || !assignment || assignment->node != node || assignment->timeline != to_string(endpoint->timeline))
+    return {};
+  control::ComputeOrder order{.action = ComputeAction::kUpdate, .name = name, .start_number = assignment->last_start};
+  HELIUM_ASSIGN(order.registration, control::build_registration(cluster, *endpoint, {}));
+  HELIUM_ASSIGN(const control::ComputeReply reply, control::send_compute_order(cluster, node, order));
+  // A running agent has missed a change if its node was down at that time.
+  if (reply.pid == 0) return {};
+  HELIUM_TRY(control::send_pageserver_addresses(cluster, *endpoint));
+  return control::send_suspend_timeout(cluster, *endpoint);
+}
+
+}  // namespace
+
+Status ComputeWatch::tick(state::Cluster& cluster) {
+  for (const state::NodeConfig& node : cluster.config.nodes) {
+    if (!control::may_run_endpoints(node)) continue;
+    work_.start(fmt::format("poll {}", node.id), [this, node, &polled = polled_[node.id]](state::Cluster& own) {
+      if (!poll(own, node, polled)) polled.polls = 0;  // The next list is complete.
+    });
+  }
+  HELIUM_TRY(find_changed_registrations(cluster));
+  const MutexLock lock(mutex_);
+  std::erase_if(unsent_,
+                [&](const auto& each) { return each.second.empty() || !cluster.config.find_node(each.first); });
+  for (const auto& [node, names] : unsent_)
+    work_.start(fmt::format("send {}", node), [this, id = node](state::Cluster& own) { send_registrations(own, id); });
+  return {};
+}
+
+std::optional<std::map<int, std::string>> ComputeWatch::platforms_of(state::NodeId node) const {
+  const MutexLock lock(mutex_);
+  return platforms_.contains(node) ? std::optional(platforms_.at(node)) : std::nullopt;
+}
+
+Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node, PolledNode& polled) {
+  const bool is_complete = polled.polls++ % kPollsPerCompleteList == 0;
+  HELIUM_ASSIGN(const control::ComputeReply reply, control::list_computes_on(node, is_complete));
+  const bool has_restarted = reply.instance != polled.instance;
+  if (has_restarted && !is_complete) return fail(ErrorCode::kUnavailable, "the node has restarted");
+  if (is_complete) {
+    const MutexLock lock(mutex_);
+    platforms_[node.id] = reply.platforms;
+  }
+  // The assignments are read after the list. An order is stored before it is sent, so they cover every valid compute.
+  HELIUM_TRY(cluster.refresh());
+  Status first_error;
+  std::set<std::string> running;
+  std::map<std::string, int64_t> imported = std::exchange(polled.settings_written_ns, {});
+  for (const control::ListedCompute& listed : reply.computes) {
+    HELIUM_ASSIGN(const std::optional<Assignment> assignment, control::load_assignment(cluster, listed.name));
+    if (!assignment || !assignment->covers(node.id, listed.start_number)) {
+      keep_first_error(first_error, end_unassigned_compute(cluster, node.id, listed));
+      continue;
+    }
+    const bool needs_start = has_restarted && !listed.is_running && starts_with_its_node(cluster, listed.name);
+    if (needs_start || (listed.is_running && !assignment->is_running)) {
+      HELIUM_TRY(control::update_assignment(cluster, *assignment, [&](Assignment& each) {
+        each.is_running |= listed.is_running;
+        each.needs_start |= needs_start;
+      }));
+    }
+    if (listed.is_running) running.insert(listed.name);
+    // An endpoint may have run and suspended while no leader was watching.
+    if (!listed.is_running && !has_restarted) continue;
+    const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+    if (imported[listed.name] == listed.settings_written_ns ||
+        (endpoint && control::import_system_settings(cluster, *endpoint)))
+      polled.settings_written_ns[listed.name] = listed.settings_written_ns;
+  }
+  HELIUM_ASSIGN(const std::vector<Assignment> active, control::active_assignments_on(cluster, node.id));
+  for (const Assignment& each : active) {
+    if (each.is_running && !running.contains(each.name)) (void)record_stop(cluster, each);  // It is repeated.
+  }
+  if (is_complete) keep_first_error(first_error, control::renew_compute_tokens(cluster, node.id, reply.computes));
+  if (is_complete) polled.instance = reply.instance;
+  return first_error;
+}
+
+Status ComputeWatch::find_changed_registrations(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::RecordChanges changes,
+                cluster.state().records().changes_since(
+                    revision_, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind}));
+  HELIUM_TRY(cluster.refresh());
+  std::set<TenantTimelineId> changed;  // An id without a timeline stands for the whole tenant.
+  for (const state::Document& document : changes.written) {
+    const TenantId tenant = parse_tenant_id(document.owner).value_or(TenantId());
+    if (document.kind == state::kTenantKind || changes.is_complete) {
+      changed.insert({tenant, {}});
+    } else if (document.kind == state::kTimelineKind) {
+      const std::string timeline = document.id.substr(document.id.find('/') + 1);
+      changed.insert({tenant, parse_timeline_id(timeline).value_or(TimelineId())});
+    } else if (const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, document.id)) {
+      changed.insert({tenant, endpoint->timeline});  // The other endpoints of the timeline have its address.
+    }
+  }
+  for (const TenantTimelineId& id : changed) {
+    for (const control::Endpoint& endpoint : control::endpoints_on(cluster, id)) {
+      const MutexLock lock(mutex_);
+      unsent_[control::node_of(cluster.config, endpoint)].insert(endpoint.name);
+    }
+  }
+  revision_ = changes.revision;
+  return {};
+}
+
+void ComputeWatch::send_registrations(state::Cluster& cluster, state::NodeId node) {
+  if (control::load_compute_nodes(cluster)[node].is_down) return;
+  MutexLock lock(mutex_);
+  const std::set<std::string> names = std::exchange(unsent_[node], {});
+  lock.unlock();
+  for (const std::string& name : names) {
+    if (send_registration(cluster, node, name)) continue;
+    lock.lock();
+    unsent_[node].insert(name);
+    lock.unlock();
+  }
+}
+
+}  // namespace helium::controller

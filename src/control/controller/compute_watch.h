@@ -1,0 +1,52 @@
+// ComputeWatch keeps the stored assignments of endpoints and their nodes consistent (docs/protocols/computes.md).
+//
+// It records which endpoints run, ends computes that no assignment covers, and sends nodes what they need to wake their
+// endpoints without the control plane. Only the leader may use it.
+
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "common/base/threads/mutex.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/compute_messages.h"
+#include "control/core/shares/background_work.h"
+
+namespace helium::controller {
+
+class ComputeWatch {
+ public:
+  explicit ComputeWatch(control::Engine& engine) : work_(engine) {}
+
+  // Starts one poll of each node in the background, unless its previous one is still running. Call it about twice a
+  // second, from one thread. The next call repeats whatever has failed.
+  Status tick(state::Cluster& cluster);
+  // Returns the node's PostgreSQL builds, or nullopt if it has not responded to this leader yet. Thread safe.
+  std::optional<std::map<int, std::string>> platforms_of(state::NodeId node) const;
+
+ private:
+  // Only the job that polls a node uses its entry.
+  struct PolledNode {
+    std::string instance;
+    uint64_t polls = 0;
+    std::map<std::string, int64_t> settings_written_ns;  // By endpoint, at the last import.
+  };
+
+  Status poll(state::Cluster& cluster, const state::NodeConfig& node, PolledNode& polled);
+  Status find_changed_registrations(state::Cluster& cluster);
+  void send_registrations(state::Cluster& cluster, state::NodeId node);
+
+  state::Revision revision_ = 0;
+  std::map<state::NodeId, PolledNode> polled_;
+
+  mutable Mutex mutex_;
+  std::map<state::NodeId, std::map<int, std::string>> platforms_ GUARDED_BY(mutex_);
+  // The endpoints whose node may have an outdated registration.
+  std::map<state::NodeId, std::set<std::string>> unsent_ GUARDED_BY(mutex_);
+
+  control::BackgroundWork work_;
+};
+
+}  // namespace helium::controller

@@ -1,0 +1,141 @@
+#include "control/core/computes/assignments.h"
+
+#include <fmt/format.h>
+
+#include <nlohmann/json.hpp>
+
+#include "control/clients/placement/choice.h"
+#include "control/core/documents.h"
+#include "control/core/endpoints/endpoint_node.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/hidden_snapshots.h"
+
+namespace helium::control {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Assignment, name, tenant, timeline, node, first_start, last_start,
+                                                is_running, needs_start, is_moving)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeNodeRecord, is_up, is_down, takes_work, is_stopping, has_failed,
+                                                platforms)
+
+namespace {
+
+constexpr const char* kComputeNodesId = "compute_nodes";
+
+std::string node_label(state::NodeId node) { return fmt::format("assigned/{}", node); }
+std::string active_label(state::NodeId node) { return fmt::format("active/{}", node); }
+
+Result<std::vector<Assignment>> select_assignments(const state::Cluster& cluster, std::string label, int64_t limit) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents,
+                cluster.state().records().select({.kind = kAssignmentKind, .label = std::move(label), .limit = limit}));
+  std::vector<Assignment> assignments;
+  for (const state::Document& document : documents) {
+    HELIUM_ASSIGN(assignments.emplace_back(), decode_document<Assignment>(kAssignmentKind, document.body));
+  }
+  return assignments;
+}
+
+}  // namespace
+
+Result<std::optional<Assignment>> load_assignment(const state::Cluster& cluster, const std::string& name) {
+  if (cluster.config.nodes.empty()) return std::nullopt;
+  HELIUM_ASSIGN(const Assignment found, load_document<Assignment>(cluster, kAssignmentKind, name));
+  return found.node == 0 ? std::nullopt : std::optional(found);
+}
+
+Result<state::WorkLock> lock_assignment_record(const state::Cluster& cluster, const std::string& name) {
+  return state::WorkLock::acquire(cluster, "the stored assignment of endpoint " + name);
+}
+
+state::Document assignment_document(const Assignment& assignment) {
+  std::vector<std::string> labels{node_label(assignment.node)};
+  if (assignment.is_running || assignment.needs_start || assignment.is_moving)
+    labels.push_back(active_label(assignment.node));
+  return {kAssignmentKind, assignment.name, assignment.tenant, json_text(assignment), 0, std::move(labels)};
+}
+
+Status update_assignment(const state::Cluster& cluster, const Assignment& known,
+                         const std::function<void(Assignment&)>& change) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_assignment_record(cluster, known.name));
+  HELIUM_ASSIGN(const std::optional<Assignment> before, load_assignment(cluster, known.name));
+  if (!before || before->node != known.node || before->first_start != known.first_start) return {};
+  Assignment after = *before;
+  change(after);
+  return after == *before ? Status() : cluster.state().put({assignment_document(after)});
+}
+
+Status cancel_pending_start(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
+  if (!assignment || !assignment->needs_start) return {};
+  return update_assignment(cluster, *assignment, [](Assignment& each) { each.needs_start = false; });
+}
+
+bool is_being_moved(const state::Cluster& cluster, const std::string& name) {
+  const std::optional<Assignment> assignment = load_assignment(cluster, name).value_or(std::nullopt);
+  return assignment && assignment->is_moving;
+}
+
+Result<std::vector<Assignment>> assignments_on(const state::Cluster& cluster, state::NodeId node, int64_t limit) {
+  return select_assignments(cluster, node_label(node), limit);
+}
+
+Result<std::vector<Assignment>> active_assignments_on(const state::Cluster& cluster, state::NodeId node) {
+  return select_assignments(cluster, active_label(node), -1);
+}
+
+bool may_run_endpoints(const state::NodeConfig& node) {
+  return node.has_role(state::NodeRole::kCompute) || node.has_role(state::NodeRole::kControl);
+}
+
+ComputeNodeRecords load_compute_nodes(const state::Cluster& cluster) {
+  return load_document<ComputeNodeRecords>(cluster, clients::kPlacementKind, kComputeNodesId)
+      .value_or(ComputeNodeRecords());
+}
+
+state::Document compute_nodes_document(const ComputeNodeRecords& records) {
+  return {clients::kPlacementKind, kComputeNodesId, "", json_text(records)};
+}
+
+Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::Cluster& cluster,
+                                                                   const ComputeNodeRecords& records) {
+  using enum placement::Health::State;
+  std::vector<placement::ComputeNodeView> views;
+  for (const state::NodeConfig& node : cluster.config.nodes) {
+    if (!may_run_endpoints(node)) continue;
+    const ComputeNodeRecord record = records.contains(node.id) ? records.at(node.id) : ComputeNodeRecord();
+    HELIUM_ASSIGN(const std::vector<Assignment> active, active_assignments_on(cluster, node.id));
+    const placement::Health::State health = record.is_up ? kUp : record.is_down ? kDown : kUnknown;
+    views.push_back({.id = node.id,
+                     .zone = node.zone,
+                     .has_compute_role = node.has_role(state::NodeRole::kCompute),
+                     .is_draining = node.status == state::NodeStatus::kDraining,
+                     .is_stopping = record.is_stopping,
+                     .is_control = node.has_role(state::NodeRole::kControl),
+                     .health = {.state = health, .is_held_back = !record.takes_work},
+                     .platforms = record.platforms,
+                     .load = active.size()});
+  }
+  return views;
+}
+
+placement::ComputeView view_compute(const state::Cluster& cluster, const ComputeNodeRecords& records,
+                                    const Endpoint& endpoint) {
+  const state::ClusterConfig& config = cluster.config;
+  const state::NodeConfig* const storage = config.find_node(config.pageserver_of(endpoint.tenant).node);
+  placement::ComputeView view{.name = endpoint.name,
+                              .node = node_of(config, endpoint),
+                              .pg_version = endpoint.pg_version,
+                              .pageserver_zone = storage == nullptr ? "" : storage->zone,
+                              .is_temporary = is_temporary(endpoint)};
+  // The endpoint needs the platform of its last node. A new one needs the leader's, which creating a project checks.
+  const bool has_run = recorded_start_number(cluster, endpoint.name).value_or(0) != 0;
+  for (const state::NodeId reference : {config.own_node, has_run ? view.node : 0}) {
+    const auto record = records.find(reference);
+    if (record != records.end() && record->second.platforms.contains(view.pg_version))
+      view.platform = record->second.platforms.at(view.pg_version);
+  }
+  return view;
+}
+
+bool is_temporary(const Endpoint& endpoint) { return endpoint.is_point_in_time || is_rehearsal_id(endpoint.branch_id); }
+
+}  // namespace helium::control

@@ -1,0 +1,303 @@
+#include "control/core/computes/compute_host.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <nlohmann/json.hpp>
+#include <map>
+#include <thread>
+#include <utility>
+
+#include "common/base/pg_version.h"
+#include "common/base/threads/mutex.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_platform.h"
+#include "common/io/untrusted_file.h"
+#include "common/wire/proxy_link.h"
+#include "control/core/computes/saved_assignments.h"
+#include "control/core/endpoints/agent_process.h"
+#include "control/core/endpoints/endpoint_host.h"
+#include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/endpoints/old_primaries.h"
+#include "control/state/keys.h"
+#include "control/state/names.h"
+#include "control/state/postgres_builds.h"
+#include "control/state/work_lock.h"
+
+namespace helium::control {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Timeout kAgentExitTimeout = std::chrono::seconds(3);
+constexpr Timeout kReadyWaitMax = std::chrono::seconds(2);
+constexpr Timeout kNodeWakeTimeout = std::chrono::seconds(25);
+
+// Replaces the fields of endpoint.json that describe the machine.
+Result<std::string> adapt_registration(const state::Cluster& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
+  HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster, endpoint.pg_version));
+  nlohmann::json adapted = nlohmann::json::parse(registration);
+  adapted.update({{"pg_bin_dir", bin_dir.string()},
+                  {"host", endpoint_host(cluster.config)},
+                  {"cluster_id", cluster.identity().id},
+                  {"cluster_folder", cluster.identity().dir}});
+  return adapted.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+}
+
+Status kill_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
+  const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
+  if (!find_compute(cluster, endpoint)) return {};
+  process::signal_daemon(pid_file, SIGINT);
+  if (process::wait_until_stopped(pid_file, kAgentExitTimeout)) return {};
+  kill_postgres_of(cluster, endpoint);
+  process::signal_daemon(pid_file, SIGKILL);
+  if (process::wait_until_stopped(pid_file, kAgentExitTimeout)) return {};
+  return fail(ErrorCode::kTimeout, fmt::format("endpoint '{}' did not exit after SIGKILL", endpoint.name));
+}
+
+Status remove_roles_copy(const fs::path& dir) {
+  return ::unlink((dir / wire::kRolesCopy).c_str()) == 0 ? sync_dir(dir) : Status();
+}
+
+LaunchedCompute running_agent(const state::Cluster& cluster, const std::string& name, pid_t pid) {
+  std::error_code error;
+  const uintmax_t log_bytes = fs::file_size(cluster.endpoint_files(name).log_file, error);
+  return {.pid = pid, .log_offset = error ? 0 : log_bytes, .cancel_pipe = {}, .ready_pipe = {}};
+}
+
+Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoint& endpoint,
+                                     const std::string& registration, bool takes_over, std::vector<std::string> flags) {
+  free_space_for_launch(cluster, endpoint);
+  HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(endpoint.name).dir));
+  HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, registration));
+  HELIUM_TRY(write_registration(cluster, endpoint.name, adapted));
+  flags.insert(flags.end(),
+               {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
+  return spawn_agent(cluster, endpoint, takes_over, flags);
+}
+
+// The caches can have many gigabytes, so delete_removed_endpoints() deletes them later.
+Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& order) {
+  const fs::path dir = cluster.endpoint_files(order.name).dir;
+  const fs::path moved = removed_endpoints_dir(cluster) / fmt::format("{}.{}", order.name, order.start_number);
+  HELIUM_TRY(make_dirs(removed_endpoints_dir(cluster)));
+  if (::rename(dir.c_str(), moved.c_str()) != 0) {
+    if (errno == ENOENT) return {};
+    std::error_code error;
+    fs::remove_all(dir, error);
+    if (error) return fail_errno("remove the endpoint's directory", error.value());
+  }
+  return sync_dir(cluster.endpoints_dir());
+}
+
+Status end_saved_assignment(const state::Cluster& cluster, const ComputeOrder& order, SavedAssignment saved) {
+  const Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  saved.start_number = order.start_number;
+  saved.is_ended = true;
+  HELIUM_TRY(save_assignment(cluster, order.name, saved));
+  HELIUM_TRY(kill_compute(cluster, endpoint));
+  HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(order.name).dir));
+  if (!order.removes_files) return {};
+  HELIUM_TRY(discard_endpoint_dir(cluster, order));
+  ::unlink(state::credentials_file(cluster, compute_credentials_name(order.name)).c_str());
+  saved.registration.clear();
+  return save_assignment(cluster, order.name, saved);
+}
+
+Status save_ordered_credentials(const state::Cluster& cluster, const ComputeOrder& order) {
+  HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(order.credentials));
+  return save_compute_credentials(cluster, order.name, credentials);
+}
+
+// Returns false if an endpoint has been deleted, and another one has been created under its name.
+bool is_same_endpoint(const Endpoint& earlier, const Endpoint& later) {
+  return earlier.tenant == later.tenant && earlier.api_settings.created_at == later.api_settings.created_at &&
+         (earlier.branch_id == later.branch_id || earlier.api_settings.created_at != 0);
+}
+
+// Executes the orders that change an existing assignment.
+Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
+  HELIUM_ASSIGN(SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  if (order.start_number < saved.start_number) return ComputeReply();
+  if (order.action == ComputeAction::kEnd) {
+    HELIUM_TRY(end_saved_assignment(cluster, order, std::move(saved)));
+    return ComputeReply();
+  }
+  if (order.action == ComputeAction::kStop) {
+    const std::optional<pid_t> pid = find_compute(cluster, saved_endpoint(cluster, order.name, saved.registration));
+    process::signal_daemon(cluster.endpoint_files(order.name).pid_file, order.is_immediate ? SIGINT : SIGTERM);
+    return ComputeReply{.pid = pid.value_or(0)};
+  }
+  if (saved.is_ended) return ComputeReply();
+  if (!order.credentials.empty() && order.start_number == saved.start_number)
+    HELIUM_TRY(save_ordered_credentials(cluster, order));
+  if (!order.registration.empty() && std::exchange(saved.registration, order.registration) != order.registration)
+    HELIUM_TRY(save_assignment(cluster, order.name, saved));
+  return ComputeReply{.pid =
+                          find_compute(cluster, saved_endpoint(cluster, order.name, saved.registration)).value_or(0)};
+}
+
+// Returns kRunning, or kStarting after `timeout`. If the start fails, the error has the end of the agent's log.
+Result<ComputeState> wait_until_ready_for(const state::Cluster& cluster, const Endpoint& endpoint,
+                                          const LaunchedCompute& launched, Timeout timeout) {
+  for (const auto deadline = std::chrono::steady_clock::now() + timeout;; std::this_thread::sleep_for(Timeout(5))) {
+    const ComputeState state = compute_state(cluster, endpoint);
+    if (state == ComputeState::kRunning) return state;
+    if (state == ComputeState::kFailed || process::has_exited(launched.pid)) {
+      HELIUM_TRY(wait_for_compute(cluster, endpoint, launched));
+      return ComputeState::kRunning;
+    }
+    if (std::chrono::steady_clock::now() >= deadline) return ComputeState::kStarting;
+  }
+}
+
+Result<ComputeReply> read_file_for_order(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (order.path.empty() || order.path.contains('/')) return fail(ErrorCode::kInvalid, "invalid file name");
+  HELIUM_ASSIGN(const Fd file, open_untrusted_file(cluster.endpoint_files(order.name).dir / order.path, O_RDONLY));
+  struct stat status{};
+  if (::fstat(file.get(), &status) != 0) return fail_errno("stat a file of the endpoint", errno);
+  // PostgreSQL's user can set any time, and a huge one would overflow.
+  const int64_t seconds = std::clamp<int64_t>(status.st_mtim.tv_sec, 0, int64_t{1} << 40);
+  return ComputeReply{.file_bytes = static_cast<uint64_t>(status.st_size),
+                      .written_ms = seconds * 1000 + status.st_mtim.tv_nsec / 1'000'000,
+                      .data = seconds < order.written_since ? "" : read_file_tail(file, order.max_bytes)};
+}
+
+std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) {
+  // A description needs the whole program to be read, so it is kept until that file changes.
+  static Mutex mutex;
+  static std::map<std::pair<fs::path, fs::file_time_type>, std::string> known;
+  const MutexLock lock(mutex);
+  std::map<int, std::string> platforms;
+  for (int version = kOldestPgVersion; version <= kNewestPgVersion; ++version) {
+    const Result<fs::path> bin_dir = state::find_postgres(cluster, version);
+    if (!bin_dir) continue;
+    std::error_code ignored;
+    std::string& text = known[{*bin_dir, fs::last_write_time(*bin_dir / "postgres", ignored)}];
+    if (text.empty()) text = describe_pg_platform(*bin_dir, version).value_or("");
+    if (!text.empty()) platforms[version] = text;
+  }
+  return platforms;
+}
+
+Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool is_complete) {
+  static const std::string kInstance = hex(random_id_bytes());
+  ComputeReply reply{.instance = kInstance};
+  for (const std::string& name : saved_assignment_names(cluster)) {
+    const process::DaemonFiles files = cluster.endpoint_files(name);
+    const bool is_running = process::running_pid(files.pid_file).has_value();
+    if (!is_running && !is_complete) continue;
+    const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
+    if (!saved || saved->registration.empty()) continue;
+    const Result<auth::Credentials> credentials = read_compute_credentials(cluster, name);
+    struct stat settings{};
+    ::lstat((files.dir / "postgresql.auto.conf").c_str(), &settings);
+    reply.computes.push_back({name, saved->start_number, is_running, saved->is_ended,
+                              credentials ? auth::token_digest(credentials->token) : "",
+                              (settings.st_mtim.tv_sec & UINT32_MAX) * 1'000'000'000 + settings.st_mtim.tv_nsec});
+  }
+  if (is_complete) reply.platforms = describe_pg_platforms(cluster);
+  return reply;
+}
+
+}  // namespace
+
+Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
+                                               bool takes_over) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  if (order.start_number <= saved.start_number)
+    return fail(ErrorCode::kExists, fmt::format("the order to start endpoint '{}' is outdated", order.name),
+                "Try again.");
+  const Endpoint previous = saved_endpoint(cluster, order.name, saved.registration);
+  if (const std::optional<pid_t> pid = find_compute(cluster, previous)) {
+    if (!saved.is_ended && saved.start_number >= order.first_start) return running_agent(cluster, order.name, *pid);
+    HELIUM_TRY(kill_compute(cluster, previous));
+  }
+  const Endpoint endpoint = saved_endpoint(cluster, order.name, order.registration);
+  if (!saved.registration.empty() && !is_same_endpoint(previous, endpoint))
+    HELIUM_TRY(discard_endpoint_dir(cluster, order));
+  HELIUM_TRY(save_ordered_credentials(cluster, order));
+  HELIUM_TRY(save_assignment(cluster, order.name, {order.start_number, false, order.registration}));
+  if (!order.system_settings.empty()) HELIUM_TRY(restore_system_settings(cluster, order.name, order.system_settings));
+  return launch_saved(cluster, endpoint, order.registration, takes_over, order.flags);
+}
+
+Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
+  using enum ComputeAction;
+  if (order.action == kList) return list_saved_assignments(cluster, order.is_complete);
+  HELIUM_TRY(state::check_name("endpoint", order.name));
+  if (order.action == kRead) return read_file_for_order(cluster, order);
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  const Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  switch (order.action) {
+    case kStart: {
+      HELIUM_ASSIGN(const LaunchedCompute launched, start_assigned_compute(cluster, order, /*takes_over=*/false));
+      return ComputeReply{.pid = launched.pid, .log_offset = launched.log_offset};
+    }
+    case kUpdate:
+    case kStop:
+    case kEnd: return change_assignment(cluster, order);
+    case kWait: {
+      LaunchedCompute launched = running_agent(cluster, order.name, static_cast<pid_t>(order.pid));
+      launched.log_offset = order.log_offset;
+      HELIUM_ASSIGN(const ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kReadyWaitMax));
+      return ComputeReply{.state = std::string(to_string(state))};
+    }
+    case kFind: return ComputeReply{.pid = find_compute(cluster, endpoint).value_or(0)};
+    case kState: {
+      const ComputeState state = compute_state(cluster, endpoint);
+      return ComputeReply{.state = std::string(to_string(state)), .data = describe_state(cluster, endpoint, state)};
+    }
+    case kCall: {
+      HELIUM_ASSIGN(http::Response response,
+                    call_agent(cluster, endpoint, order.method, order.path, order.body, Timeout(order.timeout_ms)));
+      return ComputeReply{.status = response.status, .data = std::move(response.body)};
+    }
+    default: return fail(ErrorCode::kTooNew, "the node does not know this order", "Upgrade Helium on that node.");
+  }
+}
+
+Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name) {
+  Endpoint endpoint;
+  LaunchedCompute launched;
+  bool has_launched = false;
+  {
+    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kShared));
+    HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, name));
+    HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, name));
+    if (saved.is_ended)
+      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' is not assigned to this node", name));
+    endpoint = saved_endpoint(cluster, name, saved.registration);
+    // Two launches with one start number must never run together, because they would share the cache and their terms.
+    if (const ComputeState state = compute_state(cluster, endpoint);
+        state == ComputeState::kStopping || state == ComputeState::kFailed)
+      process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kAgentExitTimeout);
+    if (const std::optional<pid_t> pid = find_compute(cluster, endpoint)) {
+      launched = running_agent(cluster, name, *pid);
+    } else {
+      if (compute_state(cluster, endpoint) == ComputeState::kFenced ||
+          (endpoint.is_primary() && is_primary_lock_held(cluster, endpoint.timeline)))
+        return fail(ErrorCode::kExists, fmt::format("the branch of endpoint '{}' has another primary", name));
+      HELIUM_TRY(update_compute_trust(cluster, name));
+      HELIUM_ASSIGN(launched, launch_saved(cluster, endpoint, saved.registration, /*takes_over=*/false, {}));
+      has_launched = true;
+    }
+  }
+  HELIUM_ASSIGN(const ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kNodeWakeTimeout));
+  if (state == ComputeState::kRunning) return {};
+  // The saved addresses or the token may be outdated. The agent must not block a start by the control plane.
+  if (has_launched && find_compute(cluster, endpoint) == launched.pid) HELIUM_TRY(kill_compute(cluster, endpoint));
+  return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
+}
+
+}  // namespace helium::control

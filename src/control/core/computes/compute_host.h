@@ -1,0 +1,25 @@
+// Runs the endpoints that are assigned to this node. helium_node calls these functions for the control plane's orders,
+// and the control plane calls them directly for its own node.
+//
+// The functions use no other state than the saved assignments and the configuration. They block, and any thread or
+// process may call them.
+
+#pragma once
+
+#include <string>
+
+#include "control/core/computes/compute_messages.h"
+#include "control/core/endpoints/endpoints.h"
+
+namespace helium::control {
+
+// Returns kExists for a start whose number is outdated. Other outdated orders succeed, and change nothing.
+Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order);
+// Executes an order with the action kStart. launch_compute() explains `takes_over`.
+Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
+                                               bool takes_over);
+// Starts a sleeping endpoint again with its last start number, and waits until it accepts connections. Returns
+// kNotFound if it is not assigned to this node.
+Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name);
+
+}  // namespace helium::control

@@ -1,0 +1,26 @@
+// The periodic work of a node for its endpoints.
+
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "control/core/endpoints/hung_agents.h"
+
+namespace helium::control {
+
+// Gives running agents the node's current trusted keys, kills hung agents, and deletes the files of ended assignments.
+// Call tick() about once a second, from one thread. The next call repeats whatever has failed.
+class ComputeMaintenance {
+ public:
+  void tick(const state::Cluster& cluster);
+
+ private:
+  std::map<std::string, HeartbeatWatch> watches_;
+  uint64_t ticks_ = 0;
+};
+
+// Deletes the directories of the endpoints that have left this node. That can take minutes.
+void delete_removed_endpoints(const state::Cluster& cluster);
+
+}  // namespace helium::control

@@ -1,0 +1,109 @@
+#include "control/node_agent/compute_routes.h"
+
+#include <chrono>
+#include <memory>
+#include <optional>
+
+#include "common/base/threads/mutex.h"
+#include "control/core/computes/compute_host.h"
+#include "control/core/computes/compute_maintenance.h"
+#include "control/node/node_marker.h"
+#include "control/node/node_messages.h"
+#include "control/node/node_orders.h"
+#include "control/state/work_lock.h"
+
+namespace helium::node_agent {
+namespace {
+
+// The leader lists the node's computes twice a second. After this long without that, the node wakes them itself.
+constexpr auto kLeaderSilence = std::chrono::seconds(3);
+
+class ComputeService {
+ public:
+  Result<control::ComputeReply> execute(const std::string& body) {
+    HELIUM_ASSIGN(const auto order, node::decode_message<control::ComputeOrder>(body));
+    if (order.action == control::ComputeAction::kList) {
+      const MutexLock lock(mutex_);
+      listed_at_ = Clock::now();
+    }
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    if (order.action != control::ComputeAction::kStart) return control::execute_compute_order(*cluster, order);
+    HELIUM_TRY(check_may_launch(*cluster));
+    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(*cluster, state::WorkLock::Mode::kShared));
+    return control::execute_compute_order(*cluster, order);
+  }
+
+  Status wake(const std::string& name) {
+    {
+      const MutexLock lock(mutex_);
+      // The leader knows the current settings and quotas.
+      if (Clock::now() - listed_at_ < kLeaderSilence) return fail(ErrorCode::kExists, "the leader wakes endpoints");
+    }
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    HELIUM_TRY(check_may_launch(*cluster));
+    return control::wake_assigned_compute(*cluster, name);
+  }
+
+  // Opening a cluster reads its whole state, so the objects are used again.
+  Result<std::shared_ptr<state::Cluster>> borrow_cluster() {
+    std::unique_ptr<state::Cluster> cluster;
+    {
+      const MutexLock lock(mutex_);
+      if (!unused_.empty()) {
+        cluster = std::move(unused_.back());
+        unused_.pop_back();
+      }
+    }
+    if (cluster == nullptr) {
+      HELIUM_ASSIGN(state::Cluster opened, state::Cluster::open());
+      cluster = std::make_unique<state::Cluster>(std::move(opened));
+    }
+    HELIUM_TRY(cluster->refresh());
+    return std::shared_ptr<state::Cluster>(cluster.release(), [this](state::Cluster* returned) {
+      std::unique_ptr<state::Cluster> owned(returned);
+      const MutexLock lock(mutex_);
+      if (unused_.size() < kUnusedClustersMax) unused_.push_back(std::move(owned));
+    });
+  }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  static constexpr size_t kUnusedClustersMax = 8;
+
+  static Status check_may_launch(const state::Cluster& cluster) {
+    HELIUM_TRY(node::check_not_removed(cluster));
+    return node::check_not_fenced(cluster);
+  }
+
+  Mutex mutex_;
+  Clock::time_point listed_at_ GUARDED_BY(mutex_) = Clock::now();
+  std::vector<std::unique_ptr<state::Cluster>> unused_ GUARDED_BY(mutex_);
+};
+
+}  // namespace
+
+Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
+  const auto service = std::make_shared<ComputeService>();
+  HELIUM_TRY(service->borrow_cluster());
+  server.route("POST", control::kComputeOrderPath, [service](const http::Request& request) {
+    return http::Response{200, control::encode_compute_reply(service->execute(request.body)),
+                          "application/octet-stream"};
+  });
+  const auto wake = [service](const http::Request& request) {
+    const Status woken = service->wake(request.params.at("name"));
+    return woken ? http::Response{200, "{}"} : http::error_response(woken.error());
+  };
+  server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);
+
+  std::vector<PeriodicTask> tasks;
+  tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kImmediately,
+                     [service, maintenance = std::make_shared<control::ComputeMaintenance>()] {
+                       if (const auto cluster = service->borrow_cluster()) maintenance->tick(**cluster);
+                     });
+  tasks.emplace_back(std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately, [service] {
+    if (const auto cluster = service->borrow_cluster()) control::delete_removed_endpoints(**cluster);
+  });
+  return tasks;
+}
+
+}  // namespace helium::node_agent
