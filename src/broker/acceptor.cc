@@ -1,6 +1,10 @@
 #include "broker/acceptor.h"
 
+#include <netdb.h>
 #include <sys/socket.h>
+
+#include <algorithm>
+#include <utility>
 
 #include "common/base/threads/thread.h"
 #include "common/io/accept_backoff.h"
@@ -9,7 +13,17 @@ namespace helium::broker {
 namespace {
 
 constexpr size_t kHandshakesMax = 256;
+constexpr ptrdiff_t kHandshakesPerPeerMax = 32;  // One machine must not be able to keep the nodes from connecting.
 constexpr Timeout kTlsHandshakeTimeout = std::chrono::seconds(5);
+
+std::string peer_address_of(const Fd& socket) {
+  sockaddr_storage address{};
+  socklen_t size = sizeof(address);
+  char host[NI_MAXHOST] = "";
+  if (::getpeername(socket.get(), reinterpret_cast<sockaddr*>(&address), &size) == 0)
+    ::getnameinfo(reinterpret_cast<sockaddr*>(&address), size, host, sizeof(host), nullptr, 0, NI_NUMERICHOST);
+  return host;
+}
 
 }  // namespace
 
@@ -20,7 +34,7 @@ Acceptor::~Acceptor() {
   shutdown_socket(listener_);
   thread_.join();
   MutexLock lock(mutex_);
-  for (const int socket : handshakes_) ::shutdown(socket, SHUT_RDWR);
+  for (const auto& [socket, address] : handshakes_) ::shutdown(socket, SHUT_RDWR);
   handshake_ended_.wait(lock, [this]() REQUIRES(mutex_) { return handshakes_.empty(); });
 }
 
@@ -38,13 +52,17 @@ void Acceptor::run() {
       serve_(std::move(*socket), peer);
       continue;
     }
+    std::string address = peer_address_of(*socket);
     const MutexLock lock(mutex_);
-    if (handshakes_.size() >= kHandshakesMax) continue;
+    const auto is_from_peer = [&](const auto& each) { return each.second == address; };
+    if (handshakes_.size() >= kHandshakesMax ||
+        std::ranges::count_if(handshakes_, is_from_peer) >= kHandshakesPerPeerMax)
+      continue;
     const int number = socket->get();
     Result<std::thread> thread =
         start_thread([this, channel = auth::Channel(std::move(*socket))]() mutable { start_tls(std::move(channel)); });
     if (!thread) continue;
-    handshakes_.insert(number);
+    handshakes_.emplace(number, std::move(address));
     thread->detach();
   }
 }

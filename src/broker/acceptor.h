@@ -4,7 +4,8 @@
 #pragma once
 
 #include <functional>
-#include <set>
+#include <map>
+#include <string>
 #include <thread>
 
 #include "common/auth/transport.h"
@@ -28,7 +29,8 @@ class Acceptor {
   const Serve serve_;
   Mutex mutex_;
   CondVar handshake_ended_;
-  std::set<int> handshakes_ GUARDED_BY(mutex_);  // The sockets whose TLS handshake is in progress.
+  // The sockets whose TLS handshake is in progress, with the IP address of each peer.
+  std::map<int, std::string> handshakes_ GUARDED_BY(mutex_);
   std::thread thread_;
 };
 
