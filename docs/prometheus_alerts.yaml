@@ -44,6 +44,20 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.node }} in zone {{ $labels.zone }} is down."
+      - alert: HeliumNoLeader
+        expr: helium_control_has_leader == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The control node {{ $labels.instance }} finds no leader. Without one, the API is down and nothing fails over."
+      - alert: HeliumControlMajorityAtRisk
+        expr: helium_control_majority_at_risk == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A control node has failed, and another failure would stop the control plane. Run 'helium status'."
       - alert: HeliumFailoverBlocked
         expr: helium_control_placement_violations{rule="tenant_unavailable"} > 0
         for: 1m

@@ -3602,6 +3602,8 @@ paths:
                         roles: {type: string, description: 'The roles, separated by commas.'}
                         health: {type: string, enum: [up, down, unknown], description: The health.}
                         is_draining: {type: boolean, description: Whether its data is moved to other nodes.}
+                        is_leader: {type: boolean, description: Whether it is the leader of several control nodes.}
+                        release: {type: string, description: The release of Helium that it has reported last. It is empty if there is no report.}
                         timelines: {type: integer, description: The number of branches whose WAL it stores.}
                         tenants: {type: integer, description: The number of projects whose pages it serves.}
                   node_findings:

@@ -1,6 +1,7 @@
 // Declares `helium cluster enable` and `helium node`, and implements `helium node token`.
 
 #include "cli/arguments.h"
+#include "cli/nodes/cluster_commands.h"
 #include "cli/nodes/node_commands.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
@@ -45,8 +46,10 @@ void add_node_commands(CommandLine& line) {
   CLI::App* command = add_action(line, *line.app.get_subcommand("cluster"), "enable",
                                  "Make this machine the first node of a cluster that others can join. It restarts the "
                                  "cluster.",
-                                 [] { return enable_nodes(first); });
+                                 [] { return with_etcd_options([] { return enable_nodes(first); }); });
   add_machine_options(command, first)->required();
+  add_etcd_options(*command);
+  add_finalize_command(line);
 
   CLI::App& group = *add_group(line.app, "node", "Manage the machines of a cluster.");
   static TokenOptions token;

@@ -17,6 +17,7 @@
 #include "control/core/error_codes.h"
 #include "control/nodes/node_rules.h"
 #include "control/state/keys.h"
+#include "control/state/release.h"
 
 namespace helium::cli {
 namespace {
@@ -62,7 +63,8 @@ std::string local_address_of(const Fd& socket) {
 Result<node::JoinRequest> describe_this_machine(const NodeOptions& options) {
   char machine[256] = {};
   ::gethostname(machine, sizeof(machine) - 1);
-  node::JoinRequest request{.version = HELIUM_VERSION, .name = options.name, .host = options.address};
+  node::JoinRequest request{.version = state::own_release().name, .name = options.name, .host = options.address};
+  request.cluster_version = state::own_release().cluster_version;
   if (request.name.empty()) request.name = std::string(machine, std::strcspn(machine, "."));
   request.zone = options.zone.empty() ? request.name : options.zone;
   request.port = options.port;

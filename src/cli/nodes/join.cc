@@ -134,7 +134,7 @@ Result<std::list<HandshakeListener>> prepare_machine(const node::JoinResponse& t
                   "Copy the proxy's certificate and key to the same paths as on the other nodes.");
   }
   std::list<HandshakeListener> listeners;
-  if (own->has_role(state::NodeRole::kControl)) HELIUM_TRY(node::find_etcd_program());
+  if (own->has_role(state::NodeRole::kControl)) HELIUM_TRY(node::check_machine_can_use_etcd(trial.etcd_files));
   for (const uint16_t port : nodes::ports_of_node(config, *own)) {
     HELIUM_TRY(process::wait_for_port({own->host, port}, "this node", "Stop that program."));
     HELIUM_ASSIGN(Fd listener, tcp_listen({own->host, port}));
@@ -169,14 +169,17 @@ Status become_control_node(state::Cluster& cluster, const node::JoinResponse& re
   print_line("Copying the control plane's state.");
   state::SqliteRecordStore replica;
   HELIUM_TRY(replica.open(cluster.dir() / "control.db", true));
+  const bool has_member = node::has_etcd_member(cluster);
   // The member serves reads after it has caught up and the leader has promoted it.
   const auto deadline = std::chrono::steady_clock::now() + 2 * kJoinTimeout;
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     const Status copied = state::etcd::catch_up(cluster.dir(), replica);
     if (copied) return cluster.load();
-    if (std::chrono::steady_clock::now() > deadline || !node::find_daemon(node::etcd_daemon(cluster, *own)))
+    if (std::chrono::steady_clock::now() > deadline ||
+        (has_member && !node::find_daemon(node::etcd_daemon(cluster, *own))))
       return fail(ErrorCode::kUnavailable, "could not copy the state: " + copied.error().message,
-                  fmt::format("Check '{}/etcd/etcd.log', and run this command again.", cluster.display_path()));
+                  fmt::format("Check {}, and run this command again.",
+                              has_member ? fmt::format("'{}/etcd/etcd.log'", cluster.display_path()) : "etcd"));
   }
 }
 
@@ -227,7 +230,7 @@ Status join_cluster(const JoinOptions& options) {
          std::chrono::steady_clock::now() < deadline)
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   print_line("This machine is now node '{}'.", cluster.config.find_node(response.node)->name);
-  if (!response.etcd_files.empty() && cluster.config.control_addresses().size() == 2)
+  if (node::has_etcd_member(cluster) && cluster.config.control_addresses().size() == 2)
     print_line("The control plane now needs both of its nodes. Add a third, so that it survives the loss of one.");
   return {};
 }

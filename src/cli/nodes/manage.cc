@@ -1,5 +1,6 @@
 // Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`, and `helium endpoint move`.
 
+#include <set>
 #include <thread>
 
 #include "cli/nodes/local_node.h"
@@ -168,6 +169,9 @@ nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
 
 std::string nodes_as_table(const api::NodeOverview& overview) {
   std::vector<std::vector<std::string>> rows;
+  std::set<std::string> releases;
+  for (const api::NodeSummary& each : overview.nodes) releases.insert(each.release());
+  releases.erase("");
   for (const api::NodeSummary& each : overview.nodes) {
     const auto count = [&](uint64_t number) { return each.placement.id == 0 ? "-" : std::to_string(number); };
     const state::NodeConfig& node = each.config;
@@ -175,6 +179,7 @@ std::string nodes_as_table(const api::NodeOverview& overview) {
                     node.roles == state::all_node_roles() ? "all" : state::format_node_roles(node.roles),
                     count(each.placement.timelines), count(each.placement.tenants), count(each.placement.endpoints),
                     each.describe_state()});
+    if (releases.size() > 1 && !each.release().empty()) rows.back().back() += ", release " + each.release();
   }
   return format_table({"NODE", "ADDRESS", "ZONE", "ROLES", "BRANCHES", "PROJECTS", "RUNNING", "STATE"}, rows);
 }

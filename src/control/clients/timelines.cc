@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <future>
 #include <map>
+#include <set>
 
 #include "control/state/names.h"
 #include "control/state/notice.h"
@@ -175,8 +176,12 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   const state::WaitNotice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
   const state::ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
   std::map<uint64_t, std::shared_future<Status>> pending;
+  // Do not wait for the timeout of a member that is down, if the others are a majority.
+  std::set<uint64_t> down = load_avoided_daemons(cluster).down_safekeepers;
+  std::erase_if(down, [&](uint64_t each) { return !is_member(timeline, each); });
+  if (2 * down.size() >= timeline.members.size()) down.clear();
   for (const uint64_t member : timeline.members) {
-    if (!has_confirmed(timeline, member))
+    if (!has_confirmed(timeline, member) && !down.contains(member))
       pending[member] = std::async(create_on_safekeeper, addresses, member, id.tenant, timeline);
   }
   Error first_error;

@@ -77,6 +77,8 @@ placement::PlacementStatus Controller::status() const {
 }
 
 void Controller::add_routes(http::Server& server) {
+  server.route("GET", kOpinionsPath,
+               [this](const http::Request&) { return http::Response{200, encode_opinions(detector().opinions())}; });
   server.route("GET", "/v1/placement", node::on_leader("placement", [this](const http::Request&) {
                  return http::Response{200, node::encode_message(status())};
                }));
@@ -89,9 +91,18 @@ placement::Detector Controller::detector() const {
 
 Status Controller::detect(state::Cluster& cluster) {
   HELIUM_ASSIGN(const Settings settings, load_settings(cluster));
-  const MutexLock lock(mutex_);
-  update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
-  return {};
+  HELIUM_ASSIGN(const std::vector<state::NodeId> voters, ControlPeers::load_voters(cluster));
+  {
+    const MutexLock lock(mutex_);
+    detector_.set_peers(voters);
+    update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
+  }
+  peers_.publish_metrics(cluster.config, reports_);
+  return peers_.poll(
+      cluster, [this](state::NodeId node, placement::Millis requested_at, std::vector<placement::Opinion> opinions) {
+        const MutexLock lock(mutex_);
+        detector_.receive_opinions(node, requested_at, std::move(opinions));
+      });
 }
 
 Status Controller::survey(state::Cluster& cluster) {

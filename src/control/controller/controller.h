@@ -12,6 +12,7 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
 #include "control/controller/compute_controller.h"
+#include "control/controller/control_peers.h"
 #include "control/controller/observation.h"
 #include "control/controller/report.h"
 #include "control/core/endpoints/running_endpoints.h"
@@ -22,7 +23,7 @@ namespace helium::controller {
 class Controller {
  public:
   Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
-      : engine_(engine), reports_(reports), metrics_(registry), computes_(engine, metrics_) {}
+      : engine_(engine), reports_(reports), metrics_(registry), computes_(engine, metrics_), peers_(registry) {}
 
   // Starts to judge the nodes' reports. A follower calls it too, so that it knows their health when it becomes the
   // leader.
@@ -31,7 +32,7 @@ class Controller {
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
-  // Adds GET /v1/placement, which returns status().
+  // Adds GET /v1/placement, which returns status(), and the route for this node's opinions.
   void add_routes(http::Server& server);
 
  private:
@@ -66,6 +67,7 @@ class Controller {
   const nodes::NodeReports& reports_;
   PlacementMetrics metrics_;
   ComputeController computes_;
+  ControlPeers peers_;  // Only detect() uses it.
 
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);

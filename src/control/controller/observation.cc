@@ -121,8 +121,7 @@ void update_detector(placement::Detector& detector, const state::ClusterConfig& 
 }
 
 placement::Health agreed_health(const placement::Detector& detector, Subject subject) {
-  const placement::Health opinions[] = {detector.health(subject)};  // A cluster has one control node.
-  return placement::agree(opinions, std::size(opinions));
+  return detector.agreed(subject);
 }
 
 Survey survey_safekeepers(const state::ClusterConfig& config, const Records& records,

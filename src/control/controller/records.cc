@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "control/clients/placement/choice.h"
+#include "control/clients/placement/member_changes.h"
 #include "control/core/documents.h"
 
 namespace helium::controller {
@@ -16,7 +17,7 @@ using control::json_text;
 using placement::Move;
 
 // A tenant owns the documents of these kinds. Their id is that of the timeline, or else that of the tenant.
-constexpr const char* kMoveKind = "placement_move";
+constexpr const char* kMoveKind = clients::kPlacementMoveKind;
 constexpr const char* kFormerMembersKind = "former_members";
 constexpr const char* kSecondaryKind = "secondary";
 constexpr const char* kSettingsId = "settings";

@@ -1,6 +1,7 @@
 #include "control/node_agent/supervisor.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -14,6 +15,7 @@
 #include "control/node/local_daemons.h"
 #include "control/node/node_orders.h"
 #include "control/node/node_marker.h"
+#include "control/state/release.h"
 #include "control/state/work_lock.h"
 
 namespace helium::node_agent {
@@ -38,6 +40,22 @@ Status check_daemon(const HostPort& status) {
 
 Status check_process(const std::filesystem::path& pid_file) {
   return process::running_pid(pid_file) ? Status() : fail(ErrorCode::kUnavailable, "it is not running");
+}
+
+// Returns the daemons whose process runs another file than the one that a restart would run. It leaves out etcd, which
+// is not part of a release, and the relay, which like the endpoints keeps running across upgrades.
+std::vector<std::string> find_outdated_daemons(const std::vector<node::Daemon>& daemons) {
+  std::vector<std::string> names;
+  for (const node::Daemon& daemon : daemons) {
+    if (daemon.id == node::kEtcdId || daemon.id == "relay") continue;
+    const std::optional<pid_t> pid = process::running_pid(daemon.files.pid_file);
+    const Result<std::filesystem::path> program = state::sibling_program(daemon.program);
+    if (!pid || !program) continue;
+    std::error_code error;  // Only root may inspect the proxy's process.
+    if (!std::filesystem::equivalent(fmt::format("/proc/{}/exe", *pid), *program, error) && !error)
+      names.push_back(daemon.id);
+  }
+  return names;
 }
 
 // Tells the running safekeepers and pageservers which brokers exist (docs/protocols/broker.md).
@@ -130,8 +148,10 @@ void Supervisor::reconcile() {
     log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
     process::signal_daemon(pid_file, SIGTERM);
   }
+  std::vector<std::string> outdated = find_outdated_daemons(daemons);
   std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
   const MutexLock lock(mutex_);
+  outdated_daemons_ = std::move(outdated);
   for (auto each = watched_.begin(); each != watched_.end();) {
     if (!names.contains(each->first)) ended.push_back(std::move(each->second.check));
     each = names.contains(each->first) ? std::next(each) : watched_.erase(each);
@@ -139,8 +159,10 @@ void Supervisor::reconcile() {
 }
 
 node::NodeReport Supervisor::report() const {
-  node::NodeReport report{.version = HELIUM_VERSION, .clock_ms = state::unix_millis()};
+  node::NodeReport report{.version = state::own_release().name, .clock_ms = state::unix_millis()};
+  report.cluster_version = state::own_release().cluster_version;
   const MutexLock lock(mutex_);
+  report.outdated_daemons = outdated_daemons_;
   for (const auto& [name, each] : watched_) {
     const std::string error = Clock::now() - each.checked_at > kCheckTimeout ? "it does not respond" : each.error;
     if (name == kDiskCheck)

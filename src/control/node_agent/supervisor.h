@@ -55,6 +55,7 @@ class Supervisor {
   std::set<pid_t> stopping_;  // The unwanted daemons that have been signaled. Only task_ uses it.
   mutable Mutex mutex_;
   std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);
+  std::vector<std::string> outdated_daemons_ GUARDED_BY(mutex_);
   PeriodicTask task_;
 };
 

@@ -6,6 +6,7 @@
 
 #include "common/auth/random.h"
 #include "control/nodes/node_rules.h"
+#include "control/nodes/releases.h"
 
 namespace helium::nodes {
 
@@ -38,10 +39,6 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
   if (!token.is_reusable && !token.used_by.empty())
     return fail(ErrorCode::kInvalid, "the join token has been used already", kNewTokenHint);
   if (has_expired(token)) return fail(ErrorCode::kInvalid, "the join token has expired", kNewTokenHint);
-  if (request.version != HELIUM_VERSION)
-    return fail(ErrorCode::kInvalid,
-                fmt::format("the node runs Helium {}, but the cluster runs {}", request.version, HELIUM_VERSION),
-                "Install the cluster's release on the node.");
   HELIUM_ASSIGN(const state::NodeRoles allowed, state::parse_node_roles(token.roles));
   HELIUM_ASSIGN(const state::NodeRoles roles,
                 state::parse_node_roles(request.roles.empty() ? token.roles : request.roles));
@@ -74,6 +71,7 @@ Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::Pro
 
 Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& token, const node::JoinRequest& request,
                                 const auth::PublicKey& key) {
+  HELIUM_TRY(check_node_release(config, {request.version, request.cluster_version}));
   for (const state::NodeConfig& each : config.nodes) {
     if (std::ranges::count(each.keys, key) > 0) return each.id;
   }

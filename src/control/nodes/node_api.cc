@@ -17,6 +17,8 @@
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
+#include "control/nodes/releases.h"
+#include "control/state/etcd/external.h"
 #include "control/state/keys.h"
 
 namespace helium::nodes {
@@ -74,11 +76,12 @@ std::set<int> needed_pg_versions(const state::ClusterConfig& config) {
   return versions;
 }
 
-Status check_can_add_control_node(const state::ClusterConfig& config) {
+Status check_can_add_control_node(const state::Cluster& cluster, const state::ClusterConfig& config) {
   const std::string& host = config.control.listen.host;
   if (host != "0.0.0.0" && host != "::" && host != "127.0.0.1")
     return fail(ErrorCode::kInvalid, fmt::format("the API listens on {}, which other control nodes do not have", host),
                 "Run 'helium config set api-host 0.0.0.0' first.");
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   if (const Result<std::filesystem::path> found = node::find_etcd_program(); !found)
     return fail(Error(found.error()).context(fmt::format("on {}", config.host)));
   return {};
@@ -89,10 +92,13 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   HELIUM_ASSIGN(state::ClusterConfig planned, state::decode_config(state::encode_config(cluster.config)));
   HELIUM_ASSIGN(const state::NodeId planned_id, plan_join(planned, token, join, key));
   const bool is_control = planned.find_node(planned_id)->has_role(state::NodeRole::kControl);
-  if (is_control) HELIUM_TRY(check_can_add_control_node(planned));
+  if (is_control) HELIUM_TRY(check_can_add_control_node(cluster, planned));
   if (join.is_trial) {
     node::JoinResponse response{.node = planned_id, .orders = {}, .pg_versions = needed_pg_versions(cluster.config)};
     response.orders.config = state::encode_config(planned);
+    if (is_control && state::etcd::uses_external_etcd(cluster.dir())) {
+      HELIUM_ASSIGN(response.etcd_files, node::files_for_external_etcd(cluster));
+    }
     return response;
   }
   if (cluster.config.find_node(planned_id) == nullptr)
@@ -170,6 +176,8 @@ Result<bool> follow_key_renewal(state::Cluster& cluster, const node::NodeReport&
 }
 
 Result<std::string> accept_report(state::Cluster& cluster, const node::NodeReport& report, NodeReports& reports) {
+  // A node whose release does not fit counts as down, so its work moves to other nodes.
+  HELIUM_TRY(check_node_release(cluster.config, {report.version, report.cluster_version}));
   reports.add(report.node, report);
   // An outdated replica could tell a removed node that it still belongs to the cluster.
   if (!node::is_leader() && !node::has_current_state())
@@ -245,13 +253,13 @@ bool should_hand_over_leadership(control::Engine& engine, const NodeReports& rep
   const auto cluster = engine.borrow_cluster();
   if (!cluster) return false;
   const state::ClusterConfig& config = (*cluster)->config;
-  if (config.find_node(config.own_node)->status != state::NodeStatus::kDraining) return false;
+  if (!node::should_avoid_leading(**cluster, config.own_node)) return false;
   return std::ranges::any_of(reports.latest(), [&](const auto& each) {
     const state::NodeConfig* const other = config.find_node(each.first);
     const auto is_healthy_control = [](const node::DaemonReport& daemon) {
       return daemon.name == "control" && daemon.is_healthy;
     };
-    return other != nullptr && other->status == state::NodeStatus::kActive &&
+    return other != nullptr && !node::should_avoid_leading(**cluster, other->id) &&
            std::chrono::steady_clock::now() - each.second.received_at < 2s &&
            std::ranges::any_of(each.second.report.daemons, is_healthy_control);
   });

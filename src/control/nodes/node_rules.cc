@@ -7,6 +7,7 @@
 #include "control/node/leader/etcd_member.h"
 #include "control/node/relay_client.h"
 #include "control/state/names.h"
+#include "control/state/release.h"
 
 namespace helium::nodes {
 namespace {
@@ -88,6 +89,7 @@ Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeCo
   for (state::SafekeeperConfig& each : config.safekeepers) place_on(node, each);
   for (state::PageserverConfig& each : config.pageservers) place_on(node, each);
   config.advertised_broker = HostPort{node.host, config.broker_port};
+  config.cluster_version = state::own_release().cluster_version;
   // Other nodes rely on these ports, so they must not move to free ones any more.
   config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
   return id;
@@ -157,6 +159,21 @@ Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy
   std::erase_if(config.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
   if (const std::vector<HostPort> controls = config.control_addresses(); !controls.empty())
     config.advertised_broker = HostPort{controls.front().host, config.broker_port};
+  return {};
+}
+
+Status check_changes_survive_removal(const state::ClusterConfig& config, state::NodeId id,
+                                     const std::vector<clients::MemberChange>& changes, const HasCopy& has_copy) {
+  for (const clients::MemberChange& change : changes) {
+    const state::TimelineConfig* const stored = config.find_timeline(change.id);
+    if (stored == nullptr || config.find_node(id) == nullptr) continue;
+    state::TimelineConfig future = *stored;
+    std::erase(future.members, change.from);
+    if (change.to != 0 && std::ranges::count(future.members, change.to) == 0) future.members.push_back(change.to);
+    if (const Status checked = check_keeps_majority(config, id, change.id.tenant, future, has_copy); !checked)
+      return fail(ErrorCode::kInvalid, checked.error().message + ", because another one is being replaced",
+                  "Wait until 'helium cluster placement' no longer lists that move, and run this command again.");
+  }
   return {};
 }
 

@@ -5,6 +5,7 @@
 
 #include <functional>
 
+#include "control/clients/placement/member_changes.h"
 #include "control/state/config.h"
 
 namespace helium::nodes {
@@ -28,6 +29,9 @@ using HasCopy = std::function<bool(const TenantTimelineId& timeline, uint64_t sa
 // Removes the node and retires its safekeepers. Its pageservers stay until their tenants have failed over. It fails for
 // the only control node, for this machine, and if a timeline of the node has no majority of intact copies without it.
 Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy& has_copy);
+// Checks that each timeline whose members are changing keeps such a majority among its future members too.
+Status check_changes_survive_removal(const state::ClusterConfig& config, state::NodeId id,
+                                     const std::vector<clients::MemberChange>& changes, const HasCopy& has_copy);
 
 // Returns the keys to list for a node that reports that it uses `key`, and wants to use `next_key` instead. The first
 // listed key is the older one. A late report never removes the key that the node uses by now.

@@ -58,6 +58,22 @@ TEST(NodeRules, ANodeIsRemovedOnlyIfEachTimelineKeepsAMajorityOfIntactCopies) {
   EXPECT_EQ(config.direct_address(*config.find_safekeeper(4)).host, kLostHost);
 }
 
+TEST(NodeRules, ARemovalMustAlsoKeepAMajorityOfTheMembersAfterAChange) {
+  state::ClusterConfig config = one_machine();
+  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  for (const char* name : {"b", "c", "d"}) ASSERT_TRUE(add_node(config, node_named(name, name)));
+  state::TimelineConfig timeline;
+  timeline.members = timeline.confirmed_by = {1, 4, 5};
+  config.tenants.emplace_back().timelines = {timeline};
+  // Safekeeper 6 on node 4 replaces safekeeper 5 on node 3, and has no copy yet.
+  const std::vector<clients::MemberChange> changes{{{}, 5, 6}};
+  const auto has_copy = [](const TenantTimelineId&, uint64_t safekeeper) { return safekeeper != 6; };
+  EXPECT_TRUE(check_changes_survive_removal(config, 2, {}, has_copy));
+  EXPECT_FALSE(check_changes_survive_removal(config, 2, changes, has_copy));
+  EXPECT_TRUE(check_changes_survive_removal(config, 3, changes, has_copy));
+  EXPECT_TRUE(check_changes_survive_removal(config, 4, changes, has_copy));
+}
+
 TEST(NodeRules, ARenewalListsBothKeysAndALateReportChangesNothing) {
   using Keys = std::vector<auth::PublicKey>;
   const auth::PublicKey first{{1}}, second{{2}}, third{{3}};

@@ -1,11 +1,13 @@
 #include "control/placement/detector.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace helium::placement {
 namespace {
 
 constexpr unsigned kDoublingsMax = 5;
+constexpr Millis kOpinionLifetime{3000};
 
 // Returns the offset of the cluster's time from the receiver's. It is the median, because the receiver's own clock may
 // be the wrong one. Of two middle values, it is the one that is closer to the receiver's.
@@ -84,6 +86,31 @@ void Detector::judge(Entry& entry, Millis now, const Policy& policy) const {
 Health Detector::health(Subject subject) const {
   const auto found = std::ranges::find(entries_, subject, &Entry::subject);
   return found == entries_.end() ? Health() : found->health;
+}
+
+std::vector<Opinion> Detector::opinions() const {
+  std::vector<Opinion> all;
+  for (const Entry& entry : entries_) all.push_back({entry.subject, entry.health});
+  return all;
+}
+
+void Detector::set_peers(std::span<const uint64_t> nodes) {
+  std::erase_if(peers_, [&](const auto& each) { return std::ranges::count(nodes, each.first) == 0; });
+  for (const uint64_t node : nodes) peers_.try_emplace(node);
+}
+
+void Detector::receive_opinions(uint64_t node, Millis requested_at, std::vector<Opinion> opinions) {
+  if (const auto peer = peers_.find(node); peer != peers_.end()) peer->second = {requested_at, std::move(opinions)};
+}
+
+Health Detector::agreed(Subject subject) const {
+  std::vector<Health> all{health(subject)};
+  for (const auto& [node, peer] : peers_) {
+    const auto found = std::ranges::find(peer.opinions, subject, &Opinion::subject);
+    if (found != peer.opinions.end() && updated_at_ < peer.requested_at + kOpinionLifetime)
+      all.push_back(found->health);
+  }
+  return agree(all, 1 + peers_.size());
 }
 
 Health agree(std::span<const Health> opinions, size_t control_nodes) {

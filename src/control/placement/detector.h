@@ -1,5 +1,5 @@
 // Failure detection. A Detector turns the reports that one control node receives into its opinion about each node and
-// daemon. agree() combines the opinions of all control nodes.
+// daemon. The leader's Detector also gets the opinions of the other control nodes, and combines them with agree().
 //
 // The code does no I/O and reads no clock. Detection decides only when to act. A wrong result never loses a commit.
 // A Detector is copyable and not thread safe.
@@ -8,6 +8,7 @@
 
 #include <compare>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <span>
 #include <vector>
@@ -45,6 +46,12 @@ struct Report {
   std::vector<Subject> healthy{};  // The daemons that respond.
 };
 
+// What one control node thinks of a subject.
+struct Opinion {
+  Subject subject;
+  Health health;
+};
+
 class Detector {
  public:
   struct Watched {
@@ -56,6 +63,14 @@ class Detector {
   void update(Millis now, std::span<const Watched> watched, std::span<const Report> reports, const Policy& policy);
   // Returns the opinion at the last update.
   Health health(Subject subject) const;
+  std::vector<Opinion> opinions() const;
+
+  // Sets the other control nodes whose opinions count. There are none at first.
+  void set_peers(std::span<const uint64_t> nodes);
+  // Records the response of such a node to a request that was sent at `requested_at`. It counts for three seconds.
+  void receive_opinions(uint64_t node, Millis requested_at, std::vector<Opinion> opinions);
+  // Returns what most control nodes think, including this one.
+  Health agreed(Subject subject) const;
 
  private:
   struct Entry {
@@ -69,7 +84,13 @@ class Detector {
   };
   void judge(Entry& entry, Millis now, const Policy& policy) const;
 
+  struct Peer {
+    Millis requested_at{};
+    std::vector<Opinion> opinions{};
+  };
+
   std::vector<Entry> entries_;
+  std::map<uint64_t, Peer> peers_;
   std::optional<Millis> updated_at_;
   Millis listened_{};    // A clock that stands still while the control plane is paused.
   Millis resumed_at_{};  // The value of `listened_` at the last pause.

@@ -71,5 +71,25 @@ TEST(Agree, OneControlNodeOfThreeDecidesNothing) {
   EXPECT_EQ(agreed.silence, 6s);
 }
 
+TEST_F(DetectorTest, OnlyMostControlNodesCanFindANodeDown) {
+  const Subject node = watched_[0].subject;
+  const auto receive = [&](uint64_t peer, Health::State state) {
+    detector_.receive_opinions(peer, now_, {{node, {state}}});
+  };
+  ASSERT_TRUE(pass(9s, false).is_down());
+  EXPECT_TRUE(detector_.agreed(node).is_down()) << "a single control node decides alone";
+  detector_.set_peers(std::vector<uint64_t>{2, 3});
+  receive(9, Health::State::kDown);
+  EXPECT_EQ(detector_.agreed(node).state, Health::State::kUnknown) << "node 9 is no peer";
+  for (const uint64_t peer : {2, 3}) receive(peer, Health::State::kUp);
+  EXPECT_TRUE(detector_.agreed(node).is_up()) << "only the leader's link is bad";
+  receive(2, Health::State::kDown);
+  EXPECT_TRUE(detector_.agreed(node).is_down());
+  pass(3s, false);
+  EXPECT_EQ(detector_.agreed(node).state, Health::State::kUnknown) << "the opinions are too old";
+  detector_.set_peers({});
+  EXPECT_TRUE(detector_.agreed(node).is_down());
+}
+
 }  // namespace
 }  // namespace helium::placement

@@ -30,6 +30,7 @@
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
 #include "control/state/keys.h"
+#include "control/state/release.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 #include "control/state/state_files.h"
 #include "control/state/work_lock.h"
@@ -208,6 +209,8 @@ Result<Survivors> check_nodes(const state::Cluster& cluster, const state::Cluste
   HELIUM_ASSIGN(survivors.nodes, find_surviving_nodes(store, config, markers));
   std::erase_if(survivors.safekeeper_dirs,
                 [&](uint64_t id) { return survivors.nodes.contains(config.find_safekeeper(id)->node); });
+  if (!survivors.is_empty())
+    HELIUM_TRY(state::check_release_fits(state::own_release(), config.cluster_version, "this machine"));
   if (!options.accepts_loss) HELIUM_TRY(check_survivors_have_all_commits(config, survivors));
   if (!survivors.is_empty() && (options.node.host.empty() || !tcp_listen({options.node.host, 0})))
     return fail(

@@ -3,3 +3,4 @@ target_compile_options(state PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 find_package(SQLite3 REQUIRED)
 target_link_libraries(state PRIVATE SQLite::SQLite3)
 target_link_options(state INTERFACE LINKER:--wrap=nanosleep,--undefined=__wrap_nanosleep)  # for sleep_check.cc
+target_compile_definitions(state PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")

@@ -15,6 +15,7 @@
 #include "control/state/branch_records.h"
 #include "common/base/failpoint.h"
 #include "control/state/keys.h"
+#include "control/state/release.h"
 #include "control/state/state_files.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
@@ -193,6 +194,7 @@ Status Cluster::read_config_file(bool is_first_read) {
 
 Status Cluster::identify_own_node() {
   if (config.nodes.empty()) return {};
+  HELIUM_TRY(check_release_fits(own_release(), config.cluster_version, "this machine"));
   if (!config.auth)
     return fail(ErrorCode::kInvalid, "authentication cannot be turned off in a cluster with nodes",
                 fmt::format("Set \"auth\" to true again in '{}/config.json'.", display_path_));

@@ -10,6 +10,8 @@
 
 #include "common/base/quantity.h"
 #include "control/state/names.h"
+#include "control/state/release.h"
+#include "control/state/unknown_fields.h"
 
 namespace helium::state {
 
@@ -182,6 +184,7 @@ ClusterConfig decode_or_throw(const json& in) {
   config.postgres = in.value("postgres", config.postgres);
   config.proxy = in.value("proxy", config.proxy);
   config.nodes = in.value("nodes", config.nodes);
+  config.cluster_version = in.value("cluster_version", 0u);
   config.last_node_id = in.value("last_node_id", NodeId{0});
   if (in.contains("default_tenant_id")) {
     config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
@@ -438,6 +441,7 @@ std::string encode_config(const ClusterConfig& config) {
   }
   if (!config.nodes.empty()) {
     out.update({{"format_version", kConfigWithNodesFormatVersion}, {"host", ""}, {"nodes", config.nodes}});
+    out["cluster_version"] = config.cluster_version;
   }
   // A cluster that a restore has reduced to one machine must not reuse the ids of its former nodes.
   if (config.last_node_id != 0) out["last_node_id"] = config.last_node_id;
@@ -446,6 +450,8 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
+  if (!config.nodes.empty() && !config.unknown_fields.empty())
+    add_unknown_fields(out, json::parse(config.unknown_fields, nullptr, false));
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 
@@ -459,7 +465,13 @@ Result<ClusterConfig> decode_config(std::string_view text) {
                               kConfigWithNodesFormatVersion),
                   "Update helium.");
     }
-    return decode_or_throw(in);
+    if (const uint32_t version = in.value("cluster_version", 0u); version > own_release().cluster_version)
+      HELIUM_TRY(check_release_fits(own_release(), version, "this machine"));
+    ClusterConfig config = decode_or_throw(in);
+    if (config.nodes.empty()) return config;
+    if (const json unknown = find_unknown_fields(in, json::parse(encode_config(config))); !unknown.is_null())
+      config.unknown_fields = unknown.dump();
+    return config;
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, error.what());
   }

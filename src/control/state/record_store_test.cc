@@ -9,9 +9,12 @@
 #include <filesystem>
 #include <map>
 #include <memory>
+#include <nlohmann/json.hpp>
 #include <random>
 #include <thread>
 
+#include "common/base/testing/source_dir.h"
+#include "common/io/durable_file.h"
 #include "common/process/process.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
@@ -257,6 +260,22 @@ TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
   ASSERT_TRUE(store_->commit({}, {{"a", "large", "", std::string(1'600'000, 'x')}}));
   ASSERT_TRUE(etcd::catch_up(stores_.dir(), slow));
   EXPECT_TRUE(slow.load_all().value() == store_->load_all().value());
+}
+
+TEST_F(EtcdStoreTest, TheGoldenKeysAreReadAndWrittenAlike) {
+  const auto golden = nlohmann::json::parse(read_text_file(source_path("tests/compat/etcd_v1.json")).value());
+  etcd::Transaction transaction;
+  for (const auto& each : golden.items()) transaction.on_success.push_back(etcd::put(each.key(), each.value()));
+  ASSERT_TRUE(stores_.client().run(transaction));
+  const std::vector<Document> expected{{"note", "b", "t1", "second", 2, {"x"}}, {"note", "c", "", "third", 3}};
+  EXPECT_EQ(stores_.create_from()->load_all().value().written, expected);
+
+  const RecordChanges commit = etcd::read_commits_after(stores_.client(), 7)->at(0);
+  const std::string entry = etcd::encode_entry({8, 43, 0}, encode_changes(commit));
+  EXPECT_EQ(entry, golden.at("helium/log/00000000000000000008").get<std::string>());
+  const auto no_part = [](const std::string&) -> Result<std::string> { return fail(ErrorCode::kNotFound, ""); };
+  for (size_t size = 0; size < entry.size(); ++size) EXPECT_FALSE(etcd::decode_entry(entry.substr(0, size), no_part));
+  EXPECT_FALSE(etcd::decode_entry(etcd::encode_entry({9, 43, 0}, encode_changes(commit)), no_part));
 }
 
 TEST_F(EtcdStoreTest, AReplicaThatIsAheadOfEtcdIsReported) {

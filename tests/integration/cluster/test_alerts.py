@@ -20,6 +20,8 @@ CASES = {
     "HeliumStorageDaemonDown": ('storage_daemon_up{daemon="safekeeper",id="4"}', 1, 0, 1),
     "HeliumBackupLate": ("state_upload_lag_seconds", 2, 31, 1),
     "HeliumNodeDown": (f"node_up{{{NODE}}}", 1, 0, 1),
+    "HeliumNoLeader": ("has_leader", 1, 0, 1),
+    "HeliumControlMajorityAtRisk": ("majority_at_risk", 0, 1, 5),
     "HeliumFailoverBlocked": ('placement_violations{rule="tenant_unavailable"}', 0, 2, 1),
     "HeliumPlacementRuleViolated": ('placement_violations{rule="shared_zone"}', 0, 2, 30),
     "HeliumMoveFailing": ('placement_moves{state="failing"}', 0, 1, 10),

@@ -12,9 +12,9 @@ import threading
 import pytest
 
 from harness.cluster import wait_until
+from harness.control_nodes import ROLES, project_name, rename, rename_eventually, using, wait_for_leader, wait_until_spread
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
-ROLES = "control,safekeeper,pageserver"
 ETCD_PORT = 7493
 ETH_P_ALL = 3
 
@@ -34,44 +34,6 @@ def cluster(one_machine):
         cluster.join("c", ROLES)
     cluster.wait_until_healthy()
     return cluster
-
-
-@contextlib.contextmanager
-def using(cluster, name):
-    """Sends commands and API requests to this node."""
-    previous, cluster.host = cluster.host, cluster.hosts[name]
-    try:
-        yield
-    finally:
-        cluster.host = previous
-
-
-def wait_for_leader(cluster, other_than=None):
-    def leader():
-        return next((name for name, each in cluster.nodes().items() if each["is_leader"] and name != other_than), None)
-
-    return wait_until(leader, 90, "a leader", 0.2)
-
-
-def wait_until_spread(cluster):
-    def is_spread():
-        status = json.loads(cluster.run("cluster", "placement", "--json", check=False).stdout or "{}")
-        return status.get("is_settled") and all(each["timelines"] for each in status["nodes"])
-
-    wait_until(is_spread, 120, "a safekeeper on each node", 0.5)
-
-
-def rename(cluster, name):
-    """Returns the status and the body of the response."""
-    return cluster.api.send("PATCH", cluster.main.project, {"project": {"name": name}})
-
-
-def rename_eventually(cluster, name):
-    wait_until(lambda: rename(cluster, name)[0] == 200, 90, "a change through the API", 0.2)
-
-
-def project_name(cluster):
-    return cluster.api("GET", cluster.main.project)["project"]["name"]
 
 
 def stored_text(host):

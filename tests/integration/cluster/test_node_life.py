@@ -184,7 +184,7 @@ def test_a_join_that_cannot_work_leaves_nothing_behind(cluster, d):
 
 def test_the_join_route_checks_the_release_and_the_size_of_a_request(cluster):
     token = cluster.helium("node", "token").strip().encode()
-    body = json.dumps({"version": "0.0.0-other", "name": "e", "zone": "e", "host": "198.51.100.99"})
+    body = json.dumps({"version": "0.0.0-other", "cluster_version": 99, "name": "e", "zone": "e", "host": "198.51.100.99"})
     token_id = base64.urlsafe_b64encode(hmac.digest(token, b"token id", hashlib.sha256)).decode()[:22]
     with connect_with_key(os.urandom(32), cluster.host, 7481) as (connection, keys):
         proof = base64.b64encode(hmac.digest(token, b"join request " + keys + body.encode(), hashlib.sha256)).decode()

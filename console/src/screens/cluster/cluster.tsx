@@ -24,6 +24,8 @@ interface ClusterNode {
   zone: string;
   health: 'up' | 'down' | 'unknown';
   is_draining: boolean;
+  is_leader: boolean;
+  release: string;
   timelines: number;
   tenants: number;
 }
@@ -71,14 +73,15 @@ function Nodes({ nodes }: { nodes: ClusterNode[] }) {
           { title: 'Name', cell: ({ name }) => <span className="strong">{name}</span> },
           {
             title: 'State',
-            cell: ({ health, is_draining }) => (
+            cell: ({ health, is_leader, is_draining }) => (
               <Status tone={health === 'down' ? 'bad' : health === 'up' && !is_draining ? 'good' : 'warn'}>
-                {capitalize(is_draining ? `${health}, draining` : health)}
+                {capitalize([health, is_leader && 'leader', is_draining && 'draining'].filter(Boolean).join(', '))}
               </Status>
             ),
           },
           { title: 'Zone', cell: ({ zone }) => zone },
           { title: 'Address', cell: ({ address }) => <code>{address}</code> },
+          { title: 'Release', cell: ({ release }) => release || 'Unknown' },
           { title: 'Branches', cell: ({ timelines }) => formatCount(timelines) },
           { title: 'Projects', cell: ({ tenants }) => formatCount(tenants) },
         ]}

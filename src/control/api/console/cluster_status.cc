@@ -88,6 +88,8 @@ json node_views(const NodeOverview& overview) {
                      {"roles", state::format_node_roles(each.config.roles)},
                      {"health", each.health},
                      {"is_draining", each.config.status == state::NodeStatus::kDraining},
+                     {"is_leader", each.is_leader},
+                     {"release", each.release()},
                      {"timelines", each.placement.timelines},
                      {"tenants", each.placement.tenants}});
   }

@@ -6,6 +6,9 @@
 
 #include "common/http/client.h"
 #include "control/node/node_messages.h"
+#include "control/nodes/control_health.h"
+#include "control/nodes/releases.h"
+#include "control/state/names.h"
 
 namespace helium::api {
 namespace {
@@ -24,9 +27,6 @@ void add_report_findings(const NodeSummary& node, bool are_all_up, std::vector<N
   if (node.config.keys.size() > 1 && !are_all_up)
     findings.push_back({false, fmt::format("node '{}' cannot finish renewing its key until all nodes are up", name)});
   if (node.report.is_null()) return;
-  if (const std::string version = node.report.value("version", ""); version != HELIUM_VERSION)
-    findings.push_back({false, fmt::format("node '{}' runs Helium {}, but this one runs {}. Upgrade the older one.",
-                                           name, version, HELIUM_VERSION)});
   if (const std::string error = node.report.value("disk_error", ""); !error.empty() && node.health == "down")
     findings.push_back({true, fmt::format("node '{}' cannot write to its disk: {}", name, error)});
 }
@@ -45,7 +45,30 @@ bool describe_control_nodes(const state::ClusterConfig& config, state::NodeId& l
   return false;
 }
 
+void add_cluster_findings(const state::ClusterConfig& config, const nodes::RecentReports& reports,
+                          std::vector<NodeFinding>& findings) {
+  for (const std::string& text : nodes::describe_unfinished_upgrade(config, reports)) findings.push_back({false, text});
+  const nodes::ControlHealth control = nodes::check_control_nodes(config, reports);
+  if (control.count > 2 && control.is_majority_at_risk())
+    findings.push_back({false, fmt::format("only {} of {} control nodes work, so the control plane cannot survive "
+                                           "another failure. Start or replace these nodes: {}.",
+                                           control.working(), control.count, state::join_names(control.failed))});
+}
+
+nodes::RecentReports select_recent_reports(const nlohmann::json& listed) {
+  nodes::RecentReports reports;
+  for (const auto& each : listed.items()) {
+    if (each.value().at("age_ms") < 5000) reports[std::stoull(each.key())] = each.value().at("report");
+  }
+  return reports;
+}
+
 }  // namespace
+
+Result<nodes::RecentReports> fetch_recent_reports(const state::ClusterConfig& config) {
+  HELIUM_ASSIGN(const auto listed, get_from_control<nlohmann::json>(config, "/v1/node/reports"));
+  return select_recent_reports(listed);
+}
 
 std::string NodeSummary::describe_state() const {
   const std::string text = is_leader ? health + ", leader" : health;
@@ -84,6 +107,7 @@ NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
     overview.findings.push_back({each.is_error, each.message + (each.hint.empty() ? "" : ". " + each.hint)});
   const bool are_all_up = std::ranges::all_of(overview.nodes, [](const auto& each) { return each.health == "up"; });
   for (const NodeSummary& node : overview.nodes) add_report_findings(node, are_all_up, overview.findings);
+  if (reports) add_cluster_findings(config, select_recent_reports(*reports), overview.findings);
   return overview;
 }
 

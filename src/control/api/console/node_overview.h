@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "control/nodes/releases.h"
 #include "control/placement/status.h"
 #include "control/state/config.h"
 
@@ -18,6 +19,8 @@ struct NodeSummary {
 
   // Returns the health, and whether it is the leader, is draining or has been drained, such as "up, drained".
   std::string describe_state() const;
+  // Returns the release in its latest report, or an empty string.
+  std::string release() const { return report.is_object() ? report.value("version", "") : ""; }
 };
 
 struct NodeFinding {
@@ -32,6 +35,7 @@ struct NodeOverview {
 
 // These functions send requests to helium_control, and must run on a control node.
 Result<placement::PlacementStatus> fetch_placement_status(const state::ClusterConfig& config);
+Result<nodes::RecentReports> fetch_recent_reports(const state::ClusterConfig& config);
 // Never fails. If helium_control does not respond, that is a finding.
 NodeOverview fetch_node_overview(const state::ClusterConfig& config);
 

@@ -51,7 +51,11 @@ jobs::JobRecord find_visible_job(Call& call, const std::string& kind, const std:
   Result<jobs::JobRecord> record = jobs::find_job(call.project().id, id, wait);
   if (record ? record->kind != kind || !may_see_object_of(call, record->key_id)
              : record.error().code == control::kObjectNotFound)
-    reject_request(control::kObjectNotFound, kind + " not found", "A result is deleted after a day.");
+    reject_request(control::kObjectNotFound, kind + " not found",
+                   call.cluster.config.control_addresses().size() > 1
+                       ? "A result is deleted after a day, and is lost when the control plane fails over. Request it "
+                         "again."
+                       : "A result is deleted after a day.");
   return or_throw(std::move(record));
 }
 

@@ -11,6 +11,7 @@
 #include <string>
 #include <thread>
 #include <utility>
+#include <vector>
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
@@ -158,7 +159,7 @@ class Follower {
     if (status.leader && status.leader->node == cluster_.config.own_node)
       return client_.revoke_lease(status.leader->lease);
     if (status.leader) leader_seen_at_ = begin;
-    const bool is_draining = cluster_.config.find_node(cluster_.config.own_node)->status != state::NodeStatus::kActive;
+    const bool is_draining = should_avoid_leading(cluster_, cluster_.config.own_node);
     if (!status.leader && (!is_draining || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
     etcd::wait_for_new_status(client_, status, kFollowInterval);
     return {};
@@ -199,12 +200,26 @@ Status maintain_etcd(state::Cluster& cluster) {
   return etcd::replace_snapshot(client, etcd::shared_epoch(cluster.dir()), all);
 }
 
+// Stopping the node of etcd's own leader would hold up all commits for an election, so a drain moves that role too.
+Status leave_raft_leadership_if_draining(state::Cluster& cluster) {
+  HELIUM_TRY(cluster.refresh());
+  if (!should_avoid_leading(cluster, cluster.config.own_node)) return {};
+  std::vector<state::NodeConfig> successors = cluster.config.nodes;
+  std::erase_if(successors, [&](const state::NodeConfig& each) { return should_avoid_leading(cluster, each.id); });
+  return hand_over_raft_leadership(cluster, successors);
+}
+
 Status start_election_threads() {
   HELIUM_ASSIGN(state::Cluster followed, state::Cluster::open());
   HELIUM_ASSIGN(state::Cluster maintained, state::Cluster::open());
   election().majority_at = ElectionClock::now();
   election().is_running = true;
   HELIUM_TRY(start_detached([follower = std::make_shared<Follower>(std::move(followed))] { follower->run(); }));
+  HELIUM_ASSIGN(state::Cluster drained, state::Cluster::open());
+  HELIUM_TRY(start_detached([cluster = std::make_shared<state::Cluster>(std::move(drained))] {
+    // A transfer that fails holds up commits, so it is not repeated soon.
+    while (true) std::this_thread::sleep_for(leave_raft_leadership_if_draining(*cluster) ? 500ms : 10'000ms);
+  }));
   return start_detached([cluster = std::make_shared<state::Cluster>(std::move(maintained))] {
     for (bool was_working = true;; std::this_thread::sleep_for(1s)) {
       const Status done = election().has_won ? maintain_etcd(*cluster) : Status();
@@ -237,6 +252,11 @@ void resign_leadership() {
   (void)etcd::Client(self.dir, kElectionRequestTimeout).revoke_lease(self.lease);  // Otherwise the lease expires.
 }
 
+bool should_avoid_leading(const state::Cluster& cluster, state::NodeId node) {
+  const state::NodeConfig* const found = cluster.config.find_node(node);
+  return found == nullptr || found->status != state::NodeStatus::kActive;
+}
+
 Status move_state_to_etcd(const state::Cluster& cluster) {
   static Mutex mutex;  // Serializes concurrent joins.
   const MutexLock lock(mutex);
@@ -247,6 +267,7 @@ Status move_state_to_etcd(const state::Cluster& cluster) {
   const ElectionClock::time_point deadline = ElectionClock::now() + 30s;
   while (self.lease == 0) {
     const Result<etcd::Epoch> epoch = acquire_lease(cluster.config.own_node);
+    if (!epoch && ElectionClock::now() > deadline && etcd::uses_external_etcd(self.dir)) return fail(epoch.error());
     if (!epoch && ElectionClock::now() > deadline)
       return fail(ErrorCode::kInternal, "etcd did not start on the first node: " + epoch.error().message,
                   "Check etcd/etcd.log in that node's cluster directory.");

@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstdlib>
 #include <sstream>
 #include <vector>
@@ -18,6 +19,7 @@
 #include "common/io/durable_file.h"
 #include "control/node/leader/etcd_certificates.h"
 #include "control/state/etcd/client.h"
+#include "control/state/etcd/state_log.h"
 
 namespace helium::node {
 namespace {
@@ -73,6 +75,15 @@ Result<std::filesystem::path> find_etcd_program() {
               "Install etcd 3.4 or 3.5. Debian's package is etcd-server, and Helium does not use its service.");
 }
 
+Status check_machine_can_use_etcd(const EtcdFiles& files) {
+  if (!files.contains(state::etcd::kExternalFile)) {
+    HELIUM_TRY(find_etcd_program());
+    return {};
+  }
+  HELIUM_ASSIGN(const auto external, state::etcd::decode_external(files.at(state::etcd::kExternalFile)));
+  return state::etcd::check_external_etcd(external, false);
+}
+
 bool has_etcd_member(const state::Cluster& cluster) {
   return ::access((state::etcd::member_dir(cluster.dir()) / kEtcdOptionsFile).c_str(), F_OK) == 0;
 }
@@ -110,6 +121,7 @@ Daemon etcd_daemon(const state::Cluster& cluster, const state::NodeConfig& own) 
 }
 
 Status start_etcd(const state::Cluster& cluster, const state::NodeConfig& own) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   HELIUM_TRY(find_etcd_program());
   const Daemon daemon = etcd_daemon(cluster, own);
   ::unlink((daemon.files.pid_file.string() + ".stopped").c_str());
@@ -130,6 +142,8 @@ Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files
   HELIUM_TRY(make_dirs(dir));
   // Whoever can reach the socket in this directory can read and change the state.
   if (::chmod(dir.c_str(), 0700) != 0) return fail_errno("set the permissions of etcd's directory", errno);
+  if (const auto external = files.find(state::etcd::kExternalFile); external != files.end())
+    return write_durable(dir / external->first, as_bytes(external->second));
   for (const char* name : {"ca.crt", "member.crt", "member.key", kEtcdOptionsFile}) {
     if (!files.contains(name)) return fail(ErrorCode::kInvalid, fmt::format("etcd's file '{}' is missing", name));
     HELIUM_TRY(write_durable(dir / name, as_bytes(files.at(name))));
@@ -138,6 +152,7 @@ Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files
 }
 
 Status create_first_etcd_member(const state::Cluster& cluster) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   if (has_etcd_member(cluster)) return {};
   HELIUM_ASSIGN(const PemIdentity ca, create_etcd_ca());
   HELIUM_TRY(cluster.state().put({{kEtcdKind, "ca.key", "", ca.key}, {kEtcdKind, "ca.crt", "", ca.certificate}}));
@@ -145,7 +160,33 @@ Status create_first_etcd_member(const state::Cluster& cluster) {
   return install_etcd_member(cluster, files);
 }
 
+Result<EtcdFiles> files_for_external_etcd(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::string text,
+                read_text_file(state::etcd::member_dir(cluster.dir()) / state::etcd::kExternalFile));
+  return EtcdFiles{{state::etcd::kExternalFile, text}};
+}
+
+Status hand_over_raft_leadership(const state::Cluster& cluster, const std::vector<state::NodeConfig>& successors) {
+  if (!has_etcd_member(cluster)) return {};
+  const state::etcd::Client client(cluster.dir());
+  HELIUM_ASSIGN(const bool is_raft_leader, client.is_raft_leader());
+  if (!is_raft_leader) return {};
+  HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, client.list_members());
+  for (const state::NodeConfig& each : successors) {
+    const auto member = std::ranges::find(members, peer_url_of(each), &state::etcd::Member::peer_url);
+    // A transfer to a member that is down would hold up all writes.
+    if (member == members.end() || member->is_learner ||
+        !tcp_connect({each.host, etcd_peer_port(each)}, std::chrono::seconds(1)))
+      continue;
+    HELIUM_TRY(client.transfer_raft_leadership(*member));
+    log::info("another member is now etcd's leader", {{"node", each.name}});
+    break;
+  }
+  return {};
+}
+
 Status check_etcd_accepts(const state::Cluster& cluster, const state::NodeConfig& node) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, state::etcd::Client(cluster.dir()).list_members());
   const auto learner = std::ranges::find_if(members, &state::etcd::Member::is_learner);
   if (learner == members.end() || std::ranges::count(members, peer_url_of(node), &state::etcd::Member::peer_url) > 0)
@@ -156,6 +197,7 @@ Status check_etcd_accepts(const state::Cluster& cluster, const state::NodeConfig
 }
 
 Result<EtcdFiles> add_etcd_member(const state::Cluster& cluster, const state::NodeConfig& node) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return files_for_external_etcd(cluster);
   const state::etcd::Client client(cluster.dir());
   HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, client.list_members());
   if (std::ranges::count(members, peer_url_of(node), &state::etcd::Member::peer_url) == 0) {
@@ -168,6 +210,7 @@ Result<EtcdFiles> add_etcd_member(const state::Cluster& cluster, const state::No
 }
 
 Status remove_etcd_member(const state::Cluster& cluster, const state::NodeConfig& node) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   const state::etcd::Client client(cluster.dir());
   HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, client.list_members());
   const auto member = std::ranges::find(members, peer_url_of(node), &state::etcd::Member::peer_url);
@@ -175,6 +218,7 @@ Status remove_etcd_member(const state::Cluster& cluster, const state::NodeConfig
 }
 
 Status maintain_etcd_members(state::Cluster& cluster) {
+  if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   const state::etcd::Client client(cluster.dir());
   // List the members first. A node is in the configuration before it becomes a member.
   HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, client.list_members());

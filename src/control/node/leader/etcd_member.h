@@ -1,12 +1,14 @@
 // The etcd member of a control node: its files, its process, and its place among the other members.
 //
-// The members verify each other's certificates with a CA that serves nothing else. The functions block and are thread
-// safe. Errors: those of state/etcd/client.h and of file I/O.
+// The members verify each other's certificates with a CA that serves nothing else. With an existing etcd cluster
+// (state/etcd/external.h), the nodes have no members, and the functions that start or change members do nothing. The
+// functions block and are thread safe. Errors: those of state/etcd/client.h and of file I/O.
 
 #pragma once
 
 #include <map>
 #include <string>
+#include <vector>
 
 #include "control/node/daemons.h"
 
@@ -22,6 +24,9 @@ inline uint16_t etcd_peer_port(const state::NodeConfig& node) { return static_ca
 // Returns the path of the program, or kNotFound with advice.
 Result<std::filesystem::path> find_etcd_program();
 
+// Checks that this machine has the program, or else that it can use the existing etcd cluster that `files` names.
+Status check_machine_can_use_etcd(const EtcdFiles& files);
+
 bool has_etcd_member(const state::Cluster& cluster);
 // Describes this node's member. It has no /v1/status, so use start_etcd() instead of start_daemons().
 Daemon etcd_daemon(const state::Cluster& cluster, const state::NodeConfig& own);
@@ -34,6 +39,11 @@ Status stop_etcd(const state::Cluster& cluster, StopMode mode);
 Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files);
 // Creates a CA and the files of a new etcd cluster's only member, unless this node has a member.
 Status create_first_etcd_member(const state::Cluster& cluster);
+
+// Returns the files with which another node uses the same existing etcd cluster as this one.
+Result<EtcdFiles> files_for_external_etcd(const state::Cluster& cluster);
+// If this node's member is etcd's own leader, makes the member of one of `successors` the leader instead.
+Status hand_over_raft_leadership(const state::Cluster& cluster, const std::vector<state::NodeConfig>& successors);
 
 // The following functions run on the leader's machine.
 

@@ -44,6 +44,23 @@ Result<Fd> connect_to_member(const std::filesystem::path& dir, Timeout timeout) 
   return fail(ErrorCode::kUnavailable, "this node's etcd member is not running", "Run 'helium start'.");
 }
 
+// Puts `prefix` before each key and each end of a range in a request. It may throw.
+void add_key_prefix(json& request, const std::string& prefix) {
+  if (prefix.empty() || !request.is_structured()) return;
+  for (const char* name : {"key", "range_end"}) {
+    if (request.contains(name) && request[name] != "")
+      request[name] = encode_bytes(prefix + bytes_field(request, name));
+  }
+  for (json& part : request) add_key_prefix(part, prefix);
+}
+
+Result<ExternalConnection> connect_to_etcd(const std::filesystem::path& cluster_dir,
+                                           const std::optional<ExternalEtcd>& external, Timeout timeout) {
+  if (external) return connect_to_external(*external, timeout);
+  HELIUM_ASSIGN(Fd socket, connect_to_member(member_dir(cluster_dir), timeout));
+  return ExternalConnection{auth::Channel(std::move(socket))};
+}
+
 }  // namespace
 
 json created_at(const std::string& key, int64_t revision) {
@@ -68,10 +85,28 @@ json remove_range(const std::string& key, const std::string& end) {
   return {{"request_delete_range", {{"key", encode_bytes(key)}, {"range_end", encode_bytes(end)}}}};
 }
 
+Result<std::optional<ExternalEtcd>> Client::external() const {
+  if (external_) return external_;
+  Result<std::optional<ExternalEtcd>> found = read_external_etcd(cluster_dir_);
+  if (!found) found.error().code = ErrorCode::kUnavailable;
+  return found;
+}
+
 Result<json> Client::call(const std::string& method, const json& request) const {
-  HELIUM_ASSIGN(const Fd socket, connect_to_member(dir_, timeout_));
-  const Result<http::Response> response = http::request_on(socket, "POST", "/v3/" + method, request.dump(), timeout_);
-  const char* const hint = "Check that most control nodes are running and can reach each other.";
+  HELIUM_ASSIGN(const std::optional<ExternalEtcd> etcd, external());
+  if (etcd && !method.starts_with("kv/") && !method.starts_with("lease/"))
+    return fail(ErrorCode::kInvalid, "Helium does not manage the members of an existing etcd cluster");
+  json sent = request;
+  if (etcd) add_key_prefix(sent, etcd->prefix);
+  HELIUM_ASSIGN(ExternalConnection connection, connect_to_etcd(cluster_dir_, etcd, timeout_));
+  const Result<http::Response> response =
+      etcd ? http::request_on(connection.channel, "POST", "/v3/" + method, sent.dump(), timeout_)
+           : http::request_on(connection.channel.fd(), "POST", "/v3/" + method, sent.dump(), timeout_);
+  // The member may be cut off from the others.
+  if (etcd && (!response || response->status != 200)) prefer_next_member(connection.attempt);
+  const char* const hint =
+      etcd ? "Check that most members of etcd are running, and that they accept Helium's certificate."
+           : "Check that most control nodes are running and can reach each other.";
   if (!response) return fail(ErrorCode::kTimeout, "etcd does not respond: " + response.error().message, hint);
   json body = json::parse(response->body, nullptr, false);
   if (response->status == 200 && body.is_object() && !body.contains("error")) return body;
@@ -83,6 +118,8 @@ Result<json> Client::call(const std::string& method, const json& request) const 
 }
 
 Result<TransactionResult> Client::run(const Transaction& transaction) const try {
+  HELIUM_ASSIGN(const std::optional<ExternalEtcd> etcd, external());
+  const size_t prefix_size = etcd ? etcd->prefix.size() : 0;
   HELIUM_ASSIGN(const json response, call("kv/txn", {{"compare", transaction.conditions},
                                                      {"success", transaction.on_success},
                                                      {"failure", transaction.on_failure}}));
@@ -92,7 +129,7 @@ Result<TransactionResult> Client::run(const Transaction& transaction) const try 
     const json& each = response.at("responses").at(i);
     if (!each.contains("response_range") || !each["response_range"].contains("kvs")) continue;
     for (const json& pair : each["response_range"]["kvs"])
-      result.found[i].push_back({bytes_field(pair, "key"), bytes_field(pair, "value"),
+      result.found[i].push_back({bytes_field(pair, "key").substr(prefix_size), bytes_field(pair, "value"),
                                  number_field(pair, "create_revision"), number_field(pair, "lease")});
   }
   return result;
@@ -102,16 +139,19 @@ Result<TransactionResult> Client::run(const Transaction& transaction) const try 
 
 // The response is an endless stream. The caller reads the keys afterwards, so this function only looks for an event.
 void Client::wait_for_change(const std::string& key, const std::string& end, int64_t revision, Timeout timeout) const {
-  const json range{
+  const Result<std::optional<ExternalEtcd>> etcd = external();
+  if (!etcd) return;
+  json range{
       {"key", encode_bytes(key)}, {"range_end", encode_bytes(end)}, {"start_revision", std::to_string(revision + 1)}};
+  if (*etcd) add_key_prefix(range, (*etcd)->prefix);
   const std::string body = json{{"create_request", range}}.dump();
   const std::string request =
       fmt::format("POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{}", body.size(), body);
-  const Result<Fd> socket = connect_to_member(dir_, timeout);
-  if (!socket || !send_all(*socket, as_bytes(request))) return;
+  Result<ExternalConnection> connection = connect_to_etcd(cluster_dir_, *etcd, timeout_);
+  if (!connection || !connection->channel.send_all(as_bytes(request))) return;
   std::array<std::byte, 4096> buffer;
   for (std::string received; !received.contains("\"events\"");) {
-    const Result<size_t> size = recv_some(*socket, buffer, timeout);
+    const Result<size_t> size = connection->channel.recv_some(buffer, timeout);
     if (!size) return;
     received += as_text(ByteView(buffer.data(), *size));
   }
@@ -159,6 +199,18 @@ Status Client::promote(const Member& member) const {
 
 Status Client::remove(const Member& member) const {
   HELIUM_TRY(call("cluster/member/remove", {{"ID", member.id}}));
+  return {};
+}
+
+Result<bool> Client::is_raft_leader() const try {
+  HELIUM_ASSIGN(const json response, call("maintenance/status", json::object()));
+  return response.value("leader", "") == response.at("header").at("member_id").get<std::string>();
+} catch (const std::exception& error) {
+  return malformed_response(error);
+}
+
+Status Client::transfer_raft_leadership(const Member& member) const {
+  HELIUM_TRY(call("maintenance/transfer-leadership", {{"targetID", member.id}}));
   return {};
 }
 

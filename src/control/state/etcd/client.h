@@ -1,5 +1,6 @@
-// A client of this machine's etcd member. It uses the JSON gateway of etcd's v3 API (version 3.4, rpc.proto) on a Unix
-// socket in the cluster directory, so etcd needs no client port.
+// A client of etcd. It uses the JSON gateway of etcd's v3 API (version 3.4, rpc.proto). It reaches this machine's
+// member on a Unix socket in the cluster directory, so etcd needs no client port. If the directory names an existing
+// etcd cluster instead (external.h), the client uses TLS, and hides that cluster's key prefix from the caller.
 //
 // Calls block and are thread safe. Reads are linearizable, so they succeed only with a majority of the members. Errors:
 // kUnavailable if the request was not sent, kTimeout if its outcome is unknown, and kCorrupt for a malformed response.
@@ -9,11 +10,14 @@
 #include <cstdint>
 #include <filesystem>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "common/base/result.h"
 #include "common/io/net.h"
+#include "control/state/etcd/external.h"
 
 namespace helium::state::etcd {
 
@@ -52,7 +56,8 @@ struct Member {
 class Client {
  public:
   explicit Client(const std::filesystem::path& cluster_dir, Timeout timeout = std::chrono::seconds(5))
-      : dir_(member_dir(cluster_dir)), timeout_(timeout) {}
+      : cluster_dir_(cluster_dir), timeout_(timeout) {}
+  explicit Client(ExternalEtcd external) : external_(std::move(external)), timeout_(std::chrono::seconds(5)) {}
 
   Result<TransactionResult> run(const Transaction& transaction) const;
   // Returns when a key of the range has changed after `revision`, after an error, or after the timeout.
@@ -63,16 +68,23 @@ class Client {
   Result<bool> renew_lease(int64_t lease) const;
   Status revoke_lease(int64_t lease) const;
 
+  // The following functions fail with kInvalid for an external etcd, whose members are not Helium's to change.
   Result<std::vector<Member>> list_members() const;
   // etcd allows one learner at a time, and promotes it only when it has caught up.
   Status add_learner(const std::string& peer_url) const;
   Status promote(const Member& member) const;
   Status remove(const Member& member) const;
+  // Returns true if this machine's member is the leader of etcd's own consensus.
+  Result<bool> is_raft_leader() const;
+  // Only that leader accepts this request. Writes wait for up to a second if `member` is down.
+  Status transfer_raft_leadership(const Member& member) const;
 
  private:
+  Result<std::optional<ExternalEtcd>> external() const;
   Result<nlohmann::json> call(const std::string& method, const nlohmann::json& request) const;
 
-  std::filesystem::path dir_;
+  std::filesystem::path cluster_dir_;
+  std::optional<ExternalEtcd> external_;
   Timeout timeout_;
 };
 

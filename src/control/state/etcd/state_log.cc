@@ -23,19 +23,10 @@ constexpr auto kAppendTimeout = std::chrono::seconds(6);
 std::string log_key(Revision revision) { return fmt::format("helium/log/{:020}", revision); }
 std::string parts_prefix(Revision revision) { return fmt::format("helium/parts/{:020}", revision); }
 
-// The first line of a log entry or of the snapshot's value.
-struct EntryHeader {
-  Revision revision = 0;
-  uint64_t nonce = 0;  // Random. It tells this entry from other attempts to write the same revision.
-  size_t parts = 0;    // The number of keys that hold the text. If it is 0, the text follows this line.
-
-  std::string part_key(size_t part) const { return fmt::format("{}/{}/{}", parts_prefix(revision), nonce, part); }
-};
-
 Result<EntryHeader> parse_entry_header(const std::string& entry) {
   std::istringstream line(entry.substr(0, entry.find('\n')));
   EntryHeader header;
-  if (line >> header.revision >> header.nonce >> header.parts) return header;
+  if (entry.contains('\n') && line >> header.revision >> header.nonce >> header.parts) return header;
   return fail(ErrorCode::kCorrupt, "etcd has a malformed entry of the state");
 }
 
@@ -59,21 +50,53 @@ Result<std::string> prepare_entry(const Client& client, Epoch epoch, const Recor
   for (size_t part = 0; part < header.parts; ++part)
     HELIUM_TRY(
         write_as_leader(client, epoch, {put(header.part_key(part), text.substr(part * kPartBytes, kPartBytes))}));
-  return fmt::format("{} {} {}\n{}", header.revision, header.nonce, header.parts, header.parts == 0 ? text : "");
+  return encode_entry(header, header.parts == 0 ? text : "");
 }
 
 Result<RecordChanges> read_entry(const Client& client, const std::string& entry) {
-  HELIUM_ASSIGN(const EntryHeader header, parse_entry_header(entry));
-  std::string text = entry.substr(entry.find('\n') + 1);
-  for (size_t part = 0; part < header.parts; ++part) {
-    HELIUM_ASSIGN(const TransactionResult result, client.run({.on_success = {get(header.part_key(part))}}));
+  return decode_entry(entry, [&](const std::string& key) -> Result<std::string> {
+    HELIUM_ASSIGN(const TransactionResult result, client.run({.on_success = {get(key)}}));
     if (result.found[0].empty()) return fail(ErrorCode::kUnavailable, "a new snapshot has replaced the state in etcd");
-    text += result.found[0][0].value;
-  }
-  return decode_changes(text);
+    return result.found[0][0].value;
+  });
 }
 
 }  // namespace
+
+std::string EntryHeader::part_key(size_t part) const {
+  return fmt::format("{}/{}/{}", parts_prefix(revision), nonce, part);
+}
+
+std::string encode_entry(const EntryHeader& header, const std::string& text) {
+  return fmt::format("{} {} {}\n{}", header.revision, header.nonce, header.parts, text);
+}
+
+Result<RecordChanges> decode_entry(const std::string& entry,
+                                   const std::function<Result<std::string>(const std::string& key)>& read_part) {
+  HELIUM_ASSIGN(const EntryHeader header, parse_entry_header(entry));
+  std::string text = entry.substr(entry.find('\n') + 1);
+  for (size_t part = 0; part < header.parts; ++part) {
+    HELIUM_ASSIGN(const std::string bytes, read_part(header.part_key(part)));
+    text += bytes;
+  }
+  HELIUM_ASSIGN(RecordChanges changes, decode_changes(text));
+  if (changes.revision != header.revision)
+    return fail(ErrorCode::kCorrupt, fmt::format("etcd's entry for revision {} of the state contains revision {}",
+                                                 header.revision, changes.revision));
+  return changes;
+}
+
+Status check_external_etcd(const ExternalEtcd& etcd, bool has_state) {
+  HELIUM_TRY(decode_external(encode_external(etcd)));
+  const Client client(etcd);
+  HELIUM_ASSIGN(const int64_t lease, client.grant_lease(std::chrono::seconds(30)));
+  HELIUM_ASSIGN(const TransactionResult result,
+                client.run({.on_success = {get(kHeadKey), put("helium/check", "", lease)}}));
+  (void)client.revoke_lease(lease);  // Otherwise it expires.
+  if (!has_state || !result.found[0].empty()) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("this etcd does not have the cluster's state under '{}'", etcd.prefix),
+              "Pass the URLs of the etcd cluster that the other control nodes use.");
+}
 
 std::unexpected<Error> not_the_leader() {
   return fail(ErrorCode::kUnavailable, "this control node is not the leader, so it cannot change the cluster",

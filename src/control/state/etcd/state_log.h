@@ -6,7 +6,9 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "control/state/etcd/client.h"
@@ -30,9 +32,28 @@ struct LogStatus {
   int64_t etcd_revision = 0;
 };
 
+// The first line of a log entry or of the snapshot's value.
+struct EntryHeader {
+  Revision revision = 0;
+  uint64_t nonce = 0;  // Random. It tells this entry from other attempts to write the same revision.
+  size_t parts = 0;    // The number of keys that hold the text. If it is 0, the text follows this line.
+  friend bool operator==(const EntryHeader&, const EntryHeader&) = default;
+
+  std::string part_key(size_t part) const;
+};
+// These two functions do no I/O. `text` must be empty if the header names parts.
+std::string encode_entry(const EntryHeader& header, const std::string& text);
+// Calls `read_part` with the key of each part. Returns its errors, kCorrupt or kTooNew.
+Result<RecordChanges> decode_entry(const std::string& entry,
+                                   const std::function<Result<std::string>(const std::string& key)>& read_part);
+
 Result<LogStatus> read_status(const Client& client);
 // Returns when the head or the leader may differ from `status`, or after the timeout.
 void wait_for_new_status(const Client& client, const LogStatus& status, Timeout timeout);
+
+// Checks that this machine can read and write under the prefix of an existing etcd cluster. With `has_state`, the state
+// must already be there.
+Status check_external_etcd(const ExternalEtcd& etcd, bool has_state);
 
 // Creates the leader's key under a new lease. Returns kExists if there is a leader.
 Result<Leader> campaign(const Client& client, NodeId node, std::chrono::seconds lease_duration);

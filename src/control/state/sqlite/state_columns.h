@@ -106,7 +106,7 @@ struct ColumnWriter {
   }
 };
 
-// Assigns the fields that a body has. It ignores unknown names, which a later release may have added.
+// Assigns the fields that a body has. It collects unknown names, which a later release may have added.
 class ColumnReader {
  public:
   explicit ColumnReader(std::string_view body) {
@@ -120,13 +120,24 @@ class ColumnReader {
   }
 
   void operator()(std::string_view name, auto& value) {
-    for (const auto& [line_name, text] : lines_) {
+    bool is_assigned = false;
+    for (auto& [line_name, text] : lines_) {
       if (line_name != name) continue;
+      line_name = {};
+      if (std::exchange(is_assigned, true)) continue;  // The first of several lines with this name counts.
       remaining_ = text;
       value = {};
       if (!parse(value) || !remaining_.empty()) bad_column = name;
-      return;
     }
+  }
+
+  // Returns the lines that no call has asked for.
+  std::string unknown_lines() const {
+    std::string text;
+    for (const auto& [name, value] : lines_) {
+      if (!name.empty()) text += fmt::format("{} {}\n", name, value);
+    }
+    return text;
   }
 
   std::string bad_column;  // The name of a field that could not be parsed.
@@ -196,6 +207,7 @@ std::string encode_columns(const T& object) {
     const bool is_required = name == std::string_view("pg_version") || name == std::string_view("pageserver");
     if (is_required || value != defaults.values[i].second) body += fmt::format("{} {}\n", name, value);
   }
+  if constexpr (requires { object.unknown_columns; }) body += object.unknown_columns;
   return body;
 }
 
@@ -205,6 +217,7 @@ Result<T> decode_columns(std::string_view body) {
   T object{};
   ColumnReader reader(body);
   visit_columns(object, reader);
+  if constexpr (requires { object.unknown_columns; }) object.unknown_columns = reader.unknown_lines();
   if (reader.bad_column.empty()) return object;
   return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in field '{}'", reader.bad_column));
 }

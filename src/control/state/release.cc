@@ -1,0 +1,44 @@
+#include "control/state/release.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+namespace helium::state {
+namespace {
+
+// Raise this number in each feature release (docs/internals/releasing.md).
+constexpr uint32_t kOwnClusterVersion = 1;
+
+}  // namespace
+
+const Release& own_release() {
+  static const Release* const release = [] {
+    const char* const text = std::getenv("HELIUM_TEST_RELEASE_OFFSET");
+    const auto offset = static_cast<uint32_t>(text != nullptr ? std::strtoul(text, nullptr, 10) : 0);
+    return new Release{offset == 0 ? HELIUM_VERSION : fmt::format("{}+{}", HELIUM_VERSION, offset),
+                       kOwnClusterVersion + offset};
+  }();
+  return *release;
+}
+
+Status check_release_fits(const Release& release, uint32_t cluster_version, const std::string& subject) {
+  cluster_version = std::max(cluster_version, 1u);
+  if (release.cluster_version < cluster_version)
+    return fail(
+        ErrorCode::kTooNew,
+        fmt::format("{} runs Helium {}, which is too old: it has the cluster version {}, but the cluster has {}",
+                    subject, release.name, release.cluster_version, cluster_version),
+        "Install the release that the other nodes run. An upgrade cannot be undone after 'helium cluster "
+        "finalize'.");
+  if (release.cluster_version - cluster_version > 1)
+    return fail(
+        ErrorCode::kInvalid,
+        fmt::format("{} runs Helium {}, which is too new: it has the cluster version {}, but the cluster has {}",
+                    subject, release.name, release.cluster_version, cluster_version),
+        "Upgrade by one feature release at a time, and run 'helium cluster finalize' after each.");
+  return {};
+}
+
+}  // namespace helium::state

@@ -1,0 +1,29 @@
+// Decides which releases of Helium may run in a cluster with nodes (docs/decisions/0060-rolling-upgrades.md).
+//
+// Each feature release has a *cluster version*, which is one higher than that of the release before it. A cluster
+// stores a version too, which `helium cluster finalize` raises. A program runs in a cluster that has its own version or
+// the previous one. In the second case it must write only what the previous release can read. The functions are thread
+// safe and do no I/O.
+
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "common/base/result.h"
+
+namespace helium::state {
+
+struct Release {
+  std::string name;  // For example "0.2.0".
+  uint32_t cluster_version = 0;
+};
+
+// Returns this program's release. Tests set HELIUM_TEST_RELEASE_OFFSET=N to simulate the Nth release after it.
+const Release& own_release();
+
+// Returns kTooNew if the cluster is too new for the release, and kInvalid if it is too old. `subject` begins the
+// message, as in "this program" or "the node".
+Status check_release_fits(const Release& release, uint32_t cluster_version, const std::string& subject);
+
+}  // namespace helium::state
