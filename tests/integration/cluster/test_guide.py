@@ -44,17 +44,15 @@ def test_the_guide(network):
                         assert step.output is None or guides.matches(step.output, output), f"line {step.line}:\n{output}"
 
 
-def test_the_demo_survives_a_crash():
+def test_the_demo_fails_over():
+    """Types the guide's lines that begin with the demo's prompt, and compares the output of each."""
     if reason := virtual_hosts.unsupported_reason():
         pytest.skip(reason)
-    commands = """a psql "$DATABASE_URL" -c 'CREATE TABLE t AS SELECT 41 AS x'
-crash b
-b helium status
-a psql "$DATABASE_URL" -Atc "UPDATE t SET x = x + 1 RETURNING 'x is ' || x"
-boot b
-b helium status
-stop
-"""
-    result = subprocess.run([ROOT / "scripts/demo_cluster", "--programs", BIN], input=commands, capture_output=True, text=True, timeout=400)
-    assert result.returncode == 0, result.stderr
-    assert re.search("b is down.*x is 42.*node +b, in zone b", result.stdout, re.S), result.stdout + result.stderr
+    guides = load_guide_parser()
+    session = re.findall(r"^demo> (.*\n)((?:(?!demo> |```).*\n)*)", guides.SEVERAL_MACHINES.read_text(), re.M)
+    assert "crash a\n" in dict(session)
+    result = subprocess.run([ROOT / "scripts/demo_cluster", "--programs", BIN], input="".join(command for command, _ in session),
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=400)
+    assert result.returncode == 0, result.stdout
+    for (command, expected), output in zip(session, result.stdout.split("demo> ")[1:], strict=True):
+        assert guides.matches(expected, output), command + result.stdout
