@@ -77,7 +77,7 @@ def test_the_product_works_with_an_endpoint_on_another_node(cluster):
     assert value_at(main, "b", "SELECT current_user", user="reader", password=role["password"]) == "reader"
 
     # Roles from SQL, and the settings of ALTER SYSTEM, follow the endpoint.
-    main.sql("CREATE ROLE from_sql")
+    cluster.helium("psql", main.endpoint_id, "-Xc", "CREATE ROLE from_sql")
     cluster.helium("psql", main.endpoint_id, "-Xc", "ALTER SYSTEM SET work_mem = '7MB'")
     api("POST", main.endpoint + "/suspend")
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
