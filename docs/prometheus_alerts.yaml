@@ -65,6 +65,13 @@ groups:
           severity: critical
         annotations:
           summary: "A pageserver is down, and its projects have not failed over. Run 'helium doctor'."
+      - alert: HeliumEndpointUnavailable
+        expr: helium_control_placement_violations{rule="endpoint_unavailable"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A compute node is down, and its endpoints have not failed over. Run 'helium doctor'."
       - alert: HeliumPlacementRuleViolated
         expr: helium_control_placement_violations{rule=~"wrong_clock|shared_zone|no_secondary|drain_blocked|paused"} > 0
         for: 30m

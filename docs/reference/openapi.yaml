@@ -3606,6 +3606,7 @@ paths:
                         release: {type: string, description: The release of Helium that it has reported last. It is empty if there is no report.}
                         timelines: {type: integer, description: The number of branches whose WAL it stores.}
                         tenants: {type: integer, description: The number of projects whose pages it serves.}
+                        endpoints: {type: integer, description: The number of endpoints that run on it.}
                   node_findings:
                     type: array
                     description: The violated placement rules, and other findings about the nodes.

@@ -23,6 +23,7 @@ CASES = {
     "HeliumNoLeader": ("has_leader", 1, 0, 1),
     "HeliumControlMajorityAtRisk": ("majority_at_risk", 0, 1, 5),
     "HeliumFailoverBlocked": ('placement_violations{rule="tenant_unavailable"}', 0, 2, 1),
+    "HeliumEndpointUnavailable": ('placement_violations{rule="endpoint_unavailable"}', 0, 2, 1),
     "HeliumPlacementRuleViolated": ('placement_violations{rule="shared_zone"}', 0, 2, 30),
     "HeliumMoveFailing": ('placement_moves{state="failing"}', 0, 1, 10),
 }

@@ -28,6 +28,7 @@ interface ClusterNode {
   release: string;
   timelines: number;
   tenants: number;
+  endpoints: number;
 }
 
 interface Cluster {
@@ -84,6 +85,7 @@ function Nodes({ nodes }: { nodes: ClusterNode[] }) {
           { title: 'Release', cell: ({ release }) => release || 'Unknown' },
           { title: 'Branches', cell: ({ timelines }) => formatCount(timelines) },
           { title: 'Projects', cell: ({ tenants }) => formatCount(tenants) },
+          { title: 'Running endpoints', cell: ({ endpoints }) => formatCount(endpoints) },
         ]}
       />
     </Card>

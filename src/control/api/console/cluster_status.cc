@@ -91,7 +91,8 @@ json node_views(const NodeOverview& overview) {
                      {"is_leader", each.is_leader},
                      {"release", each.release()},
                      {"timelines", each.placement.timelines},
-                     {"tenants", each.placement.tenants}});
+                     {"tenants", each.placement.tenants},
+                     {"endpoints", each.placement.endpoints}});
   }
   return views;
 }

@@ -1,0 +1,18 @@
+// Decodes arbitrary text as the reply of a node. What decodes must survive a round trip.
+
+#include <string>
+
+#include "common/base/check.h"
+#include "control/core/computes/compute_messages.h"
+
+extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
+  using namespace helium::control;
+  const std::string input(reinterpret_cast<const char*>(data), size);
+  // The fuzzer would need long to find the names of the fields, so the input is also tried as their values.
+  for (const std::string field : {"", "pid", "computes", "platforms", "error_code"}) {
+    const auto reply = decode_compute_reply(field.empty() ? input : "{\"" + field + "\":" + input + "}\n");
+    const std::string encoded = encode_compute_reply(reply);
+    CHECK(encode_compute_reply(decode_compute_reply(encoded)) == encoded);
+  }
+  return 0;
+}

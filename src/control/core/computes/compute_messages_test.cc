@@ -1,0 +1,52 @@
+// Goal: nodes and leaders of different releases understand each other's orders and replies.
+// Method: read the golden file, and check that writing each message again keeps all its fields.
+
+#include "control/core/computes/compute_messages.h"
+
+#include <gtest/gtest.h>
+
+#include <fstream>
+#include <string>
+
+#include "common/base/testing/source_dir.h"
+#include "control/node/node_messages.h"
+
+namespace helium::control {
+namespace {
+
+void expect_has_fields_of(const std::string& written, const std::string& golden) {
+  const nlohmann::json fields = nlohmann::json::parse(written), expected = nlohmann::json::parse(golden);
+  for (const auto& each : expected.items()) EXPECT_EQ(fields.at(each.key()), each.value()) << golden;
+}
+
+TEST(ComputeMessages, TheGoldenMessagesAreReadAndWritten) {
+  using enum ComputeAction;
+  std::ifstream golden(source_path("tests/compat/compute_orders_v1.txt"));
+  std::string line;
+  for (const ComputeAction action : {kList, kStart, kUpdate, kWait, kFind, kState, kCall, kRead, kStop, kEnd}) {
+    ASSERT_TRUE(std::getline(golden, line));
+    const Result<ComputeOrder> order = node::decode_message<ComputeOrder>(line);
+    ASSERT_TRUE(order) << line;
+    EXPECT_TRUE(order->action == action) << line;
+    expect_has_fields_of(node::encode_message(*order), line);
+  }
+  for (const bool is_error : {false, true}) {
+    ASSERT_TRUE(std::getline(golden, line));
+    const std::string data = is_error ? "" : std::string("\n\0\xff", 3);
+    const Result<ComputeReply> reply = decode_compute_reply(line + "\n" + data);
+    EXPECT_NE(reply.has_value(), is_error);
+    const std::string written = encode_compute_reply(reply);
+    expect_has_fields_of(written.substr(0, written.find('\n')), line);
+    EXPECT_EQ(written.substr(written.find('\n') + 1), data);
+    EXPECT_FALSE(decode_compute_reply(line));
+  }
+}
+
+TEST(ComputeMessages, AnOrderOfALaterReleaseHasAnUnknownAction) {
+  const Result<ComputeOrder> order = node::decode_message<ComputeOrder>(R"({"action":"freeze","later":1})");
+  ASSERT_TRUE(order);
+  EXPECT_TRUE(order->action == ComputeAction::kUnknown);
+}
+
+}  // namespace
+}  // namespace helium::control
