@@ -82,7 +82,8 @@ Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const Tenant
   const uint64_t latest_start = latest_start_at_safekeepers(cluster.config, id);
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
   HELIUM_ASSIGN(const uint64_t number, keys.next_start_number(latest_start));
-  return FenceToken{number, auth::sign_token(keys.state().signer, {auth::Role::kCompute, number, id})};
+  const auth::Claims claims{auth::Role::kCompute, number, id, cluster.config.own_node};
+  return FenceToken{number, auth::sign_token(keys.state().signer, claims)};
 }
 
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name) {
