@@ -48,7 +48,9 @@ std::vector<std::string> find_outdated_daemons(const std::vector<node::Daemon>& 
   std::vector<std::string> names;
   for (const node::Daemon& daemon : daemons) {
     if (daemon.id == node::kEtcdId || daemon.id == "relay") continue;
-    const std::optional<pid_t> pid = process::running_pid(daemon.files.pid_file);
+    // Opening and closing its own pid file would release this process's lock on it.
+    const std::optional<pid_t> pid =
+        daemon.id == node::kNodeAgentId ? ::getpid() : process::running_pid(daemon.files.pid_file);
     const Result<std::filesystem::path> program = state::sibling_program(daemon.program);
     if (!pid || !program) continue;
     std::error_code error;  // Only root may inspect the proxy's process.

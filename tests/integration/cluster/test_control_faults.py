@@ -78,7 +78,7 @@ def test_the_loss_of_the_leader_shows_in_the_status_and_the_metrics(cluster):
         status, body = cluster.api.send("GET", f"{cluster.main.project}/diffs/{diff['id']}")
         assert status == 404 and "lost when the control plane fails over" in json.dumps(body)
         wait_until(lambda: "only 2 of 3 control nodes work" in cluster.helium("status"), 60, "the warning", 0.5)
-        assert [each["name"] for each in cluster.api("GET", "cluster")["nodes"] if each["is_leader"]] == [wait_for_leader(cluster)]
+        assert [each["name"] for each in cluster.api("GET", "/cluster")["nodes"] if each["is_leader"]] == [wait_for_leader(cluster)]
     wait_until(lambda: metric(survivor, "majority_at_risk") == 1, 60, "the metric")
     assert [metric(survivor, each) for each in ("control_nodes", "control_nodes_up", "has_leader")] == [3, 2, 1]
     last.crash()
