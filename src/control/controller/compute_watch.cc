@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "control/core/catalog/catalog.h"
+#include "control/core/computes/compute_moves.h"
 #include "control/core/computes/remote_computes.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
@@ -28,7 +29,7 @@ Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node,
   const bool keeps_files = endpoint && control::node_of(cluster.config, *endpoint) == node;
   if (keeps_files && listed.is_ended && !listed.is_running) return {};
   if (listed.is_running) log::info("ending a compute that is no longer assigned", {{"endpoint", listed.name}});
-  // The node ignores the order if it has got a later one.
+  // The node refuses the order if it has got a later one.
   HELIUM_TRY(control::send_compute_order(cluster, node,
                                          {.action = ComputeAction::kEnd,
                                           .name = listed.name,
@@ -37,17 +38,9 @@ Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node,
   return {};
 }
 
-// The node's list may be from before a launch, so this function asks again under the lock of launches.
-Status record_stop(state::Cluster& cluster, const Assignment& assignment) {
+Status handle_stop(state::Cluster& cluster, const Assignment& assignment) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::find_endpoint(cluster, assignment.name));
-  {
-    const Result<state::WorkLock> lock = state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
-    if (!lock) return {};
-    HELIUM_ASSIGN(const pid_t pid, control::ask_for_remote_pid(cluster, assignment.name));
-    if (pid != 0) return {};
-    HELIUM_TRY(control::import_system_settings(cluster, endpoint));
-    HELIUM_TRY(control::update_assignment(cluster, assignment, [](Assignment& each) { each.is_running = false; }));
-  }
+  HELIUM_TRY(control::record_stop(cluster, endpoint));
   // Under the cluster lock, the list of roles that a suspended endpoint has saved cannot be read from another node.
   return control::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
 }
@@ -121,6 +114,12 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
       keep_first_error(first_error, end_unassigned_compute(cluster, node.id, listed));
       continue;
     }
+    const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+    if (endpoint && assignment->timeline != to_string(endpoint->timeline)) {
+      HELIUM_TRY(cluster.refresh());
+      keep_first_error(first_error, control::end_assignment_of_old_timeline(cluster, listed.name));
+      continue;
+    }
     const bool needs_start = has_restarted && !listed.is_running && starts_with_its_node(cluster, listed.name);
     if (needs_start || (listed.is_running && !assignment->is_running)) {
       HELIUM_TRY(control::update_assignment(cluster, *assignment, [&](Assignment& each) {
@@ -131,14 +130,13 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
     if (listed.is_running) running.insert(listed.name);
     // An endpoint may have run and suspended while no leader was watching.
     if (!listed.is_running && !has_restarted) continue;
-    const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
     if (imported[listed.name] == listed.settings_written_ns ||
         (endpoint && control::import_system_settings(cluster, *endpoint)))
       polled.settings_written_ns[listed.name] = listed.settings_written_ns;
   }
   HELIUM_ASSIGN(const std::vector<Assignment> active, control::active_assignments_on(cluster, node.id));
   for (const Assignment& each : active) {
-    if (each.is_running && !running.contains(each.name)) (void)record_stop(cluster, each);  // It is repeated.
+    if (each.is_running && !running.contains(each.name)) (void)handle_stop(cluster, each);  // It is repeated.
   }
   if (is_complete) keep_first_error(first_error, control::renew_compute_tokens(cluster, node.id, reply.computes));
   if (is_complete) polled.instance = reply.instance;

@@ -33,7 +33,7 @@ class ComputeService {
     return control::execute_compute_order(*cluster, order);
   }
 
-  Status wake(const std::string& name) {
+  Status wake(const http::Request& request) {
     {
       const MutexLock lock(mutex_);
       // The leader knows the current settings and quotas.
@@ -41,7 +41,11 @@ class ComputeService {
     }
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
     HELIUM_TRY(check_may_launch(*cluster));
-    return control::wake_assigned_compute(*cluster, name);
+    // This node's relay has checked the lease and the route.
+    HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
+    if (!caller.claims || caller.claims->node != cluster->config.own_node)
+      return fail(ErrorCode::kInvalid, "only this node's relay may wake its endpoints");
+    return control::wake_assigned_compute(*cluster, request.params.at("name"));
   }
 
   // Opening a cluster reads its whole state, so the objects are used again.
@@ -90,7 +94,7 @@ Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
                           "application/octet-stream"};
   });
   const auto wake = [service](const http::Request& request) {
-    const Status woken = service->wake(request.params.at("name"));
+    const Status woken = service->wake(request);
     return woken ? http::Response{200, "{}"} : http::error_response(woken.error());
   };
   server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);

@@ -21,6 +21,7 @@
 #include "control/backup/state_upload.h"
 #include "control/clients/assignment.h"
 #include "control/clients/timelines.h"
+#include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
 #include "control/node/daemons.h"
@@ -340,6 +341,10 @@ Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, 
   HELIUM_TRY(state::sync_state_files(cluster));
   HELIUM_TRY(start_storage(cluster));
   if (!cluster.config.nodes.empty()) {
+    // The nodes may have got orders with start numbers that the uploaded state lacks.
+    constexpr uint64_t kSkippedStartNumbers = 1'000'000;
+    HELIUM_ASSIGN(const uint64_t next_start, control::commit_next_start_number(cluster, 0));
+    HELIUM_TRY(control::commit_next_start_number(cluster, next_start + kSkippedStartNumbers));
     HELIUM_ASSIGN(const std::optional<MarkerRecord> claim, marker.newest_local());
     HELIUM_TRY(adopt_nodes(cluster, claim.value_or(MarkerRecord())));
   }

@@ -10,7 +10,7 @@ import threading
 import psycopg
 import pytest
 
-from harness.cluster import BIN, wait_until
+from harness.cluster import BIN, PG_BIN, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
@@ -204,3 +204,35 @@ def test_an_endpoint_that_never_suspends_starts_with_its_node(cluster):
     finally:
         cluster.helium("cluster", "placement", "--resume")
     assert (listed(main)["node"], main.sql("TABLE t")) == ("c", 1)
+
+
+@pytest.mark.long
+def test_a_node_kills_a_hung_agent_and_the_leader_starts_another(cluster):
+    main, host = project_on(cluster, "c"), cluster.hosts["c"]
+    cluster.expect_log("killed an agent that did not respond")
+    cluster.api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": -1}})
+    pid_file = directory_on(main, "c") / "compute_ctl.pid"
+    hung = pid_file.read_text().split()[0]
+    host.run("kill", "-STOP", hung)
+    wait_until(lambda: listed(main)["status"] == "running" and pid_file.read_text().split()[0] != hung, 180, "another agent", 1)
+    assert (listed(main)["node"], main.sql("TABLE t")) == ("c", 1)
+
+
+@pytest.mark.long
+def test_a_node_that_is_cut_off_stops_an_endpoint_with_a_tcp_port(cluster):
+    main, host = project_on(cluster, "a"), cluster.hosts["c"]
+    cluster.helium("endpoint", "create", "direct", "--tenant-id", main.project_id, "--branch-name", main.child(endpoint=False).get()["name"])
+    cluster.helium("endpoint", "start", "direct")
+    port = json.loads(cluster.helium("endpoint", "status", "direct", "--json"))["pg_port"]
+    cluster.helium("endpoint", "move", "direct", "c")
+
+    def listens(on):
+        return on.run(PG_BIN / "pg_isready", "-h", "127.0.0.1", "-p", str(port), check=False).returncode == 0
+
+    assert listens(host) and not listens(cluster.host)
+    cluster.network.partition(host)
+    try:
+        wait_until(lambda: listens(cluster.host) or listens(cluster.hosts["b"]), 120, "the failover", 0.5)
+        wait_until(lambda: not listens(host), 180, "the end of the old primary", 1)
+    finally:
+        cluster.network.heal()

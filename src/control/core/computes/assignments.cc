@@ -21,6 +21,23 @@ namespace {
 
 constexpr const char* kComputeNodesId = "compute_nodes";
 
+constexpr const char* kPlatformKind = "platform";
+
+std::string platform_id(const Endpoint& endpoint) {
+  return fmt::format("{}/{}", to_string(endpoint.tenant), endpoint.pg_version);
+}
+
+std::string platform_of(const ComputeNodeRecords& records, state::NodeId node, int pg_version) {
+  const auto record = records.find(node);
+  return record != records.end() && record->second.platforms.contains(pg_version)
+             ? record->second.platforms.at(pg_version)
+             : "";
+}
+
+std::string stored_platform(const state::Cluster& cluster, const Endpoint& endpoint) {
+  return load_document<std::string>(cluster, kPlatformKind, platform_id(endpoint)).value_or("");
+}
+
 std::string node_label(state::NodeId node) { return fmt::format("assigned/{}", node); }
 std::string active_label(state::NodeId node) { return fmt::format("active/{}", node); }
 
@@ -95,6 +112,13 @@ state::Document compute_nodes_document(const ComputeNodeRecords& records) {
   return {clients::kPlacementKind, kComputeNodesId, "", json_text(records)};
 }
 
+std::vector<state::Document> platform_documents(const state::Cluster& cluster, const Endpoint& endpoint) {
+  const std::string platform =
+      platform_of(load_compute_nodes(cluster), node_of(cluster.config, endpoint), endpoint.pg_version);
+  if (!endpoint.is_primary() || platform.empty() || platform == stored_platform(cluster, endpoint)) return {};
+  return {{kPlatformKind, platform_id(endpoint), to_string(endpoint.tenant), json_text(platform)}};
+}
+
 Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::Cluster& cluster,
                                                                    const ComputeNodeRecords& records) {
   using enum placement::Health::State;
@@ -126,13 +150,11 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
                               .pg_version = endpoint.pg_version,
                               .pageserver_zone = storage == nullptr ? "" : storage->zone,
                               .is_temporary = is_temporary(endpoint)};
-  // The endpoint needs the platform of its last node. A new one needs the leader's, which creating a project checks.
-  const bool has_run = recorded_start_number(cluster, endpoint.name).value_or(0) != 0;
-  for (const state::NodeId reference : {config.own_node, has_run ? view.node : 0}) {
-    const auto record = records.find(reference);
-    if (record != records.end() && record->second.platforms.contains(view.pg_version))
-      view.platform = record->second.platforms.at(view.pg_version);
-  }
+  // The endpoint needs the platform of its last node, or else that of its project. A new project has the leader's.
+  if (recorded_start_number(cluster, endpoint.name).value_or(0) != 0)
+    view.platform = platform_of(records, view.node, view.pg_version);
+  if (view.platform.empty()) view.platform = stored_platform(cluster, endpoint);
+  if (view.platform.empty()) view.platform = platform_of(records, config.own_node, view.pg_version);
   return view;
 }
 

@@ -67,6 +67,10 @@ using ComputeNodeRecords = std::map<state::NodeId, ComputeNodeRecord>;
 ComputeNodeRecords load_compute_nodes(const state::Cluster& cluster);  // It is empty if it cannot be read.
 state::Document compute_nodes_document(const ComputeNodeRecords& records);
 
+// Returns the write that records the platform on which a project's primary is about to start, or none if it is
+// unchanged or unknown. New endpoints of the project need the same platform.
+std::vector<state::Document> platform_documents(const state::Cluster& cluster, const Endpoint& endpoint);
+
 // These functions build the planner's input from the stored state.
 Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::Cluster& cluster,
                                                                    const ComputeNodeRecords& records);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <nlohmann/json.hpp>
 #include <map>
@@ -51,6 +52,8 @@ Result<std::string> adapt_registration(const state::Cluster& cluster, const std:
                   {"cluster_folder", cluster.identity().dir}});
   return adapted.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
+
+std::atomic<uint64_t> unordered_kills = 0;
 
 Status kill_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
@@ -127,7 +130,8 @@ bool is_same_endpoint(const Endpoint& earlier, const Endpoint& later) {
 Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
   HELIUM_ASSIGN(SavedAssignment saved, read_saved_assignment(cluster, order.name));
-  if (order.start_number < saved.start_number) return ComputeReply();
+  if (order.start_number < saved.start_number)
+    return fail(ErrorCode::kExists, fmt::format("the order for endpoint '{}' is outdated", order.name), "Try again.");
   if (order.action == ComputeAction::kEnd) {
     HELIUM_TRY(end_saved_assignment(cluster, order, std::move(saved)));
     return ComputeReply();
@@ -190,8 +194,8 @@ std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) 
 }
 
 Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool is_complete) {
-  static const std::string kInstance = hex(random_id_bytes());
-  ComputeReply reply{.instance = kInstance};
+  static const std::string kProcess = hex(random_id_bytes());
+  ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
   for (const std::string& name : saved_assignment_names(cluster)) {
     const process::DaemonFiles files = cluster.endpoint_files(name);
     const bool is_running = process::running_pid(files.pid_file).has_value();
@@ -265,6 +269,13 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
     }
     default: return fail(ErrorCode::kTooNew, "the node does not know this order", "Upgrade Helium on that node.");
   }
+}
+
+Status kill_without_order(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, endpoint.name));
+  HELIUM_TRY(kill_compute(cluster, endpoint));
+  ++unordered_kills;
+  return {};
 }
 
 Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name) {

@@ -13,11 +13,14 @@
 
 namespace helium::control {
 
-// Returns kExists for a start whose number is outdated. Other outdated orders succeed, and change nothing.
+// Returns kExists, and changes nothing, if the order's start number is outdated.
 Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order);
 // Executes an order with the action kStart. launch_compute() explains `takes_over`.
 Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
                                                bool takes_over);
+// Kills a compute on the node's own decision. The next list then has a new instance, so that the leader starts the
+// endpoint again if it never suspends.
+Status kill_without_order(const state::Cluster& cluster, const Endpoint& endpoint);
 // Starts a sleeping endpoint again with its last start number, and waits until it accepts connections. Returns
 // kNotFound if it is not assigned to this node.
 Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name);

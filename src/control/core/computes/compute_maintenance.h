@@ -9,7 +9,8 @@
 
 namespace helium::control {
 
-// Gives running agents the node's current trusted keys, kills hung agents, and deletes the files of ended assignments.
+// Gives running agents the node's current trusted keys, kills those that hang or must not serve, and deletes the files
+// of ended assignments.
 // Call tick() about once a second, from one thread. The next call repeats whatever has failed.
 class ComputeMaintenance {
  public:
@@ -17,7 +18,7 @@ class ComputeMaintenance {
 
  private:
   std::map<std::string, HeartbeatWatch> watches_;
-  uint64_t ticks_ = 0;
+  uint64_t ticks_ = 0, ticks_without_lease_ = 0;
 };
 
 // Deletes the directories of the endpoints that have left this node. That can take minutes.

@@ -83,7 +83,7 @@ struct ComputeReply {
   int64_t written_ms = 0;                  // kRead. In milliseconds since 1970.
   std::vector<ListedCompute> computes{};   // kList
   std::map<int, std::string> platforms{};  // A complete kList. The result of describe_pg_platform() by major version.
-  std::string instance{};                  // kList. A random name that changes when helium_node restarts.
+  std::string instance{};                  // kList. Changes when the node restarts, or kills a compute by itself.
   std::string data{};                      // kState, kCall, kRead. Any bytes.
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms,

@@ -9,13 +9,13 @@
 #include "control/clients/placement/choice.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/computes/remote_computes.h"
+#include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
-#include "control/state/keys.h"
 
 namespace helium::control {
 namespace {
@@ -23,12 +23,12 @@ namespace {
 constexpr Timeout kDrainSessionsTimeout = std::chrono::seconds(10);
 constexpr Timeout kDrainStopTimeout = std::chrono::seconds(20);
 
-// Returns a start number that is higher than that of every order which may still be on its way to a node.
+// Returns a start number that is higher than that of every order which may still be on its way to a node. The
+// commit fails on a former leader, whose commands may still be running. The next leader's numbers are all higher.
 Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const uint64_t last_launch, recorded_start_number(cluster, endpoint.name));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
-  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  return keys.next_start_number(std::max(last_launch, assignment ? assignment->last_start : 0));
+  return commit_next_start_number(cluster, std::max(last_launch, assignment ? assignment->last_start : 0));
 }
 
 // Like end_assignment(), but the assignment stays stored. Returns the start number of the order.
@@ -42,8 +42,11 @@ Result<uint64_t> revoke_from_node(const state::Cluster& cluster, const Endpoint&
       assignment->timeline != to_string(endpoint.timeline))
     return number;
   // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
-  if (std::ranges::count(conflicting_primaries(cluster, endpoint), ComputeState::kRunning, &RunningPrimary::state) == 0)
-    HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
+  const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
+  if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return number;
+  if (std::ranges::count(others, ComputeState::kStarting, &RunningPrimary::state) > 0)
+    return fail(ErrorCode::kUnavailable, "another primary of the branch is starting", "Try again.");
+  HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
   return number;
 }
 
@@ -116,7 +119,10 @@ Result<state::NodeId> node_for_launch(const state::Cluster& cluster, const Endpo
   HELIUM_ASSIGN(const uint64_t last_launch, recorded_start_number(cluster, endpoint.name));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   ComputeNodeRecords records = load_compute_nodes(cluster);
-  const bool is_usable = node != nullptr && node->has_role(state::NodeRole::kCompute);
+  // After a major upgrade, the endpoint's node may lack the new version.
+  const std::map<int, std::string>& builds = records[current].platforms;
+  const bool is_usable = node != nullptr && node->has_role(state::NodeRole::kCompute) &&
+                         (builds.empty() || builds.contains(endpoint.pg_version) || current == config.own_node);
   // Only the controller moves an endpoint that is running, because it applies the brakes.
   if (is_usable && assignment && (assignment->is_running || assignment->needs_start)) return current;
   const bool has_run = last_launch != 0 || assignment;
@@ -126,7 +132,8 @@ Result<state::NodeId> node_for_launch(const state::Cluster& cluster, const Endpo
   HELIUM_ASSIGN(const state::NodeId chosen,
                 choose_node(cluster, records, endpoint, has_run, must_choose ? kAcceptsAny : kAcceptsHeldBack));
   if (chosen != 0) return chosen;
-  if (is_usable) return current;
+  // The stored list of builds may be from before an installation.
+  if (node != nullptr && node->has_role(state::NodeRole::kCompute)) return current;
   return fail(ErrorCode::kUnavailable,
               fmt::format("no node with the role compute is up and has a matching PostgreSQL {}", endpoint.pg_version),
               "Run 'helium node list'.");
@@ -181,6 +188,7 @@ Status change_node(state::Cluster& cluster, const placement::ComputeMove& move) 
   bool needs_start = assignment && (assignment->is_running || assignment->needs_start);
   if (move.kind == kDrain) {
     needs_start = (assignment && assignment->needs_start) || find_compute(cluster, endpoint);
+    HELIUM_TRY(reserve_start_number(cluster, endpoint));  // A former leader must not stop the compute.
     // If these steps fail, reassign() kills or fences the compute.
     if (const ComputeState state = compute_state(cluster, endpoint); state != ComputeState::kStopping && assignment)
       (void)send_compute_order(
@@ -223,8 +231,17 @@ Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, b
   return {};
 }
 
+Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
+  return assignment && assignment->timeline != to_string(endpoint.timeline) ? end_assignment(cluster, endpoint)
+                                                                            : Status();
+}
+
 Status place_endpoint(state::Cluster& cluster, Endpoint& endpoint) {
   if (cluster.config.nodes.empty()) return {};
+  HELIUM_TRY(end_assignment_of_old_timeline(cluster, endpoint.name));
   HELIUM_ASSIGN(const state::NodeId target, node_for_launch(cluster, endpoint));
   if (target != node_of(cluster.config, endpoint)) return reassign(cluster, endpoint, target, /*needs_start=*/false);
   // An endpoint that names no node changes its node when the first control node is replaced.
@@ -238,6 +255,16 @@ state::NodeId node_for_new_endpoint(const state::Cluster& cluster, const Endpoin
   return choose_node(cluster, records, endpoint, /*has_run=*/false, placement::Urgency::kAcceptsAny).value_or(0);
 }
 
+Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline, Timeout(0)));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (!assignment || !assignment->is_running) return {};
+  HELIUM_ASSIGN(const pid_t pid, ask_for_remote_pid(cluster, endpoint.name));
+  if (pid != 0) return {};
+  HELIUM_TRY(import_system_settings(cluster, endpoint));
+  return update_assignment(cluster, *assignment, [](Assignment& each) { each.is_running = false; });
+}
+
 Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
                             Timeout timeout) {
   std::vector<Result<pid_t>> agents;
@@ -245,12 +272,15 @@ Status stop_remote_computes(const state::Cluster& cluster, const std::vector<End
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   Status first_error;
   for (size_t i = 0; i < endpoints.size(); ++i) {
-    if (agents[i] == 0) continue;
+    if (agents[i] == 0) {
+      (void)record_stop(cluster, endpoints[i]);  // The controller repeats it, here and below.
+      continue;
+    }
     const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
     Status stopped = agents[i] ? wait_for_remote_exit(cluster, endpoints[i], *agents[i],
                                                       std::max(remaining, timeout / 4), mode == node::StopMode::kFast)
                                : fail(agents[i].error());
-    if (stopped) (void)import_system_settings(cluster, endpoints[i]);
+    if (stopped) (void)record_stop(cluster, endpoints[i]);
     if (!stopped && stopped.error().code == ErrorCode::kUnavailable) stopped = end_assignment(cluster, endpoints[i]);
     if (stopped) print_line("endpoint {} stopped", endpoints[i].name);
     keep_first_error(first_error, stopped);

@@ -78,6 +78,7 @@ Result<Assignment> store_assigned_launch(const state::Cluster& cluster, const En
   assignment.is_running = true;
   std::vector<state::Document> writes = launch_documents(endpoint, number);
   writes.push_back(assignment_document(assignment));
+  for (state::Document& each : platform_documents(cluster, endpoint)) writes.push_back(std::move(each));
   HELIUM_TRY(cluster.state().put(writes));
   return assignment;
 }
@@ -214,8 +215,11 @@ Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpo
                             bool is_extended) {
   auto deadline = std::chrono::steady_clock::now() + timeout;
   for (;; std::this_thread::sleep_for(kRemoteExitPoll)) {
-    HELIUM_ASSIGN(const pid_t current, ask_for_remote_pid(cluster, endpoint.name));
-    if (current != pid) return {};
+    // A failed request is repeated, because helium_node may be restarting.
+    const Result<pid_t> current = ask_for_remote_pid(cluster, endpoint.name);
+    if (current && *current != pid) return {};
+    if (!current && (is_on_down_node(cluster, endpoint) || std::chrono::steady_clock::now() >= deadline))
+      return fail(current.error());
     if (std::chrono::steady_clock::now() < deadline) continue;
     nlohmann::json status = nlohmann::json::parse(fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
     if (!is_extended || !status.is_object() || !status["stop_stalled_seconds"].is_number() ||

@@ -15,6 +15,7 @@
 #include "control/clients/history_check.h"
 #include "common/wire/term_range.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "control/state/state_files.h"
 
 namespace helium::control {
 namespace {
@@ -52,6 +53,15 @@ Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoi
   return keys.next_start_number(highest_known);
 }
 
+Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_t highest_known) {
+  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
+  HELIUM_ASSIGN(const uint64_t number, keys.next_start_number(highest_known));
+  // One machine has no other leader, and must be able to fence on a full disk.
+  if (!cluster.config.nodes.empty())
+    HELIUM_TRY(cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", number))}));
+  return number;
+}
+
 void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (!cluster.config.pgpass || endpoint.pg_port == 0) return;
   const Result<auth::Keyring> keys = state::open_keys(cluster);
@@ -80,8 +90,8 @@ Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const 
 
 Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id) {
   const uint64_t latest_start = latest_start_at_safekeepers(cluster.config, id);
+  HELIUM_ASSIGN(const uint64_t number, commit_next_start_number(cluster, latest_start));
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  HELIUM_ASSIGN(const uint64_t number, keys.next_start_number(latest_start));
   const auth::Claims claims{auth::Role::kCompute, number, id, cluster.config.own_node};
   return FenceToken{number, auth::sign_token(keys.state().signer, claims)};
 }

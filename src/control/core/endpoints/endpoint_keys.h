@@ -14,6 +14,8 @@ inline std::string compute_credentials_name(const std::string& name) { return "e
 auth::Claims compute_claims(const Endpoint& endpoint, uint64_t start_number, state::NodeId node = 0);
 // Returns a new start number that is higher than `highest_known`, and than that of every earlier primary.
 Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known);
+// Returns a new start number above `highest_known`, after storing it in the state. Only the leader can do that.
+Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_t highest_known);
 // Adds the password of cloud_admin for the endpoint's TCP port to the user's password file. Prints errors as warnings.
 void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint);
 

@@ -211,9 +211,10 @@ void publish_changes(const state::Cluster& cluster, const state::StateChanges& c
 
 Status publish_changed_routes(const state::Cluster& cluster, state::Revision& since) {
   if (!has_routes(cluster)) return publish_all_routes(cluster);
-  HELIUM_ASSIGN(const state::RecordChanges changes,
-                cluster.state().records().changes_since(
-                    since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind, kOpenOperationKind}));
+  HELIUM_ASSIGN(
+      const state::RecordChanges changes,
+      cluster.state().records().changes_since(since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind,
+                                                      kOpenOperationKind, kAssignmentKind}));
   std::set<std::string> owners, ids;
   for (const std::vector<state::Document>* documents : {&changes.removed, &changes.written}) {
     for (const state::Document& document : *documents) owners.insert(document.owner);

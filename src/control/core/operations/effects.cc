@@ -43,10 +43,12 @@ void maybe_crash(std::string_view when, StepKind kind) {
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
 // compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
 // branch.
-Status stop_or_kill_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint>& endpoints) {
   // Wait for launches that began before the endpoints were closed or disabled.
-  for (const Endpoint& endpoint : endpoints) {
+  for (Endpoint& endpoint : endpoints) {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+    if (cluster.config.nodes.empty()) continue;
+    endpoint.node = find_endpoint(cluster, endpoint.name).value_or(endpoint).node;  // Such a launch may have moved it.
     HELIUM_TRY(cancel_pending_start(cluster, endpoint.name));
   }
   std::vector<Endpoint> to_check = running_among(cluster, endpoints);
@@ -68,7 +70,7 @@ enum class NodeMayWake { kNo, kYes };
 
 // Like stop_or_kill_computes(). With nodes, it also ends the assignments, so that no node starts an endpoint again. If
 // a node may do that, its assignment ends only if the compute could not be stopped.
-Status force_stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints,
+Status force_stop_computes(const state::Cluster& cluster, std::vector<Endpoint> endpoints,
                            NodeMayWake node_may_wake = NodeMayWake::kNo) {
   const Status stopped = stop_or_kill_computes(cluster, endpoints);
   if (cluster.config.nodes.empty() || (stopped && node_may_wake == NodeMayWake::kYes)) return stopped;
@@ -132,8 +134,9 @@ Status suspend_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const
   if (find_compute(cluster, endpoint))
     (void)call_agent(cluster, endpoint, "POST", "/v1/sleep", "", std::chrono::seconds(5));
   const std::optional<pid_t> agent = find_compute(cluster, endpoint);
+  const bool must_stay_stopped = is_quota_suspension(step) || endpoint.api_settings.is_disabled;
   const Status stopped =
-      force_stop_computes(cluster, {endpoint}, is_quota_suspension(step) ? NodeMayWake::kNo : NodeMayWake::kYes);
+      force_stop_computes(cluster, {endpoint}, must_stay_stopped ? NodeMayWake::kNo : NodeMayWake::kYes);
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   // A primary that survives SIGKILL must commit nothing more. If it has a successor, that one's election was the fence.
   if (!stopped && endpoint.is_primary() && agent && find_compute(cluster, endpoint) == agent &&
