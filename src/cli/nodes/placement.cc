@@ -10,7 +10,7 @@ namespace helium::cli {
 namespace {
 
 struct PlacementOptions {
-  std::string replace_after, return_delay;
+  std::string replace_after, return_delay, failover_window;
   bool pause = false, resume = false, as_json = false;
 };
 
@@ -31,6 +31,7 @@ Status configure_placement(state::Cluster& cluster, const PlacementOptions& opti
     const state::Document before = controller::settings_document(settings);
     HELIUM_TRY(change_placement_time(options.replace_after, settings.replace_after_seconds));
     HELIUM_TRY(change_placement_time(options.return_delay, settings.return_delay_seconds));
+    HELIUM_TRY(change_placement_time(options.failover_window, settings.failover_window_seconds));
     if (options.pause || options.resume) settings.is_paused = options.pause;
     if (state::Document after = controller::settings_document(settings); after != before)
       cluster.stage(std::move(after));
@@ -48,6 +49,7 @@ Status configure_placement(state::Cluster& cluster, const PlacementOptions& opti
   print_line("automatic moves  {}", settings.is_paused ? "paused" : "on");
   print_line("replace after    {}", format_duration(settings.replace_after_seconds));
   print_line("return delay     {}", format_duration(settings.return_delay_seconds));
+  print_line("failover window  {}", format_duration(settings.failover_window_seconds));
   return {};
 }
 
@@ -62,6 +64,9 @@ void add_placement_command(CommandLine& line) {
                       "Time after which a safekeeper or a secondary that is down is replaced, such as 5m.");
   command->add_option("--return-delay", options.return_delay,
                       "Time for which a node gets no work after it has returned. It doubles with each recent failure.");
+  command->add_option(
+      "--failover-window", options.failover_window,
+      "After two failovers within this time, a project or endpoint waits as long again. 0s removes the limit.");
   CLI::Option* pause = command->add_flag("--pause", options.pause, "Begin no further moves or failovers.");
   command->add_flag("--resume", options.resume, "End a pause.")->excludes(pause);
   command->add_flag("--json", options.as_json,

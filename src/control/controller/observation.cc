@@ -85,6 +85,7 @@ Millis monotonic_now() {
 placement::Policy policy_of(const state::ClusterConfig& config, const Settings& settings) {
   return {.return_delay = std::chrono::seconds(settings.return_delay_seconds),
           .replace_after = std::chrono::seconds(settings.replace_after_seconds),
+          .failover_window = std::chrono::seconds(settings.failover_window_seconds),
           .replaces_safekeepers = config.control.replaces_safekeepers,
           .is_paused = settings.is_paused};
 }

@@ -8,7 +8,8 @@
 
 namespace helium::controller {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Settings, replace_after_seconds, return_delay_seconds, is_paused)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Settings, replace_after_seconds, return_delay_seconds,
+                                                failover_window_seconds, is_paused)
 
 namespace {
 
