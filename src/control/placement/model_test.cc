@@ -63,6 +63,7 @@ enum class Planted {
   kIgnoresLostCopies,
   kKeepsStaleTenants,
   kKeepsStaleCopies,
+  kFormerOwnerSaysNotFound,
   kCount
 };
 
@@ -95,7 +96,7 @@ class Schedule {
 
  public:
   Schedule(uint64_t seed, Planted bug, bool is_traced = false)
-      : random_(seed * 0x9E3779B97F4A7C15), bug_(bug), policy_(policy_with(bug)), is_traced_(is_traced) {}
+      : random_(seed << 32), bug_(bug), policy_(policy_with(bug)), is_traced_(is_traced) {}
 
   // Returns the first broken invariant, or an empty string.
   std::string run() {
@@ -134,6 +135,7 @@ class Schedule {
     IdSet held_by = 0, failed_on = 0;
     std::array<uint64_t, kNodesMax + 1> late_attach{};  // By pageserver: the assignment of an order that it has queued.
     std::array<Millis, 2> failovers{kLongAgo, kLongAgo};
+    uint64_t requested_purges = 0, finished_purges = 0, executed_purges = 0;
   };
   // What the control plane has observed of a daemon since it started.
   struct Observed {
@@ -445,6 +447,18 @@ class Schedule {
     claim.held_by |= bit(pageserver);
   }
 
+  // The operation repeats its request to the pageserver that the state names, until it gets a final response.
+  void advance_purge(size_t i) {
+    Claim& claim = claims_[i];
+    const uint64_t addressed = cluster_.tenants[i].pageserver;
+    if (now_ < 28s) ++claim.requested_purges;
+    if ((reachable_pageservers_ & bit(addressed)) == 0) return;
+    if (claim.owner == addressed) claim.executed_purges = claim.requested_purges;
+    if (claim.owner == addressed || bug_ == Planted::kFormerOwnerSaysNotFound)
+      claim.finished_purges = claim.requested_purges;
+    require(claim.finished_purges == claim.executed_purges, "a purge has finished, but its data remains");
+  }
+
   void advance_tenant(size_t i) {
     TenantView& tenant = cluster_.tenants[i];
     Claim& claim = claims_[i];
@@ -452,6 +466,7 @@ class Schedule {
       if (claim.late_attach[id] != 0 && (reachable_pageservers_ & bit(id)) != 0)
         attach(claim, id, std::exchange(claim.late_attach[id], 0));
     }
+    advance_purge(i);
     if (!tenant.in_progress)
       return require(tenant.moving_to != 0 || claim.owner == tenant.pageserver, "a tenant was taken from its owner");
     last_move_at_ = now_;
@@ -616,6 +631,7 @@ class Schedule {
     for (size_t i = 0; i < kTenants; ++i) {
       const TenantView& tenant = cluster_.tenants[i];
       require(tenant.moving_to == 0, "a tenant's move is unfinished");
+      require(claims_[i].finished_purges == claims_[i].requested_purges, "a purge never finishes");
       require((claims_[i].held_by & reachable_pageservers_) == bit(tenant.pageserver),
               "a tenant is not at exactly one running pageserver");
       require(usable_nodes == 0 || (usable_nodes & bit(tenant.pageserver)) != 0, "a tenant is on a draining node");
@@ -659,11 +675,15 @@ class Schedule {
   std::array<Observed, kNodesMax + 1> observed_pageservers_{};
 };
 
+// The sanitizer builds compile tests without optimization. HELIUM_MODEL_SCHEDULES sets another number.
+uint64_t placement_schedules() {
+  if (const char* count = std::getenv("HELIUM_MODEL_SCHEDULES")) return std::strtoull(count, nullptr, 10);
 #ifdef __OPTIMIZE__
-constexpr uint64_t kSchedules = 10'000;
+  return 10'000;
 #else
-constexpr uint64_t kSchedules = 200;  // The sanitizer builds compile tests without optimization.
+  return 200;
 #endif
+}
 
 TEST(PlacementModel, KeepsTheRulesRestoresRedundancyAndStopsMoving) {
   if (const char* seed = std::getenv("HELIUM_PLACEMENT_SEED")) {
@@ -672,7 +692,7 @@ TEST(PlacementModel, KeepsTheRulesRestoresRedundancyAndStopsMoving) {
   }
   const auto run_half = [](uint64_t first) {
     std::array<size_t, 11> moves{};
-    for (uint64_t seed = first; seed <= kSchedules; seed += 2) {
+    for (uint64_t seed = first; seed <= placement_schedules(); seed += 2) {
       Schedule schedule(seed, Planted::kNone);
       ASSERT_EQ(schedule.run(), "") << "HELIUM_PLACEMENT_SEED=" << seed;
       for (size_t kind = 0; kind < moves.size(); ++kind) moves[kind] += schedule.moves_by_kind[kind];
@@ -684,11 +704,11 @@ TEST(PlacementModel, KeepsTheRulesRestoresRedundancyAndStopsMoving) {
 }
 
 TEST(PlacementModel, FindsEachPlantedBug) {
-  if (kSchedules < 10'000) GTEST_SKIP() << "this build is too slow";
+  if (placement_schedules() < 10'000) GTEST_SKIP() << "this build is too slow";
   for (int bug = 1; bug < static_cast<int>(Planted::kCount); ++bug) {
     std::string error;
     uint64_t seed = 0;
-    while (error.empty() && seed < kSchedules) error = Schedule(++seed, static_cast<Planted>(bug)).run();
+    while (error.empty() && seed < placement_schedules()) error = Schedule(++seed, static_cast<Planted>(bug)).run();
     EXPECT_NE(error, "") << "planted bug " << bug << " was not found";
     fmt::print("planted bug {}, seed {}: {}\n", bug, seed, error);
   }

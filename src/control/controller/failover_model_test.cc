@@ -1,0 +1,455 @@
+// Goal: whichever nodes fail, an endpoint loses no acknowledged commit, admits no client by outdated rules or
+// passwords, and runs on exactly one node once the faults have ended.
+// Method: a seeded model of three nodes with all roles. It runs the real Detector, plan_computes(), Lease and
+// LeaseWatch. etcd, the safekeepers' elections, the proxies and the computes are reduced to their rules.
+//
+// HELIUM_FAILOVER_SEED=N runs one schedule and prints its faults and moves.
+
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <array>
+#include <bitset>
+#include <chrono>
+#include <cstdlib>
+#include <optional>
+#include <random>
+#include <set>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "control/node/lease.h"
+#include "control/placement/plan_computes.h"
+
+namespace helium::controller {
+namespace {
+
+using namespace std::chrono_literals;
+using placement::Millis;
+
+enum class FailoverBug {
+  kNone,
+  kEpochNotCompared,            // etcd accepts a commit of a former leader.
+  kReusesStartNumber,           // An endpoint that returns to a node gets the number that it had there.
+  kNoSecondFailover,            // The leader waits for a new primary whose node has died during the start.
+  kElectsWithOneVote,           // A new primary continues the WAL of a single safekeeper.
+  kMinorityGrantsLease,         // A control node grants a lease without having read from etcd.
+  kSafekeepersIgnoreExclusion,  // Safekeeper nodes grant a lease to an excluded node.
+  kServesAfterRebootAtOnce,     // A node that has booted assumes that it has a lease.
+  kRouteNotCompared,            // The relay accepts a request from a proxy with another version of the route.
+  kThawKeepsCopyOfRoles,        // The copy of roles stays when the compute wakes.
+  kCountsItsOwnPause,           // A control node counts the time of its own pause as the silence of others.
+  kCount
+};
+
+class FailoverModel {
+  static constexpr size_t kNodes = 3, kStepsMax = 192;
+  static constexpr Millis kLeaderLease = 3s;
+  static constexpr uint64_t kTermsPerStart = 1000;
+  using Commits = std::bitset<kStepsMax>;  // Bit N stands for the commit that a client sent in step N.
+
+ public:
+  FailoverModel(uint64_t seed, FailoverBug bug, bool is_traced = false)
+      : random_(static_cast<uint32_t>(seed * 7919)), bug_(bug), is_traced_(is_traced) {
+    policy_.return_delay = 2s;
+    policy_.mass_failure_delay = 8s;
+    policy_.failover_window = 10s;
+    if (bug == FailoverBug::kCountsItsOwnPause) policy_.pause_after = 1000h;
+    for (size_t i = 0; i < kNodes; ++i) watched_.push_back({{placement::Subject::Kind::kNode, i + 1}, i + 1});
+  }
+
+  // Returns the first broken invariant, or an empty string.
+  std::string run() {
+    for (; step_ < 45 && error_.empty(); ++step_) {
+      if (one_in(3)) inject_fault();
+      tick();
+    }
+    has_faults_ = false;
+    cut_until_ = {};
+    for (Node& each : nodes_) each.down_until = each.paused_until = each.control_cut_until = {};
+    for (size_t quiet = 0; quiet < 12 && error_.empty(); ++step_) {
+      const uint64_t revision = stored_.revision;
+      tick();
+      quiet = stored_.revision == revision ? quiet + 1 : 0;
+      require(step_ + 2 < kStepsMax, "the state keeps changing");
+    }
+    check_final_state();
+    return error_;
+  }
+
+  size_t failovers = 0, leader_changes = 0, wakes = 0;
+
+ private:
+  // The state in etcd, or a copy of it. Nodes are counted from 0, and their ids from 1.
+  struct Stored {
+    uint64_t revision = 0, route_position = 0, start = 1;
+    size_t node = 0;
+    bool needs_start = true;
+    std::array<bool, kNodes> is_excluded{};
+    std::array<uint64_t, kNodes> exclusions{}, last_start{1};
+  };
+  struct Safekeeper {
+    uint64_t promised_term = 0, wal_term = 0;
+    Commits wal;
+  };
+  struct Compute {
+    uint64_t start = 0, term = 0;
+    std::bitset<kNodes> votes{};
+    bool is_elected = false, is_frozen = false;
+    uint64_t wal_term = 0;
+    Commits wal{};
+  };
+  // What helium_control loses when it exits.
+  struct Control {
+    placement::Detector detector;
+    std::vector<placement::Report> reports;
+    placement::ComputeHistory history;
+    Millis listening_since{}, renewed_at{};
+    uint64_t epoch = 0;  // Not 0 while it believes that it is the leader.
+    std::vector<node::LeaseWatch> watches;
+  };
+  struct CopyOfRoles {
+    uint64_t start = 0;
+    size_t password = 0;
+  };
+  struct Node {
+    Millis down_until{}, paused_until{};
+    Millis control_cut_until{};  // Until then, the node reaches storage but neither etcd nor other control nodes.
+    Stored replica, orders;      // The first is the control node's copy, and the second is the agent's.
+    Safekeeper safekeeper;
+    std::optional<CopyOfRoles> roles;
+    uint64_t complete_position = 0;  // A leader has concluded that the node never serves with an older route.
+    Control control;
+    node::Lease lease;
+    std::optional<Compute> compute;
+  };
+
+  size_t below(size_t limit) { return random_() / 16 % limit; }
+  bool one_in(size_t count) { return below(count) == 0; }
+  void require(bool holds, const char* broken) {
+    if (!holds && error_.empty()) error_ = fmt::format("{} at {} s", broken, now_ / 1s);
+  }
+
+  // -- Faults and the network --
+  void inject_fault() {
+    const size_t i = one_in(2) ? stored_.node : below(kNodes), fault = below(6);
+    const Millis until = now_ + std::chrono::seconds(2 + below(16));
+    if (is_traced_) fmt::print("{} s: fault {} on node {} until {}\n", now_ / 1s, fault, i, until / 1s);
+    Node& victim = nodes_[i];
+    switch (fault) {
+      case 0:
+        victim.down_until = until;
+        victim.compute.reset();
+        victim.control = {};
+        victim.lease = {};
+        if (bug_ == FailoverBug::kServesAfterRebootAtOnce) victim.lease.on_control_grant(until);
+        break;
+      case 1: victim.paused_until = until; break;
+      case 2:
+        for (size_t other = 0; other < kNodes; ++other) cut_until_[i][other] = cut_until_[other][i] = until;
+        break;
+      case 3: cut_until_[i][below(kNodes)] = until; break;
+      case 4: victim.control_cut_until = until; break;
+      default: victim.compute.reset();
+    }
+  }
+  bool runs(size_t i) const { return nodes_[i].down_until <= now_ && nodes_[i].paused_until <= now_; }
+  bool reaches(size_t from, size_t to) const {
+    return runs(to) && (from == to || std::max(cut_until_[from][to], cut_until_[to][from]) <= now_);
+  }
+  bool reaches_control(size_t from, size_t to) const {
+    return reaches(from, to) &&
+           (from == to || std::max(nodes_[from].control_cut_until, nodes_[to].control_cut_until) <= now_);
+  }
+  bool reaches_etcd(size_t i) const {
+    return reaches_control(i, (i + 1) % kNodes) || reaches_control(i, (i + 2) % kNodes);
+  }
+  bool has_lease(size_t i) const { return now_ < nodes_[i].lease.end(node_ids_); }
+
+  void tick() {
+    now_ += 1s;
+    const size_t first = below(kNodes);
+    for (size_t n = 0; n < kNodes; ++n) {
+      const size_t i = (first + n) % kNodes;
+      if (!runs(i)) continue;
+      serve_client(i);  // A client can be faster than the agent and the control plane.
+      run_control(i);
+      renew_lease(i);
+      run_compute(i);
+    }
+  }
+
+  // -- The control plane --
+  void run_control(size_t i) {
+    Control& control = nodes_[i].control;
+    const bool was_paused = control.reports.empty() || now_ - updated_at_[i] > 2s;
+    updated_at_[i] = now_;
+    if (was_paused) control.listening_since = now_;
+    // After a pause, the timers fire before the waiting reports are read.
+    for (size_t other = 0; other < kNodes; ++other) {
+      if (!reaches_control(i, other) || (was_paused && other != i)) continue;
+      std::erase_if(control.reports, [&](const placement::Report& each) { return each.node == other + 1; });
+      control.reports.push_back({other + 1, now_});
+    }
+    control.detector.update(now_, watched_, control.reports, policy_);
+    if (control.epoch != 0) lead(i);  // A leader that was paused acts once more before it notices its lost lease.
+    if (reaches_etcd(i)) {
+      nodes_[i].replica = stored_;
+      if (control.epoch == 0 && leader_lease_end_ <= now_) {
+        control.epoch = ++epoch_;
+        control.watches.assign(kNodes, node::LeaseWatch(now_));
+        ++leader_changes;
+      }
+      if (control.epoch == epoch_) leader_lease_end_ = (control.renewed_at = now_) + kLeaderLease;
+    }
+    if (control.epoch != 0 && (now_ - control.renewed_at >= kLeaderLease)) control = {};
+  }
+
+  bool commit(size_t leader, Stored changed) {
+    if (!reaches_etcd(leader)) return false;
+    if (nodes_[leader].control.epoch != epoch_ && bug_ != FailoverBug::kEpochNotCompared) return false;
+    require(changed.revision == stored_.revision, "a former leader undoes a change of the state");
+    ++changed.revision;
+    nodes_[leader].replica = stored_ = changed;
+    return true;
+  }
+
+  void lead(size_t i) {
+    if (has_faults_ && one_in(4)) {  // A user changes the rules of access.
+      Stored changed = nodes_[i].replica;
+      ++changed.route_position;
+      commit(i, changed);
+    }
+    place_endpoint(i);
+    for (size_t other = 0; other < kNodes; ++other) watch_lease(i, other);
+  }
+
+  void place_endpoint(size_t i) {
+    Control& control = nodes_[i].control;
+    Stored changed = nodes_[i].replica;
+    const std::optional<Compute>& compute = nodes_[changed.node].compute;
+    if (changed.needs_start && reaches_control(i, changed.node) && compute && compute->is_elected &&
+        compute->start == changed.start) {
+      changed.needs_start = false;
+      commit(i, changed);
+      return;
+    }
+    std::vector<placement::ComputeNodeView> views(kNodes);
+    for (size_t each = 0; each < kNodes; ++each) {
+      views[each].id = each + 1;
+      views[each].health = control.detector.health(watched_[each].subject);
+    }
+    if (!views[changed.node].health.is_down()) return;  // This only saves time.
+    for (placement::ComputeNodeView& each : views) each.platforms = {{15, "x"}};
+    std::array<placement::ComputeView, 1> endpoint;
+    endpoint[0].node = changed.node + 1;
+    endpoint[0].pg_version = 15;
+    endpoint[0].needs_start = changed.needs_start && bug_ != FailoverBug::kNoSecondFailover;
+    endpoint[0].is_running = !changed.needs_start;
+    const placement::ComputePlan plan = placement::plan_computes(views, endpoint, control.history, now_, policy_);
+    require(!plan.failed_nodes.contains(endpoint[0].node) || plan.moves.size() + plan.unavailable.size() == 1,
+            "an endpoint on a failed node is neither moved nor reported");
+    for (const placement::ComputeMove& move : plan.moves) {
+      if (move.kind != placement::ComputeMove::Kind::kFailOver) continue;
+      changed.node = move.to - 1;
+      changed.start = *std::ranges::max_element(changed.last_start) + 1;
+      if (bug_ == FailoverBug::kReusesStartNumber && changed.last_start[changed.node] != 0)
+        changed.start = changed.last_start[changed.node];
+      changed.last_start[changed.node] = changed.start;
+      changed.needs_start = true;
+      ++changed.route_position;
+      if (!commit(i, changed)) continue;
+      if (is_traced_) fmt::print("{} s: leader {} moves the endpoint to {}\n", now_ / 1s, i, changed.node);
+      require(now_ - control.listening_since >= policy_.down_after, "the leader judges before it has listened");
+      control.history.record_failover(move.endpoint, now_, policy_);
+      ++failovers;
+    }
+  }
+
+  void watch_lease(size_t leader, size_t i) {
+    using enum node::LeaseWatch::Action;
+    node::LeaseWatch& watch = nodes_[leader].control.watches[i];
+    const Stored& known = nodes_[leader].replica;
+    if (reaches_control(leader, i) && known.revision >= nodes_[i].orders.revision) {
+      nodes_[i].orders = known;
+      watch.on_position(now_, known.route_position, known.route_position);
+    }
+    if (const auto action = watch.decide(now_, known.is_excluded[i], known.route_position); action != kNone) {
+      Stored changed = known;
+      changed.is_excluded[i] = action == kExclude;
+      changed.exclusions[i] += action == kExclude ? 1 : 0;
+      commit(leader, changed);
+    } else if (known.is_excluded[i]) {
+      size_t refusals = 0;
+      for (size_t each = 0; each < kNodes; ++each) {
+        const Stored& orders = nodes_[each].orders;
+        if (reaches(leader, each) && orders.is_excluded[i] && orders.exclusions[i] == known.exclusions[i]) ++refusals;
+      }
+      watch.on_refusals(now_, refusals, kNodes);
+    }
+    if (watch.is_complete(now_, known.route_position))
+      nodes_[i].complete_position = std::max(nodes_[i].complete_position, known.route_position);
+  }
+
+  // -- Nodes --
+  void renew_lease(size_t i) {
+    for (size_t grantor = 0; grantor < kNodes; ++grantor) {
+      const bool is_current = reaches_etcd(grantor);
+      if (reaches_control(i, grantor) && (is_current || bug_ == FailoverBug::kMinorityGrantsLease) &&
+          !(is_current ? stored_ : nodes_[grantor].replica).is_excluded[i])
+        nodes_[i].lease.on_control_grant(now_);
+      if (reaches(i, grantor) &&
+          (!nodes_[grantor].orders.is_excluded[i] || bug_ == FailoverBug::kSafekeepersIgnoreExclusion))
+        nodes_[i].lease.on_safekeeper_grant(grantor + 1, now_);
+    }
+  }
+
+  void launch(Node& own) {
+    if (bug_ != FailoverBug::kThawKeepsCopyOfRoles) own.roles.reset();
+    if (own.compute) {
+      own.compute->is_frozen = false;
+      return;
+    }
+    own.compute = Compute{.start = own.orders.start, .term = own.orders.start * kTermsPerStart + step_};
+  }
+
+  void run_compute(size_t i) {
+    Node& own = nodes_[i];
+    if (own.compute && (own.orders.node != i || own.orders.start != own.compute->start)) own.compute.reset();
+    if (own.orders.node == i && own.orders.needs_start && !own.compute && has_lease(i)) launch(own);
+    if (!own.compute || own.compute->is_frozen) return;
+    Compute& compute = *own.compute;
+    if (!compute.is_elected) return collect_vote(i, compute);
+    if (has_faults_ && replicate(i, compute) && one_in(5)) {
+      own.roles = {compute.start, password_in(compute.wal)};
+      compute.is_frozen = true;
+    }
+  }
+
+  // An election takes one step for each vote, so that a node can die in the middle of it.
+  void collect_vote(size_t i, Compute& compute) {
+    for (size_t n = 0, voter = below(kNodes); n < kNodes; ++n, voter = (voter + 1) % kNodes) {
+      Safekeeper& safekeeper = nodes_[voter].safekeeper;
+      if (compute.votes[voter] || !reaches(i, voter) || safekeeper.promised_term > compute.term) continue;
+      safekeeper.promised_term = compute.term;
+      compute.votes.set(voter);
+      if (std::pair(safekeeper.wal_term, safekeeper.wal.count()) > std::pair(compute.wal_term, compute.wal.count()))
+        std::tie(compute.wal_term, compute.wal) = std::pair(safekeeper.wal_term, safekeeper.wal);
+      break;
+    }
+    if (compute.votes.count() < (bug_ == FailoverBug::kElectsWithOneVote ? 1 : kNodes / 2 + 1)) return;
+    compute.is_elected = replicate(i, compute);
+    require(!compute.is_elected || (acknowledged_ & ~compute.wal).none(), "an acknowledged commit is lost");
+  }
+
+  // Returns true if most safekeepers have the compute's WAL.
+  bool replicate(size_t i, const Compute& compute) {
+    size_t copies = 0;
+    for (size_t each = 0; each < kNodes; ++each) {
+      if (!reaches(i, each) || nodes_[each].safekeeper.promised_term > compute.term) continue;
+      nodes_[each].safekeeper = {compute.term, compute.term, compute.wal};
+      ++copies;
+    }
+    return copies > kNodes / 2;
+  }
+
+  // Every commit changes the password.
+  static size_t password_in(const Commits& wal) { return wal.count(); }
+
+  // A client logs in at this proxy and commits. Returns true if the commit is acknowledged.
+  bool serve_client(size_t proxy) {
+    const Stored& route = nodes_[proxy].orders;
+    Node& target = nodes_[route.node];
+    if (!reaches(proxy, route.node) || !has_lease(route.node) || target.orders.node != route.node) return false;
+    if (route.route_position != target.orders.route_position && bug_ != FailoverBug::kRouteNotCompared) return false;
+    require(route.route_position >= target.complete_position, "a client is admitted by outdated rules");
+    if (!target.compute || target.compute->is_frozen) {
+      if (target.roles && target.roles->start == stored_.start)
+        require(target.roles->password >= password_in(acknowledged_), "an old password is accepted");
+      if (has_faults_ && !one_in(3)) return false;
+      launch(target);
+      ++wakes;
+    }
+    Compute& compute = *target.compute;
+    if (!compute.is_elected) return false;
+    compute.wal.set(step_);
+    if (!replicate(route.node, compute)) return false;
+    acknowledged_ |= compute.wal;
+    return true;
+  }
+
+  void check_final_state() {
+    if (!error_.empty()) return;
+    for (size_t i = 0; i < kNodes; ++i) {
+      require(serve_client(i), "a proxy cannot commit after the faults");
+      require(nodes_[i].compute.has_value() == (i == stored_.node), "the endpoint does not run on exactly its node");
+      require(!stored_.is_excluded[i], "a node stays excluded");
+      require((acknowledged_ & ~nodes_[i].safekeeper.wal).none(), "a safekeeper refuses the primary");
+    }
+  }
+
+  std::minstd_rand random_;
+  const FailoverBug bug_;
+  const bool is_traced_;
+  placement::Policy policy_;
+  const std::set<state::NodeId> node_ids_{1, 2, 3};
+  std::vector<placement::Detector::Watched> watched_;
+  std::string error_;
+  size_t step_ = 0;
+  Millis now_{};
+  bool has_faults_ = true;
+
+  Stored stored_;
+  uint64_t epoch_ = 0;
+  Millis leader_lease_end_{};
+  std::array<Node, kNodes> nodes_{};
+  std::array<Millis, kNodes> updated_at_{};
+  std::array<std::array<Millis, kNodes>, kNodes> cut_until_{};
+  Commits acknowledged_;
+};
+
+// The sanitizer builds compile tests without optimization. HELIUM_MODEL_SCHEDULES sets another number.
+uint64_t failover_schedules() {
+  if (const char* count = std::getenv("HELIUM_MODEL_SCHEDULES")) return std::strtoull(count, nullptr, 10);
+#ifdef __OPTIMIZE__
+  return 10'000;
+#else
+  return 200;
+#endif
+}
+
+TEST(FailoverModel, LosesNoCommitAdmitsNobodyByOldRulesAndSettles) {
+  if (const char* seed = std::getenv("HELIUM_FAILOVER_SEED")) {
+    EXPECT_EQ(FailoverModel(std::strtoull(seed, nullptr, 10), FailoverBug::kNone, true).run(), "");
+    return;
+  }
+  size_t failovers = 0, leader_changes = 0, wakes = 0;
+  for (uint64_t seed = 1; seed <= failover_schedules(); ++seed) {
+    FailoverModel model(seed, FailoverBug::kNone);
+    ASSERT_EQ(model.run(), "") << "HELIUM_FAILOVER_SEED=" << seed;
+    failovers += model.failovers;
+    leader_changes += model.leader_changes;
+    wakes += model.wakes;
+  }
+  EXPECT_GT(failovers, failover_schedules() / 4);
+  EXPECT_GT(leader_changes, failover_schedules() * 2);
+  EXPECT_GT(wakes, failover_schedules());
+}
+
+TEST(FailoverModel, FindsEachPlantedBug) {
+  if (failover_schedules() < 10'000) GTEST_SKIP() << "this build is too slow";
+  for (int bug = 1; bug < static_cast<int>(FailoverBug::kCount); ++bug) {
+    std::string error;
+    uint64_t seed = 0;
+    while (error.empty() && seed < failover_schedules())
+      error = FailoverModel(++seed, static_cast<FailoverBug>(bug)).run();
+    EXPECT_NE(error, "") << "planted bug " << bug << " was not found";
+    fmt::print("planted bug {}, seed {}: {}\n", bug, seed, error);
+  }
+}
+
+}  // namespace
+}  // namespace helium::controller
