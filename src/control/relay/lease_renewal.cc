@@ -12,6 +12,8 @@ namespace {
 
 constexpr node::LeaseTime kRenewalRound{500};
 constexpr node::LeaseTime kUseSafekeepersWithin{2500};
+// More requests would only add to the load of a grantor that is slow.
+constexpr int kOpenLeaseRequestsMax = 2;
 
 // CLOCK_BOOTTIME keeps running while the machine is suspended.
 node::LeaseTime boot_time() {
@@ -42,6 +44,9 @@ void LeaseRenewal::renew() {
 
 // Each request has its own thread, so that an unreachable grantor delays no other.
 void LeaseRenewal::request_in_background(const state::NodeConfig& grantor, state::NodeRole role) {
+  const MutexLock requests_lock(mutex_);
+  int& open_requests = open_requests_[{grantor.id, role}];
+  if (open_requests >= kOpenLeaseRequestsMax) return;
   Result<std::thread> thread = start_thread([this, grantor, role] {
     const bool is_control = role == state::NodeRole::kControl;
     const HostPort address = is_control ? nodes_.control_address(grantor) : HostPort{grantor.host, grantor.port};
@@ -49,18 +54,21 @@ void LeaseRenewal::request_in_background(const state::NodeConfig& grantor, state
     const node::LeaseTime requested_at = boot_time();
     const Result<std::string> body =
         http::expect_ok(http::request(address, "POST", node::kLeasePath, request, node::kLeaseDuration));
-    if (!body || !node::decode_message<node::LeaseResponse>(*body).value_or(node::LeaseResponse()).is_granted) return;
     std::set<state::NodeId> safekeeper_nodes;
     for (const state::NodeConfig& each : nodes_.with_role(state::NodeRole::kSafekeeper))
       safekeeper_nodes.insert(each.id);
     const MutexLock lock(mutex_);
+    --open_requests_[{grantor.id, role}];
+    if (!body || !node::decode_message<node::LeaseResponse>(*body).value_or(node::LeaseResponse()).is_granted) return;
     if (is_control)
       lease_.on_control_grant(requested_at);
     else
       lease_.on_safekeeper_grant(grantor.id, requested_at);
     end_ = lease_.end(safekeeper_nodes);
   });
-  if (thread) thread->detach();
+  if (!thread) return;
+  ++open_requests;
+  thread->detach();
 }
 
 }  // namespace helium::relay

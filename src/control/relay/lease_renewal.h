@@ -4,6 +4,8 @@
 #pragma once
 
 #include <atomic>
+#include <map>
+#include <utility>
 
 #include "common/base/threads/periodic_task.h"
 #include "control/node/lease.h"
@@ -27,6 +29,7 @@ class LeaseRenewal {
   std::atomic<node::LeaseTime> end_{node::LeaseTime(0)};
   Mutex mutex_;
   node::Lease lease_ GUARDED_BY(mutex_);
+  std::map<std::pair<state::NodeId, state::NodeRole>, int> open_requests_ GUARDED_BY(mutex_);
   uint64_t rounds_ = 0;  // Only task_ uses it.
   PeriodicTask task_;
 };

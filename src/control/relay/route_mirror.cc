@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <thread>
+#include <vector>
 #include <utility>
 
 #include "common/base/log.h"
@@ -49,21 +50,27 @@ Result<node::RoutesResponse> RouteMirror::request(state::NodeId control, const n
 
 std::string RouteMirror::read_publisher() const { return read_text_file(dir_ / node::kPublisherFile).value_or(""); }
 
-// Asks all control nodes at the same time, so that one which is down delays nothing.
+// Asks all control nodes at the same time, so that one which is down delays nothing. A node gets no further
+// request before it has responded, because more TLS handshakes would keep an overloaded leader from recovering.
 void RouteMirror::find_leader() {
-  for (const state::NodeConfig& each : nodes_.with_role(state::NodeRole::kControl)) {
+  const std::vector<state::NodeConfig> control_nodes = nodes_.with_role(state::NodeRole::kControl);
+  MutexLock lock(mutex_);
+  for (const state::NodeConfig& each : control_nodes) {
+    if (awaited_.contains(each.id)) continue;
     Result<std::thread> thread = start_thread([this, id = each.id] {
-      if (!request(id, {.feed = "", .is_probe = true}, kFeedTimeout)) return;
-      const MutexLock lock(mutex_);
-      if (is_connected_) return;
+      const bool is_leader = request(id, {.feed = "", .is_probe = true}, kFeedTimeout).has_value();
+      const MutexLock response_lock(mutex_);
+      awaited_.erase(id);
+      if (!is_leader || is_connected_) return;
       leader_ = id;
       on_leader_(id);
       is_connected_ = true;
       changed_.notify_all();
     });
-    if (thread) thread->detach();
+    if (!thread) continue;
+    awaited_.insert(each.id);
+    thread->detach();
   }
-  MutexLock lock(mutex_);
   changed_.wait_for(lock, kFeedRetryDelay, [this] { return is_connected_.load(); });
 }
 

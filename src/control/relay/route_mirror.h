@@ -58,6 +58,7 @@ class RouteMirror {
   Mutex mutex_;
   CondVar changed_;
   node::RoutesRequest applied_ GUARDED_BY(mutex_);
+  std::set<state::NodeId> awaited_ GUARDED_BY(mutex_);  // The nodes that have yet to respond to find_leader().
   // One request for the leader's position serves all callers of catch_up() that were waiting when it was sent.
   uint64_t probes_started_ GUARDED_BY(mutex_) = 0;
   uint64_t probes_finished_ GUARDED_BY(mutex_) = 0;
