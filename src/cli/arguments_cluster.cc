@@ -56,6 +56,7 @@ void add_cluster_commands(CommandLine& line) {
                       "'none' to keep everything on the daemons' local disks. Default: object_store in the cluster "
                       "directory.");
   add_s3_options(*command, init.config.s3);
+  command->add_flag("--only-first", init.is_only_first, "Fail if the object store already has a cluster.");
   command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
                       "Megabytes of WAL that a safekeeper keeps on its disk for lagging readers after uploading it "
                       "to the object store. Default: 1024.");

@@ -81,6 +81,17 @@ Status prepare_object_store(state::ClusterConfig& config) {
   return make_dirs(config.object_store);
 }
 
+// Fails if any cluster has run with this object store. A cluster writes its marker before any other object.
+Status check_store_has_no_cluster(const state::ClusterConfig& config) {
+  if (config.object_store.empty() || config.object_store == "none") return {};
+  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store({config.object_store, config.s3}));
+  HELIUM_ASSIGN(const std::vector<ObjectInfo> markers, store->list("markers/"));
+  if (markers.empty()) return {};
+  return fail(ErrorCode::kExists, fmt::format("the object store {} already has a cluster", config.object_store),
+              "Join that cluster with 'helium node join', bring it back with 'helium cluster restore', or use another "
+              "prefix.");
+}
+
 Status start_one(Result<node::Daemon> daemon) {
   if (!daemon) return fail(std::move(daemon).error());
   return node::start_daemons({std::move(*daemon)});
@@ -205,6 +216,7 @@ Status init_cluster(InitOptions options) {
   HELIUM_TRY(state::check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
   HELIUM_TRY(prepare_object_store(config));
+  if (options.is_only_first) HELIUM_TRY(check_store_has_no_cluster(config));
   HELIUM_TRY(check_pg_distrib_dir(config.pg_distrib_dir));
   HELIUM_TRY(newest_pg_version(config.pg_distrib_dir));
 

@@ -1,5 +1,10 @@
 // Declares `helium cluster enable` and `helium node`, and implements `helium node token`.
 
+#include <fmt/format.h>
+
+#include <iostream>
+#include <string>
+
 #include "cli/arguments.h"
 #include "cli/nodes/cluster_commands.h"
 #include "cli/nodes/node_commands.h"
@@ -12,17 +17,39 @@ namespace helium::cli {
 namespace {
 
 struct TokenOptions {
-  std::string roles = "safekeeper,pageserver", lifetime = "1h";
+  std::string roles = "safekeeper,pageserver", lifetime;
+  bool is_reusable = false, reads_token = false;
 };
+
+constexpr size_t kOwnTokenSizeMin = 32;
+
+// Reads a token that the user has created from the standard input.
+Result<std::string> read_own_token() {
+  std::string token;
+  std::getline(std::cin, token);
+  token.erase(token.find_last_not_of(" \r") + 1);
+  if (token.size() >= kOwnTokenSizeMin) return token;
+  return fail(ErrorCode::kInvalid, fmt::format("a join token must have at least {} characters", kOwnTokenSizeMin),
+              "Create one with 'openssl rand -hex 32'.");
+}
 
 Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
   HELIUM_TRY(check_has_nodes(cluster));
   HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
-  HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime));
-  const auto lifetime_ms = static_cast<state::UnixMillis>(1000 * std::min<uint64_t>(seconds, 365 * 86400));
-  HELIUM_ASSIGN(const std::string token,
-                nodes::create_join_token(cluster, {.roles = state::format_node_roles(roles),
-                                                   .expires_at = state::unix_millis() + lifetime_ms}));
+  nodes::JoinToken wanted{.roles = state::format_node_roles(roles), .is_reusable = options.is_reusable};
+  if (!options.is_reusable || !options.lifetime.empty()) {
+    HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime.empty() ? "1h" : options.lifetime));
+    wanted.expires_at =
+        state::unix_millis() + static_cast<state::UnixMillis>(1000 * std::min<uint64_t>(seconds, 365 * 86400));
+  }
+  if (options.reads_token) {
+    HELIUM_ASSIGN(wanted.secret, read_own_token());
+  }
+  HELIUM_ASSIGN(const std::string token, nodes::create_join_token(cluster, wanted));
+  if (options.reads_token) {
+    print_line("The cluster accepts this token.");
+    return {};
+  }
   print_progress("Save this token in a file on the new machine, and run 'helium node join {} --token-file FILE' there:",
                  to_string(HostPort{cluster.config.host, cluster.config.control.listen.http_port}));
   print_line("{}", token);
@@ -59,7 +86,11 @@ void add_node_commands(CommandLine& line) {
       ->add_option("--roles", token.roles,
                    "Roles that the node may have: all, or any of control, safekeeper, pageserver, compute and proxy.")
       ->capture_default_str();
-  command->add_option("--expires-in", token.lifetime, "Time for which the token is valid.")->capture_default_str();
+  command->add_option("--expires-in", token.lifetime,
+                      "Time for which the token is valid. Default: 1h, and no limit for a reusable token.");
+  command->add_flag("--reusable", token.is_reusable, "Let any number of machines join with the token.");
+  command->add_flag("--from-stdin", token.reads_token,
+                    "Read the token from the standard input instead of creating one.");
 
   static JoinOptions join;
   command = add_action(line, group, "join", "Make this machine a node of a cluster, and start it.",
@@ -67,7 +98,22 @@ void add_node_commands(CommandLine& line) {
   command->add_option("control", join.control, "HOST[:PORT] of a control node.")->required();
   command->add_option("--token-file", join.token_file, "File with the output of 'helium node token'.")->required();
   command->add_option("--roles", join.roles, "Roles of the node. Default: all that the token allows.");
+  command->add_flag(
+      "--replace", join.replaces,
+      "Remove the node with the same name and address first. Use it for a machine that has lost its disk.");
   add_machine_options(command, join.node);
+
+  static std::string stop_timeout = "5m", ready_timeout = "0s";
+  static bool cancels_stop = false;
+  command = add_action(line, group, "prepare-stop",
+                       "Move this node's work away, and wait until it can stop without failing a query.",
+                       [] { return cancels_stop ? cancel_node_stop() : prepare_node_stop(stop_timeout); });
+  command->add_option("--timeout", stop_timeout, "Time after which the command fails.")->capture_default_str();
+  command->add_flag("--cancel", cancels_stop, "End the preparation, so that the node takes work again.");
+  add_action(line, group, "ready", "Succeed if this node is running and has caught up.",
+             [] { return wait_until_node_is_ready(ready_timeout); })
+      ->add_option("--timeout", ready_timeout, "Time for which the command waits for that.")
+      ->capture_default_str();
 
   static bool as_json = false;
   add_action(line, group, "list", "List the nodes, their health and their data.", [] {

@@ -202,6 +202,7 @@ Status join_cluster(const JoinOptions& options) {
   }
   HELIUM_ASSIGN(node::JoinRequest request, describe_this_machine(machine));
   request.roles = options.roles;
+  request.replaces = options.replaces;
   request.node = identity.id;
   std::list<HandshakeListener> listeners;
   if (identity.id == 0) {

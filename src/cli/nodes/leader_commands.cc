@@ -96,7 +96,7 @@ Result<std::optional<int>> run_on_leader_if_needed(const CLI::App& app, const st
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   const char* const project = std::getenv("HELIUM_PROJECT");
   node::RemoteCommand remote{arguments, "", project != nullptr ? project : ""};
-  if (std::ranges::count(arguments, "--client-secret-stdin") > 0)
+  if (std::ranges::count(arguments, "--client-secret-stdin") + std::ranges::count(arguments, "--from-stdin") > 0)
     remote.input.assign(std::istreambuf_iterator<char>(std::cin), {});
   return forward_command(cluster, path, remote, is_forwardable && !is_forwarded);
 }

@@ -9,7 +9,6 @@
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "control/api/console/node_overview.h"
-#include "control/clients/health_check.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/node/front.h"
@@ -230,17 +229,10 @@ Status remove_node_command(const std::string& name, bool is_forced) {
   HELIUM_ASSIGN(const state::NodeConfig node, find_named_node(cluster, name));
   if (!is_forced && node.id != cluster.config.own_node) HELIUM_TRY(check_is_drained(cluster, node));
   HELIUM_TRY(cluster.refresh());
-  std::set<std::pair<TimelineId, uint64_t>> copies;
-  for (const clients::BranchHealth& branch : clients::check_storage_health(cluster.config).branches) {
-    for (const auto& [safekeeper, copy] : branch.copies) {
-      if (copy == clients::WalCopy::State::kPresent) copies.emplace(branch.id.timeline, safekeeper);
-    }
-  }
+  const nodes::HasCopy has_copy = nodes::find_intact_copies(cluster.config);
   if (node.has_role(state::NodeRole::kControl) && node.id != cluster.config.own_node)
     HELIUM_TRY(check_control_keeps_majority(cluster, node));
-  HELIUM_TRY(nodes::remove_node_from_cluster(cluster, node.id, [&](const TenantTimelineId& id, uint64_t safekeeper) {
-    return copies.contains({id.timeline, safekeeper});
-  }));
+  HELIUM_TRY(nodes::remove_node_from_cluster(cluster, node.id, has_copy));
   warn_of_outdated_nodes(cluster);
   print_line("Node '{}' was removed, and its key is revoked. On that machine, run 'helium stop', and delete the "
              "cluster directory.",

@@ -26,9 +26,17 @@ struct JoinOptions {
   std::string control;  // HOST[:PORT] of a control node.
   std::string token_file;
   std::string roles;
+  bool replaces = false;  // If true, a node with the same name and address is removed first.
 };
 // Makes this machine a node of another machine's cluster, and starts it. It can be repeated after an interruption.
 Status join_cluster(const JoinOptions& options);
+
+// These commands concern this machine, which may be any node. `timeout` is a duration such as "90s".
+// Waits until the node can stop without failing a query. Fails with kTimeout.
+Status prepare_node_stop(const std::string& timeout);
+Status cancel_node_stop();
+// Waits until the node has caught up. Fails with kTimeout.
+Status wait_until_node_is_ready(const std::string& timeout);
 
 // Returns kInvalid with advice if the cluster runs on one machine.
 Status check_has_nodes(const state::Cluster& cluster);

@@ -79,6 +79,7 @@ placement::PlacementStatus Controller::status() const {
 void Controller::add_routes(http::Server& server) {
   server.route("GET", kOpinionsPath,
                [this](const http::Request&) { return http::Response{200, encode_opinions(detector().opinions())}; });
+  restarts_.add_routes(server);
   server.route("GET", "/v1/placement", node::on_leader("placement", [this](const http::Request&) {
                  return http::Response{200, node::encode_message(status())};
                }));
@@ -107,9 +108,10 @@ Status Controller::detect(state::Cluster& cluster) {
 
 Status Controller::survey(state::Cluster& cluster) {
   HELIUM_ASSIGN(const Records records, load_records(cluster));
-  auto result = std::make_shared<const Survey>(survey_safekeepers(cluster.config, records, detector()));
+  Survey result = survey_safekeepers(cluster.config, records, detector());
   const MutexLock lock(mutex_);
-  survey_ = std::move(result);
+  find_members_behind(*survey_, result);
+  survey_ = std::make_shared<const Survey>(std::move(result));
   return {};
 }
 
@@ -138,6 +140,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
     return survey_;
   }();
   placement::ClusterView view = build_view(cluster.config, records, detector(), *survey, running);
+  (void)restarts_.mark_stopping_nodes(cluster, view);  // The next plan repeats it.
   std::map<TenantTimelineId, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {
     const auto job = each ? stored_jobs_.find(key_of(each->move)) : stored_jobs_.end();
@@ -164,6 +167,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   run_requests(plan, survey);
   keep_first_error(first_error, computes_.plan_and_act(cluster, view.nodes, policy, status));
   metrics_.publish(status);
+  restarts_.publish(std::move(view), status);
   const MutexLock lock(mutex_);
   log_health_changes(status_, status);
   status_ = std::move(status);

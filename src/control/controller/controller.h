@@ -15,6 +15,7 @@
 #include "control/controller/control_peers.h"
 #include "control/controller/observation.h"
 #include "control/controller/report.h"
+#include "control/controller/restarts.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/core/operations/engine.h"
 
@@ -32,7 +33,7 @@ class Controller {
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
-  // Adds GET /v1/placement, which returns status(), and the route for this node's opinions.
+  // Adds GET /v1/placement, which returns status(), the route for this node's opinions, and those of Restarts.
   void add_routes(http::Server& server);
 
  private:
@@ -68,6 +69,7 @@ class Controller {
   PlacementMetrics metrics_;
   ComputeController computes_;
   ControlPeers peers_;  // Only detect() uses it.
+  Restarts restarts_{engine_, reports_};
 
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);

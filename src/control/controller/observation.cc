@@ -20,6 +20,7 @@ struct ListedCopy {
   Copy state = Copy::kUnknown;
   uint32_t generation = 0;
   bool is_joint = false;
+  Lsn flush_lsn{}, commit_lsn{};
 };
 using Listing = std::map<TenantTimelineId, ListedCopy>;
 
@@ -38,7 +39,8 @@ std::optional<Listing> list_copies(const state::ClusterConfig& config, uint64_t 
     const auto membership = wire::decode_membership_json(entry.at("membership").dump());
     if (!membership) return std::nullopt;
     copy = {entry.value("filling", false) ? Copy::kUnknown : Copy::kPresent, membership->generation,
-            membership->is_joint()};
+            membership->is_joint(), parse_lsn(entry.value("flush_lsn", "")).value_or(Lsn()),
+            parse_lsn(entry.value("commit_lsn", "")).value_or(Lsn())};
   }
   return listing;
 } catch (const nlohmann::json::exception&) {
@@ -66,7 +68,8 @@ placement::TimelineView view_timeline(const TenantTimelineId& id, const state::T
                                .in_progress = move_in_progress(records, id)};
   for (const uint64_t member : timeline.members) {
     const Copy copy = found.copies.contains(member) ? found.copies.at(member) : Copy::kUnknown;
-    view.members.push_back({member, has_confirmed_creation(timeline, member) ? copy : Copy::kNotCreated});
+    view.members.push_back({member, has_confirmed_creation(timeline, member) ? copy : Copy::kNotCreated,
+                            found.members_behind.contains(member)});
   }
   if (const auto former = records.former_members.find(id); former != records.former_members.end())
     view.former_members = former->second;
@@ -148,6 +151,8 @@ Survey survey_safekeepers(const state::ClusterConfig& config, const Records& rec
         const auto copy = listing->second.find(id);
         const ListedCopy listed = copy == listing->second.end() ? ListedCopy{Copy::kLost} : copy->second;
         result.copies[member] = listed.state;
+        result.flush_lsns[member] = listed.flush_lsn;
+        result.commit_lsn = std::max(result.commit_lsn, listed.commit_lsn);
         result.has_other_membership |=
             listed.generation > timeline.generation || (listed.is_joint && listed.generation == timeline.generation);
       }
@@ -161,6 +166,17 @@ Survey survey_safekeepers(const state::ClusterConfig& config, const Records& rec
     }
   }
   return survey;
+}
+
+void find_members_behind(const Survey& previous, Survey& latest) {
+  for (auto& [id, timeline] : latest) {
+    const auto before = previous.find(id);
+    const bool is_known = before != previous.end() && !before->second.flush_lsns.empty();
+    const Lsn committed = is_known ? before->second.commit_lsn : timeline.commit_lsn;
+    for (const auto& [member, flush_lsn] : timeline.flush_lsns) {
+      if (flush_lsn < committed) timeline.members_behind.insert(member);
+    }
+  }
 }
 
 placement::ClusterView build_view(const state::ClusterConfig& config, const Records& records,

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 
 #include "control/controller/records.h"
 #include "control/nodes/node_reports.h"
@@ -26,6 +27,9 @@ struct TimelineSurvey {
   std::map<uint64_t, placement::MemberView::Copy> copies{};  // By member. A member that did not respond is left out.
   std::map<uint64_t, uint32_t> other_copies{};  // The generation at each safekeeper that has it, but is no member.
   bool has_other_membership = false;
+  std::map<uint64_t, Lsn> flush_lsns{};  // By member.
+  Lsn commit_lsn{};                      // The highest one that a member knows.
+  std::set<uint64_t> members_behind{};
 };
 using Survey = std::map<TenantTimelineId, TimelineSurvey>;
 
@@ -33,6 +37,9 @@ using Survey = std::map<TenantTimelineId, TimelineSurvey>;
 // so that a copy which is missing now has really been lost. Blocks for up to two seconds.
 Survey survey_safekeepers(const state::ClusterConfig& config, const Records& records,
                           const placement::Detector& detector);
+
+// Sets `members_behind` to the members that lack WAL which was already committed at the previous survey.
+void find_members_behind(const Survey& previous, Survey& latest);
 
 // Does no I/O. `running` has the timelines with a running endpoint.
 placement::ClusterView build_view(const state::ClusterConfig& config, const Records& records,

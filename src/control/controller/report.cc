@@ -153,7 +153,7 @@ const char* explain_reason(placement::Move::Reason reason) {
     case kDown: return ", because the old one is down";
     case kTooFew: return ", because it has fewer than three";
     case kCalledOff: return ", because a move was called off";
-    case kDraining: return ", because a node is draining";
+    case kDraining: return ", because a node is draining or stopping";
     case kZones: return ", to use more zones";
     case kSurplus: return ", because the old one will be retired";
     case kBalance: return ", to balance the load";

@@ -161,8 +161,10 @@ void Supervisor::reconcile() {
 }
 
 node::NodeReport Supervisor::report() const {
+  static const int64_t started_at_ms = state::unix_millis();
   node::NodeReport report{.version = state::own_release().name, .clock_ms = state::unix_millis()};
   report.cluster_version = state::own_release().cluster_version;
+  report.started_at_ms = started_at_ms;
   const MutexLock lock(mutex_);
   report.outdated_daemons = outdated_daemons_;
   for (const auto& [name, each] : watched_) {

@@ -58,7 +58,9 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
 
 Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token) {
   if (token.secret.empty()) token.secret = "helium_join_" + auth::to_base64(auth::random_bytes(32), auth::Base64::kUrl);
-  HELIUM_TRY(cluster.state().put({document_of(token)}));
+  const Result<JoinToken> existing = load_join_token(cluster, node::join_token_id(token.secret));
+  if (existing) token.used_by = existing->used_by;
+  if (!existing || document_of(*existing) != document_of(token)) HELIUM_TRY(cluster.state().put({document_of(token)}));
   return token.secret;
 }
 
@@ -67,6 +69,21 @@ Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::Pro
   HELIUM_ASSIGN(const JoinToken token, load_join_token(cluster, request.token_id));
   if (!node::is_proven(request, token.secret, keys, node::JoinDirection::kRequest)) return fail_for_unknown_token();
   return token;
+}
+
+Result<state::NodeId> find_replaced_node(const state::ClusterConfig& config, const JoinToken& token,
+                                         const node::JoinRequest& request, const auth::PublicKey& key) {
+  const auto old = std::ranges::find(config.nodes, request.name, &state::NodeConfig::name);
+  if (!request.replaces || request.node != 0 || old == config.nodes.end() || old->host != request.host ||
+      old->port != request.port || std::ranges::count(old->keys, key) > 0)
+    return 0;
+  HELIUM_TRY(node_for(token, request, key));
+  HELIUM_ASSIGN(const state::NodeRoles allowed, state::parse_node_roles(token.roles));
+  if (std::ranges::includes(allowed, old->roles)) return old->id;
+  return fail(ErrorCode::kInvalid,
+              fmt::format("cannot replace node '{}', because the join token does not allow its roles {}", old->name,
+                          state::format_node_roles(old->roles)),
+              fmt::format("Use a token with those roles, or run 'helium node remove {}' first.", old->name));
 }
 
 Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& token, const node::JoinRequest& request,

@@ -16,12 +16,17 @@ struct JoinToken {
   std::string used_by{};             // The key of the last node that has joined with it.
 };
 
-// Stores the token. If its secret is empty, it gets a random one. Returns the secret.
+// Stores the token. If its secret is empty, it gets a random one. Returns the secret. If a token with that secret
+// exists, it is changed, and stays used if it was.
 Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token);
 
 // Returns the token of a request, or kInvalid if the request does not prove that its sender knows a token.
 Result<JoinToken> find_join_token(const state::Cluster& cluster, const node::ProvenMessage& request,
                                   const node::JoinKeys& keys);
+// Returns the node that a request with `replaces` removes, or 0. That node has the request's name and host, and another
+// key. Fails with kInvalid unless the token is valid, and allows all roles of that node.
+Result<state::NodeId> find_replaced_node(const state::ClusterConfig& config, const JoinToken& token,
+                                         const node::JoinRequest& request, const auth::PublicKey& key);
 // Adds the node with this key to `config`, without storing anything, and returns its id. If that node has joined
 // already, it only returns the id, so an interrupted join can be repeated. Fails with kInvalid, or like add_node().
 Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& token, const node::JoinRequest& request,

@@ -15,6 +15,7 @@
 #include "control/node/leader/forwarding.h"
 #include "control/node/leadership.h"
 #include "control/nodes/join_tokens.h"
+#include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
 #include "control/nodes/releases.h"
@@ -90,6 +91,9 @@ Status check_can_add_control_node(const state::Cluster& cluster, const state::Cl
 Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& token, const node::JoinRequest& join,
                                       const auth::PublicKey& key) {
   HELIUM_ASSIGN(state::ClusterConfig planned, state::decode_config(state::encode_config(cluster.config)));
+  HELIUM_ASSIGN(const state::NodeId replaced, find_replaced_node(planned, token, join, key));
+  const HasCopy has_copy = replaced != 0 ? find_intact_copies(cluster.config) : HasCopy();
+  if (replaced != 0) HELIUM_TRY(remove_node(planned, replaced, has_copy));
   HELIUM_ASSIGN(const state::NodeId planned_id, plan_join(planned, token, join, key));
   const bool is_control = planned.find_node(planned_id)->has_role(state::NodeRole::kControl);
   if (is_control) HELIUM_TRY(check_can_add_control_node(cluster, planned));
@@ -103,6 +107,11 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   }
   if (cluster.config.find_node(planned_id) == nullptr)
     HELIUM_TRY(connect_back(planned, *planned.find_node(planned_id), key));
+  // The new key responds at the ports of the replaced node, so that node no longer runs there.
+  if (replaced != 0) {
+    HELIUM_TRY(remove_node_from_cluster(cluster, replaced, has_copy));
+    log::info("removed a node that has returned with an empty disk", {{"node", replaced}, {"name", join.name}});
+  }
   if (is_control) {
     HELIUM_TRY(node::move_state_to_etcd(cluster));
     HELIUM_TRY(node::check_etcd_accepts(cluster, *planned.find_node(planned_id)));

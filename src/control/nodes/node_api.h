@@ -15,7 +15,8 @@ void add_node_routes(http::Server& server, control::Engine& engine, NodeReports&
 // the other, and deletes expired join tokens. Call it periodically. It does nothing in a cluster without nodes.
 Status maintain_nodes(const state::Cluster& cluster);
 
-// Returns true if this node is draining, and the control plane of another node that is not draining is healthy.
+// Returns true if this node is draining or stopping, and the control plane of another node that is not draining is
+// healthy.
 bool should_hand_over_leadership(control::Engine& engine, const NodeReports& reports);
 
 }  // namespace helium::nodes

@@ -1,11 +1,26 @@
 #include "control/nodes/node_removal.h"
 
+#include <set>
+#include <utility>
 #include <vector>
 
+#include "control/clients/health_check.h"
 #include "control/node/leader/etcd_member.h"
 #include "control/state/keys.h"
 
 namespace helium::nodes {
+
+HasCopy find_intact_copies(const state::ClusterConfig& config) {
+  std::set<std::pair<TimelineId, uint64_t>> copies;
+  for (const clients::BranchHealth& branch : clients::check_storage_health(config).branches) {
+    for (const auto& [safekeeper, copy] : branch.copies) {
+      if (copy == clients::WalCopy::State::kPresent) copies.emplace(branch.id.timeline, safekeeper);
+    }
+  }
+  return [copies = std::move(copies)](const TenantTimelineId& id, uint64_t safekeeper) {
+    return copies.contains({id.timeline, safekeeper});
+  };
+}
 
 Status remove_node_from_cluster(state::Cluster& cluster, state::NodeId id, const HasCopy& has_copy) {
   const auto remove_from = [&](state::ClusterConfig& config) -> Status {

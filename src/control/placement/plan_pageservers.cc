@@ -139,6 +139,7 @@ class PageserverPlanner {
   // Returns true if it begins a migration.
   bool drain(const TenantView& tenant) {
     const NodeView& node = *sites_.find(tenant.pageserver)->node;
+    if (node.is_stopping) return leave_stopping_node(tenant);
     if (!node.is_draining) return false;
     if (std::ranges::all_of(sites_.all, [](const Site& s) { return s.node->is_draining || s.health().is_down(); }))
       report(Rule::kDrainBlocked, tenant, node.id);
@@ -146,6 +147,21 @@ class PageserverPlanner {
     if (target == nullptr || !target->takes_work() || drains_ >= policy_.repairs_max || !may_migrate(tenant))
       return false;
     begin(tenant, Kind::kMigrate, Reason::kDraining, tenant.pageserver, *target);
+    return true;
+  }
+
+  // In a rolling restart, all other nodes may have only just returned. They are still better than a failover.
+  bool leave_stopping_node(const TenantView& tenant) {
+    const auto rank = [&](const Site& site) {
+      return std::tuple(site.node->is_draining, site.id() != tenant.secondary, !site.takes_work(), site.load);
+    };
+    Site* best = nullptr;
+    for (Site& site : sites_.all) {
+      if (site.node->is_stopping || !site.health().is_up() || site.health().has_wrong_clock) continue;
+      if (best == nullptr || rank(site) < rank(*best)) best = &site;
+    }
+    if (best == nullptr || drains_ >= policy_.repairs_max || !may_migrate(tenant)) return false;
+    begin(tenant, Kind::kMigrate, Reason::kDraining, tenant.pageserver, *best);
     return true;
   }
 

@@ -23,7 +23,7 @@ struct Site {
 
   uint64_t id() const { return daemon->id; }
   const Health& health() const { return daemon->health; }
-  bool takes_work() const { return health().takes_work() && !node->is_draining; }
+  bool takes_work() const { return health().takes_work() && !node->is_draining && !node->is_stopping; }
 };
 
 // The daemons of one role.

@@ -22,6 +22,7 @@
 #include "control/state/etcd/state_log.h"
 #include "control/state/keys.h"
 #include "control/state/state_files.h"
+#include "control/node/stopping_nodes.h"
 
 namespace helium::node {
 namespace {
@@ -33,7 +34,7 @@ using ElectionClock = std::chrono::steady_clock;
 constexpr auto kLeaderLeaseDuration = 3s;
 constexpr auto kRenewalInterval = 300ms, kFollowInterval = 300ms, kRetryInterval = 100ms;
 constexpr Timeout kElectionRequestTimeout = 1s;
-// A draining node campaigns only if no other node has done so for this long.
+// A draining or stopping node campaigns only if no other node has done so for this long.
 constexpr auto kDrainingDelay = 3s;
 constexpr state::Revision kCommitsPerSnapshot = 5000;
 // A start number is used before it is committed, so the last leader may have used some that the state lacks.
@@ -254,7 +255,9 @@ void resign_leadership() {
 
 bool should_avoid_leading(const state::Cluster& cluster, state::NodeId node) {
   const state::NodeConfig* const found = cluster.config.find_node(node);
-  return found == nullptr || found->status != state::NodeStatus::kActive;
+  if (found == nullptr || found->status != state::NodeStatus::kActive) return true;
+  // With two control nodes, the other one cannot lead during the stop either.
+  return cluster.config.control_addresses().size() > 2 && is_node_stopping(cluster, node);
 }
 
 Status move_state_to_etcd(const state::Cluster& cluster) {

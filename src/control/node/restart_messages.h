@@ -1,0 +1,22 @@
+// The messages of `helium node prepare-stop` and `helium node ready` (docs/protocols/nodes.md), as plain values.
+
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+namespace helium::node {
+
+inline constexpr const char* kPrepareStopPath = "/v1/node/prepare_stop";
+inline constexpr const char* kCancelStopPath = "/v1/node/cancel_stop";
+inline constexpr const char* kReadyPath = "/v1/node/ready";
+
+// The requests have no body, and concern the node whose token they carry. The texts are for the operator.
+struct RestartResponse {
+  std::vector<std::string> blockers{};  // Why the node may not stop yet, or is not ready yet.
+  std::vector<std::string> warnings{};  // What fails during the stop, because the cluster has too few nodes.
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RestartResponse, blockers, warnings)
+
+}  // namespace helium::node

@@ -1,0 +1,34 @@
+#include "control/node/stopping_nodes.h"
+
+#include <algorithm>
+#include <nlohmann/json.hpp>
+
+namespace helium::node {
+
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(StoppingNode, node, started_at_ms, expires_at)
+
+namespace {
+
+constexpr const char* kStoppingNodesKind = "placement";
+constexpr const char* kStoppingNodesId = "stopping_nodes";
+
+}  // namespace
+
+std::vector<StoppingNode> load_stopping_nodes(const state::Cluster& cluster) try {
+  if (cluster.config.nodes.empty()) return {};
+  const Result<state::Document> found = cluster.state().find(kStoppingNodesKind, kStoppingNodesId);
+  return found ? nlohmann::json::parse(found->body).get<std::vector<StoppingNode>>() : std::vector<StoppingNode>();
+} catch (const nlohmann::json::exception&) {
+  return {};
+}
+
+bool is_node_stopping(const state::Cluster& cluster, state::NodeId id) {
+  return std::ranges::count(load_stopping_nodes(cluster), id, &StoppingNode::node) > 0;
+}
+
+Status store_stopping_nodes(const state::Cluster& cluster, const std::vector<StoppingNode>& nodes) {
+  const std::string body = nodes.empty() ? "" : nlohmann::json(nodes).dump();
+  return cluster.state().put({{kStoppingNodesKind, kStoppingNodesId, "", body}});
+}
+
+}  // namespace helium::node
