@@ -25,6 +25,7 @@ DOCS = ROOT / "docs"
 PAGES = [page for section in ("get-started", "guides", "operations") for page in sorted((DOCS / section).glob("*.md"))]
 SHELL_SETUP = DOCS / "guides" / "shell-setup.md"
 SEVERAL_MACHINES = DOCS / "operations" / "several-machines.md"  # cluster/test_guide.py runs it on several hosts
+KUBERNETES = DOCS / "operations" / "kubernetes.md"  # cluster/test_kubernetes.py runs it
 LONG = "<!-- test: long -->"
 
 ELEMENT = re.compile(r"^ *<!-- test: (?P<directive>\w+)\s(?P<argument>.*?)-->$"
@@ -179,7 +180,7 @@ def test_every_block_is_run_or_marked(page):
 
 @pytest.mark.parametrize("page", [
     pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
-    for page in PAGES if page not in (SHELL_SETUP, SEVERAL_MACHINES) and re.search("```(sh|sql)", page.read_text())])
+    for page in PAGES if page not in (SHELL_SETUP, SEVERAL_MACHINES, KUBERNETES) and re.search("```(sh|sql)", page.read_text())])
 def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     text = page.read_text()
     if "/opt/postgresql" in text and not (PG_DISTRIB_DIR / "v17").exists():

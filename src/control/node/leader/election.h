@@ -19,7 +19,7 @@ void begin_serving_as_leader();
 // Lets another node become the leader at once. The process must exit afterwards.
 void resign_leadership();
 
-// Returns true if the node should leave the leadership to another one, because it is draining.
+// Returns true if the node should leave the leadership to another one, because it is draining or about to stop.
 bool should_avoid_leading(const state::Cluster& cluster, state::NodeId node);
 
 // Starts etcd with this node as its only member and leader, and moves the state there, unless that has been done.
