@@ -22,7 +22,7 @@
 #include "control/backup/restore_record.h"
 #include "control/backup/state_archive.h"
 #include "control/state/etcd/replica.h"
-#include "control/state/marker_options.h"
+#include "control/state/etcd/marker_options.h"
 
 namespace helium::backup {
 namespace {

@@ -11,7 +11,7 @@
 #include "common/base/quantity.h"
 #include "control/state/names.h"
 #include "control/state/release.h"
-#include "control/state/unknown_fields.h"
+#include "control/state/releases/unknown_fields.h"
 
 namespace helium::state {
 

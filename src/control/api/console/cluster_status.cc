@@ -11,7 +11,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/node/front.h"
 #include "control/people/audit_log.h"
-#include "control/state/marker_options.h"
+#include "control/state/etcd/marker_options.h"
 
 namespace helium::api {
 namespace {

@@ -1,4 +1,4 @@
-#include "control/state/unknown_fields.h"
+#include "control/state/releases/unknown_fields.h"
 
 #include <string>
 #include <utility>

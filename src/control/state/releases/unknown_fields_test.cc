@@ -1,6 +1,6 @@
 // Goal: a program keeps the fields that a later release has stored. Method: add fields to a record's text, let the
 // program change the record, and read the new text.
-#include "control/state/unknown_fields.h"
+#include "control/state/releases/unknown_fields.h"
 
 #include <gtest/gtest.h>
 
