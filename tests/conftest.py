@@ -2,7 +2,7 @@
 
 import pytest
 
-LONGEST_FIRST = ("redo_of_a_stock_cluster", "rounds_of_faults", "storm_of_branch_operations", "cluster_lifecycle",
+LONGEST_FIRST = ("redo_of_a_stock_cluster", "while_zones_fail", "rounds_of_faults", "storm_of_branch_operations", "cluster_lifecycle",
                  "competing_primaries", "list_append", "full_disk", "create_and_drop",
                  "no_difference_over_pgbench", "killed_under_pgbench", "standby_follows", "journey_through_the_console")
 

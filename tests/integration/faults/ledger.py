@@ -14,6 +14,7 @@ import collections
 import os
 import random
 import threading
+import time
 
 import psycopg
 
@@ -112,8 +113,11 @@ class PauseControl:
         self.paused = False
         self.stopping = False
         self.idle_writers = set()
+        self.delay_s = 0  # the time between two transactions of a writer
 
     def should_continue(self, writer):
+        if self.delay_s:
+            time.sleep(self.delay_s)
         with self.changed:
             if self.paused and not self.stopping:
                 self.idle_writers.add(writer)

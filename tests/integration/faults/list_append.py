@@ -58,6 +58,7 @@ class Client(threading.Thread):
     def __init__(self, number, workload):
         super().__init__(daemon=True, name=f"client {number}")
         self.workload = workload
+        self.endpoints = workload.endpoints
         self.rng = random.Random(f"{workload.seed} client {number}")
         self.process = number
         self.connection = None
@@ -79,8 +80,7 @@ class Client(threading.Thread):
     def connect(self):
         if self.connection is not None and not self.connection.closed:
             return True
-        endpoints = self.workload.endpoints
-        endpoint = endpoints[self.endpoint_index % len(endpoints)]
+        endpoint = self.endpoints[self.endpoint_index % len(self.endpoints)]
         try:
             self.connection = psycopg.connect(endpoint.dsn().replace("connect_timeout=10", "connect_timeout=3"), autocommit=True)
             started = self.connection.execute("SELECT pg_postmaster_start_time()::text").fetchone()[0]

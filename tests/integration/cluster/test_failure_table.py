@@ -1,0 +1,136 @@
+"""Tests the rows of the failure table that no other file covers (docs/internals/cluster-tests.md), and that all traffic
+between three nodes with all roles is encrypted."""
+
+import concurrent.futures
+import time
+
+import psycopg
+import pytest
+
+from harness.cluster import wait_until
+from harness.zones import ViaProxy, three_zones
+from test_node_life import capture_between_hosts
+
+pytestmark = pytest.mark.long
+
+# The patterns match the command lines. The agent helium_node is not listed, because systemd restarts it.
+DAEMONS = ["/safekeeper ", "/pageserver ", "/storage_broker", "^[^ ]*etcd ", "/helium_control", "/helium_proxy", "/compute_ctl"]
+PORTS = {"relay": 7491, "etcd": 7493, "control plane": 7481, "broker": 50051, "pages": 64000}
+
+
+@pytest.fixture
+def cluster(network):
+    with three_zones(network) as result:
+        result.main = result.api.project()
+        result.main.sql("CREATE TABLE t AS SELECT 0 AS x")
+        result.wait_until_redundant()
+        yield result
+
+
+def insert_eventually(proxy, value):
+    def insert():
+        try:
+            return proxy.sql(f"INSERT INTO t VALUES ({value}) RETURNING true")
+        except psycopg.OperationalError:
+            return False
+
+    wait_until(insert, 120, f"the commit of row {value}", 0.2)
+
+
+def stored_values(cluster):
+    """Returns the rows after a restart, when they can only come from storage."""
+    cluster.api("POST", cluster.main.endpoint + "/restart")
+    return cluster.main.sql("SELECT array_agg(DISTINCT x ORDER BY x) FROM t")
+
+
+def host_of_pageserver(cluster):
+    return next(cluster.hosts[each["name"]] for each in cluster.placement()["nodes"] if each["tenants"])
+
+
+def test_each_kind_of_process_is_restarted_after_a_crash(cluster):
+    for number, pattern in enumerate(DAEMONS, 1):
+        host = cluster.host_of_endpoint(cluster.main)
+        host = {"/pageserver ": host_of_pageserver(cluster), "/helium_control": cluster.leader()}.get(pattern, host)
+        pids = host.run("pgrep", "--full", pattern).stdout.split()
+        host.run("kill", "-KILL", *pids, check=False)
+        insert_eventually(ViaProxy(cluster.main, host), number)
+        wait_until(lambda: set(host.run("pgrep", "--full", pattern, check=False).stdout.split()) - set(pids), 60, f"a new {pattern}", 0.2)
+        cluster.wait_until_redundant()
+    assert stored_values(cluster) == list(range(len(DAEMONS) + 1))
+
+
+def test_the_loss_of_a_proxy_node_ends_only_its_sessions_and_frees_their_locks(cluster):
+    lost = cluster.join("p", "proxy")
+    with ViaProxy(cluster.main, cluster.hosts["b"]).connect() as surviving:
+        stranded = ViaProxy(cluster.main, lost).connect(autocommit=False)
+        stranded.execute("UPDATE t SET x = 100")
+        lost.crash()
+        surviving.execute("SET lock_timeout = '120s'")
+        assert surviving.execute("UPDATE t SET x = x + 1 RETURNING x").fetchall() == [(1,)]
+        with pytest.raises(psycopg.OperationalError):
+            stranded.commit()
+    assert stored_values(cluster) == [1]
+
+
+def test_without_the_object_store_commits_continue_and_a_pageserver_failover_waits(cluster):
+    failed = cluster.join("d", "pageserver")
+    pageserver = next(each["id"] for node in cluster.wait_until_redundant()["nodes"] if node["name"] == "d" for each in node["daemons"])
+    cluster.main.sql("CREATE TABLE cold AS SELECT generate_series(1, 50000) AS x")
+    cluster.helium("tenant", "migrate", cluster.main.project_id, "--to", str(pageserver))
+    cluster.wait_until_redundant()
+    assert stored_values(cluster) == [0]
+    with cluster.main.connect() as session, concurrent.futures.ThreadPoolExecutor() as threads:
+        session.execute("INSERT INTO t VALUES (1)")
+        cluster.s3_server.inject("503", times=None)
+        try:
+            failed.crash()
+            read = threads.submit(cluster.main.sql, "SELECT count(*) FROM cold")
+            wait_until(lambda: [each["kind"] for each in cluster.placement().get("moves", [])] == ["fail_over"], 60, "the failover", 0.5)
+            session.execute("INSERT INTO t VALUES (2)")
+            assert not concurrent.futures.wait([read], timeout=5).done
+        finally:
+            cluster.s3_server.heal()
+        assert read.result(180) == 50000
+    assert stored_values(cluster) == [0, 1, 2]
+
+
+def test_commits_wait_for_the_second_safekeeper_and_nothing_is_forced(cluster):
+    cluster.helium("cluster", "placement", "--replace-after", "1s")
+    cluster.join("d", "safekeeper")
+    members = [each for each in cluster.wait_until_redundant()["nodes"] if each["timelines"]]
+    ids = [(cluster.hosts[node["name"]], str(each["id"])) for node in members[1:] for each in node["daemons"] if each["role"] == "safekeeper"]
+    cluster.helium("cluster", "placement", "--pause")  # Otherwise the first one is replaced before the second one stops.
+    with cluster.main.connect() as session, concurrent.futures.ThreadPoolExecutor() as threads:
+        for host, safekeeper in ids:
+            cluster.helium("safekeeper", "stop", safekeeper, on=host)
+        try:
+            commit = threads.submit(session.execute, "INSERT INTO t VALUES (1)")
+            wait_until(lambda: "no_quorum" in {each["rule"] for each in cluster.placement()["violations"]}, 60, "the alert", 0.5)
+            cluster.helium("cluster", "placement", "--resume")
+            time.sleep(5)
+            status = cluster.placement()
+            assert not commit.done() and status["moves"] == []
+            assert [each["name"] for each in status["nodes"] if each["timelines"]] == [each["name"] for each in members]
+        finally:
+            cluster.helium("safekeeper", "start", ids[0][1], on=ids[0][0])
+        commit.result(120)
+    assert stored_values(cluster) == [0, 1]
+
+
+def test_every_connection_between_nodes_with_all_roles_is_encrypted(cluster):
+    marker = "marker-row-7c1f0e"
+    secrets = [marker, "helium2_", "helium/log", "HTTP/1.1", "HTTP/2", "SCRAM-SHA", "neondb", cluster.main.project_id, cluster.main.endpoint_id]
+    with capture_between_hosts(cluster.network) as streams:
+        cluster.api("PATCH", cluster.main.project, {"project": {"name": marker}})
+        branches = [cluster.main, *(cluster.main.child() for _ in range(5))]
+        for branch, host in zip(branches, 2 * list(cluster.hosts.values())):
+            branch.uri = getattr(branch, "uri", None) or cluster.main.uri.replace(cluster.main.endpoint_id, branch.endpoint_id)
+            ViaProxy(branch, host).sql(f"CREATE TABLE marked_{host.name} AS SELECT '{marker}' AS m FROM generate_series(1, 2000)")
+            for other in cluster.hosts.values():
+                assert ViaProxy(branch, other).sql(f"SELECT min(m) FROM marked_{host.name}") == marker
+        remote = next(each for each in branches if cluster.host_of_endpoint(each) not in (cluster.leader(), host_of_pageserver(cluster)))
+        cluster.api("POST", remote.endpoint + "/restart")
+        cluster.api("POST", remote.path + "/roles", {"role": {"name": marker}})
+    sizes = {name: sum(len(stream) for key, stream in streams.items() if port.to_bytes(2) in (key[8:10], key[10:12])) for name, port in PORTS.items()}
+    assert min(sizes.values()) > 1000, sizes
+    assert [text for text in secrets if any(text.encode() in stream for stream in streams.values())] == []

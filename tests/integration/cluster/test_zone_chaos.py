@@ -1,0 +1,116 @@
+"""Goal: a cluster in three zones loses no acknowledged commit and keeps transactions isolated, whichever zone fails.
+
+Method: the list-append and ledger workloads run through the proxies of all zones, while one zone after another crashes,
+pauses, is cut off or has a wrong clock. Commits must continue during the faults, and no command helps the cluster. At the
+end the cluster must have full redundancy again, and must stop moving data.
+"""
+
+import collections
+import contextlib
+import json
+import os
+import random
+import re
+import time
+
+import pytest
+
+import ledger
+import list_append
+from harness.zones import ThreeZones, ViaProxy, three_zones
+from system import fault_seed, wait_for_progress
+from test_list_append import assert_clean
+from zone_faults import ZoneFaults
+
+# The faults cause many warnings. These messages are never acceptable.
+DAMAGE = re.compile(r"CHECK failed|check failed|PANIC|checksum mismatch|invalid page|terminated by signal (6|11)|terminate called")
+
+
+class ZonesWithClocks(ThreeZones):
+    def add_host(self, name):
+        host = super().add_host(name)
+        host.set_clock_offset(0)
+        return host
+
+
+@pytest.fixture
+def cluster(network):
+    with three_zones(network, ZonesWithClocks) as result:
+        # The default would stop the failovers of a project after the second one, because real zones do not fail so often.
+        result.helium("cluster", "placement", "--failover-window", "0s")
+        yield result
+    warnings = collections.Counter(json.loads(line.partition(": ")[2])["msg"] for line in result.unexpected_log_lines())
+    print(*(f"{count} warnings: {message}" for message, count in warnings.most_common()), sep="\n")
+    assert [f"{path}: {line}" for path in result.log_files() for line in path.read_text(errors="replace").splitlines() if DAMAGE.search(line)] == []
+
+
+@contextlib.contextmanager
+def running(*workloads):
+    with contextlib.ExitStack() as stack:
+        for workload in workloads:
+            workload.start()
+            stack.callback(workload.stop)
+        yield
+
+
+def locations(cluster, branches):
+    """Waits for full redundancy. Returns what is where."""
+    nodes = cluster.wait_until_redundant()["nodes"]
+    return ([(each["name"], each["timelines"], each["tenants"], each["secondaries"]) for each in nodes], cluster.leader().name,
+            [cluster.host_of_endpoint(each).name for each in branches])
+
+
+def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
+    seed = fault_seed()
+    rng = random.Random(seed)
+    branches = [cluster.api.project(), cluster.api.project()]
+    rows, lists = ([ViaProxy(branch, host) for host in cluster.hosts.values()] for branch in branches)
+    for each in rows[0], lists[0]:
+        # A paused proxy keeps its connections open, so only this setting frees the row locks of its clients.
+        each.sql("ALTER ROLE CURRENT_USER SET idle_in_transaction_session_timeout = '3s'")
+    ledger.create_tables(rows[0])
+    list_append.create_tables(lists[0])
+    writers = ledger.Ledger(rows, temp_dir / "ledger", seed, writers=3)
+    appenders = list_append.ListAppend(lists, "SERIALIZABLE", seed, clients=3)
+    for client, proxy in zip(writers.writers + appenders.clients, rows + lists):
+        client.endpoints = [proxy]  # Each zone has its own clients, which stay with it when it is cut off.
+    for workload in writers, appenders:
+        workload.control.delay_s = 0.02
+
+    def wait_for_commits(when):
+        begin = time.monotonic()
+        for workload in writers, appenders:
+            wait_for_progress(workload.acknowledged, 20, when, workload.state)
+        print(f"{time.strftime('%T')}   commits {when} after {time.monotonic() - begin:.1f} s", flush=True)
+
+    faults, rounds = ZoneFaults(cluster, rng), 0
+    end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", size(0, 3600)))
+    cluster.wait_until_redundant()
+    with running(writers, appenders):
+        wait_for_commits("before the faults")
+        while (rounds := rounds + 1) <= len(faults.kinds) or time.monotonic() < end:
+            is_first_of_its_kind = rounds <= len(faults.kinds)
+            # The first fault of each kind hits an endpoint's zone, and lasts until it is detected. Later ones also end earlier.
+            victim = cluster.host_of_endpoint(rng.choice(branches)) if is_first_of_its_kind else rng.choice(list(cluster.hosts.values()))
+            with faults.next(victim) as fault:
+                print(f"{time.strftime('%T')} round {rounds}: {fault}", flush=True)
+                time.sleep(7 if is_first_of_its_kind else rng.choice([0.5, 3, 5, 7, 20]))
+                if is_first_of_its_kind or rng.random() < 0.7:
+                    wait_for_commits("during the fault")
+            wait_for_commits("after the fault")
+            if is_first_of_its_kind or rng.random() < 0.5:  # Otherwise the next fault interrupts the repair.
+                cluster.wait_until_redundant()
+        cluster.wait_until_redundant()
+        for client in writers.writers:
+            wait_for_progress(lambda: client.acknowledged, 5, "commits through each proxy", writers.state)
+        before = locations(cluster, branches)
+        time.sleep(size(6, 60))  # This is longer than the detection of a failure.
+        assert cluster.placement()["moves"] == [] and locations(cluster, branches) == before
+        writers.pause(120)
+
+    for branch in branches:  # After a restart the rows can only come from storage.
+        cluster.api("POST", branch.endpoint + "/restart")
+    acknowledged, unknown = writers.audit(rows[0])
+    appenders.read_everything(lists[0])
+    assert_clean(appenders.history(), "strict serializable")
+    print(f"{rounds - 1} faults, {acknowledged} acknowledged rows, {unknown} with unknown outcome, {appenders.acknowledged()} list transactions")
