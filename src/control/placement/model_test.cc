@@ -63,7 +63,7 @@ enum class Planted {
   kIgnoresLostCopies,
   kKeepsStaleTenants,
   kKeepsStaleCopies,
-  kFormerOwnerSaysNotFound,
+  kFormerOwnerReturnsNotFound,
   kCount
 };
 
@@ -454,7 +454,7 @@ class Schedule {
     if (now_ < 28s) ++claim.requested_purges;
     if ((reachable_pageservers_ & bit(addressed)) == 0) return;
     if (claim.owner == addressed) claim.executed_purges = claim.requested_purges;
-    if (claim.owner == addressed || bug_ == Planted::kFormerOwnerSaysNotFound)
+    if (claim.owner == addressed || bug_ == Planted::kFormerOwnerReturnsNotFound)
       claim.finished_purges = claim.requested_purges;
     require(claim.finished_purges == claim.executed_purges, "a purge has finished, but its data remains");
   }
