@@ -95,6 +95,9 @@ def test_all_control_nodes_stop_and_start_with_ipv6(cluster):
     for host in cluster.hosts.values():
         cluster.helium("start", on=host)
     cluster.wait_until_healthy()
+    for name in cluster.hosts:  # A member of etcd that has started alone needs some seconds more than the others.
+        with using(cluster, name):
+            wait_until(lambda: cluster.api.send("GET", cluster.main.project)[0] == 200, 90, f"the API on {name}", 0.3)
     assert project_name(cluster) == "before the stop"
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
 
