@@ -259,7 +259,7 @@ Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline, Timeout(0)));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment || !assignment->is_running) return {};
-  HELIUM_ASSIGN(const pid_t pid, ask_for_remote_pid(cluster, endpoint.name));
+  HELIUM_ASSIGN(const pid_t pid, query_remote_pid(cluster, endpoint.name));
   if (pid != 0) return {};
   HELIUM_TRY(import_system_settings(cluster, endpoint));
   return update_assignment(cluster, *assignment, [](Assignment& each) { each.is_running = false; });

@@ -153,7 +153,7 @@ Status wait_for_remote_compute(const state::Cluster& cluster, const Endpoint& en
   return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", endpoint.name));
 }
 
-Result<pid_t> ask_for_remote_pid(const state::Cluster& cluster, const std::string& name) {
+Result<pid_t> query_remote_pid(const state::Cluster& cluster, const std::string& name) {
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
   if (!assignment) return 0;
   HELIUM_ASSIGN(const ComputeReply reply,
@@ -162,7 +162,7 @@ Result<pid_t> ask_for_remote_pid(const state::Cluster& cluster, const std::strin
 }
 
 std::optional<pid_t> find_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (const Result<pid_t> pid = ask_for_remote_pid(cluster, endpoint.name))
+  if (const Result<pid_t> pid = query_remote_pid(cluster, endpoint.name))
     return *pid == 0 ? std::nullopt : std::optional(*pid);
   const std::optional<Assignment> assignment = load_assignment(cluster, endpoint.name).value_or(std::nullopt);
   return assignment && assignment->is_running ? std::optional<pid_t>(-1) : std::nullopt;
@@ -216,7 +216,7 @@ Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpo
   auto deadline = std::chrono::steady_clock::now() + timeout;
   for (;; std::this_thread::sleep_for(kRemoteExitPoll)) {
     // A failed request is repeated, because helium_node may be restarting.
-    const Result<pid_t> current = ask_for_remote_pid(cluster, endpoint.name);
+    const Result<pid_t> current = query_remote_pid(cluster, endpoint.name);
     if (current && *current != pid) return {};
     if (!current && (is_on_down_node(cluster, endpoint) || std::chrono::steady_clock::now() >= deadline))
       return fail(current.error());
@@ -233,7 +233,7 @@ Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpo
 bool wait_for_compute_exit(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout) {
   if (is_local(cluster.config, endpoint))
     return process::wait_until_stopped(cluster.endpoint_files(endpoint.name).pid_file, timeout);
-  const Result<pid_t> pid = ask_for_remote_pid(cluster, endpoint.name);
+  const Result<pid_t> pid = query_remote_pid(cluster, endpoint.name);
   return pid && (*pid == 0 || wait_for_remote_exit(cluster, endpoint, *pid, timeout, /*is_extended=*/false));
 }
 

@@ -28,8 +28,8 @@ Result<LaunchedCompute> launch_on_node(const state::Cluster& cluster, const Endp
                                        const std::vector<std::string>& flags);
 Status wait_for_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute);
 // Asks the node for the agent's pid, which is 0 if no agent runs.
-Result<pid_t> ask_for_remote_pid(const state::Cluster& cluster, const std::string& name);
-// Like ask_for_remote_pid(), but if the node cannot be asked, an endpoint that was last seen running has the pid -1.
+Result<pid_t> query_remote_pid(const state::Cluster& cluster, const std::string& name);
+// Like query_remote_pid(), but if the node cannot be asked, an endpoint that was last seen running has the pid -1.
 std::optional<pid_t> find_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint);
 // Returns the state, and its text for describe_state(). If the node cannot be asked, the last known state counts.
 std::pair<ComputeState, std::string> remote_compute_state(const state::Cluster& cluster, const Endpoint& endpoint);

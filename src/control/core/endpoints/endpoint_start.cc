@@ -185,7 +185,7 @@ Result<std::optional<pid_t>> find_compute_for_launch(const state::Cluster& clust
     return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{}' is moving to another node", endpoint.name),
                 "Try again in a few seconds.");
   if (is_local(cluster.config, endpoint)) return find_compute(cluster, endpoint);
-  HELIUM_ASSIGN(const pid_t pid, ask_for_remote_pid(cluster, endpoint.name));
+  HELIUM_ASSIGN(const pid_t pid, query_remote_pid(cluster, endpoint.name));
   return pid == 0 ? std::nullopt : std::optional(pid);
 }
 
