@@ -25,6 +25,8 @@ import xml.etree.ElementTree
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = os.cpu_count() or 1
 PYTEST_DIRS = [str(ROOT / "tests" / name) for name in ("integration", "elle", "models", "lint")]
+# Each of these tests runs the daemons of several machines, whose leases end if they get no CPU time for a few seconds.
+SEVERAL_HOSTS_DIR = str(ROOT / "tests" / "integration" / "cluster")
 UNIT_TIMEOUT_S = 600
 FUZZ_SECONDS = 4
 OUTPUT_LINES = 60
@@ -297,13 +299,13 @@ def run_fuzzers(names, seconds=FUZZ_SECONDS):
                 tally.add(program.name, ok, output)
 
 
-def run_pytest(tally, names, marks, wrapper=(), env=None, suffix=""):
+def run_pytest(tally, names, marks, wrapper=(), env=None, suffix="", paths=PYTEST_DIRS, workers=2 * CORES):
     """Runs the tests that match the expression `marks` and one of `names`, and adds each to `tally`."""
     with tempfile.TemporaryDirectory() as directory:
         report = pathlib.Path(directory) / "report.xml"
         # These tests mostly wait for disks and timers.
         command = [*wrapper, "/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--junitxml={report}",
-                   "-n", str(2 * CORES), "-m", marks, *PYTEST_DIRS]
+                   "-n", str(workers), "-m", marks, *paths]
         if names:
             command += ["-k", " or ".join(names)]
         result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=ROOT,
@@ -327,9 +329,14 @@ def run_pytest(tally, names, marks, wrapper=(), env=None, suffix=""):
 
 
 def run_integration_tests(names, quick=False, long=False):
+    marks = "long" if long else "quick" if quick and not names else "not long"
     with step("integration tests and linters") as tally:
-        if build("release", tally):
-            run_pytest(tally, names, "long" if long else "quick" if quick and not names else "not long")
+        if not build("release", tally):
+            return
+        run_pytest(tally, names, marks, paths=[*PYTEST_DIRS, f"--ignore={SEVERAL_HOSTS_DIR}"])
+    if marks != "quick":
+        with step("integration tests on several hosts") as tally:
+            run_pytest(tally, names, marks, paths=[SEVERAL_HOSTS_DIR], workers=CORES)
 
 
 def assemble_programs(preset):
