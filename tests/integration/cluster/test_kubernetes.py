@@ -108,7 +108,7 @@ def test_the_chart_loses_no_commit(kube):
         assert [name for name, each in first_nodes.items() if nodes[name]["id"] != each["id"]] == ["helium-main-0"]
         assert {each["zone"] for each in nodes.values()} == {f"zone-{each.name}" for each in kube.nodes}
         assert {pod["spec"]["containers"][0]["image"] for pod in kube.get("pods")["items"]} == {f"{kubernetes.IMAGE}:{kubernetes.TAGS[1]}"}
-        assert len({re.search(r"markers/([0-9a-f]+)", key)[1] for key in s3.keys("team/markers/")}) == 1, "a second cluster was created"
+        assert len({re.search(r"markers/([^/-]+)", key)[1] for key in s3.keys("team/markers/")}) == 1, "a second cluster was created"
 
         # Without a grace period, a pod is killed before it has prepared its stop. Each new pod gets another address.
         leader = next(name for name, each in nodes.items() if each["is_leader"])
