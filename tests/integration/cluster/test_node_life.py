@@ -150,8 +150,8 @@ def test_a_join_that_cannot_work_leaves_nothing_behind(cluster, d):
         assert sorted(cluster.nodes()) == ["a", "b", "c"] and not (d.disk / ".helium/config.json").exists()
         return error
 
-    assert "cannot join with the role compute" in cluster.expect_error("node", "token", "--roles", "safekeeper,compute")
-    assert "cannot join with the role compute" in error_of("--roles", "all")
+    assert "'cache' is not a role" in cluster.expect_error("node", "token", "--roles", "safekeeper,cache")
+    assert "allows only the roles" in error_of("--roles", "all")
     assert "node 'b' at b is already in the cluster" in error_of("--name", "b")
     assert "is not an address of this machine" in error_of("--address", "c")
     d.run("ip", "address", "add", "203.0.113.7/32", "dev", "eth0")
