@@ -54,13 +54,14 @@ def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine
     assert [value_at(main, name, "TABLE t") for name in "abc"] == [1, 1, 1]
 
 
+@pytest.mark.long
 def test_a_waiting_client_gets_through_after_the_loss_of_the_node_with_the_leader_and_the_endpoint(one_machine):
     cluster = one_machine
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     cluster.enable()
     cluster.helium("cluster", "placement", "--return-delay", "0s")
     for name in "bc":
-        cluster.join(name, "control,safekeeper,pageserver,proxy")
+        cluster.join(name, "all")
     cluster.wait_until_healthy()
     main = cluster.api.project()
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
