@@ -17,7 +17,7 @@ from harness.cluster import BIN, PG_BIN, PG_VERSION, ROOT
 
 PROGRAMS = ["helium", "helium_control", "helium_node", "helium_proxy", "helium_diff", "helium_transfer", "compute_ctl", "pageserver",
             "safekeeper", "storage_broker", "libhelium_vfs.so"]
-SYSTEM_PROGRAMS = ["sh", "env", "cat", "rm", "sleep", "sync", "touch", "locale", "curl", "jq", "etcd"]
+SYSTEM_PROGRAMS = ["sh", "env", "timeout", "cat", "rm", "sleep", "sync", "touch", "locale", "curl", "jq", "etcd"]
 SYSTEM_DIRS = [PG_BIN.parent, f"/usr/share/postgresql/{PG_VERSION}", "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"]
 TEXT_FILES = {
     "etc/passwd": "root:x:0:0::/root:/bin/sh\npostgres:x:100:100::/nonexistent:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/sh\n",
