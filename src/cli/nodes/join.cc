@@ -195,6 +195,12 @@ Status join_cluster(const JoinOptions& options) {
   auth::NodeIdentity identity = existing.value_or(auth::new_node_identity());
   const JoinClient client{control_address_of(options.control), token, identity.key};
 
+  // An interrupted join may have left an etcd member that already counts. The leader may need it for its majority.
+  if (node::has_etcd_member(cluster) && cluster.exists() && cluster.load()) {
+    if (const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node))
+      HELIUM_TRY(node::start_etcd(cluster, *own));
+  }
+
   NodeOptions machine = options.node;
   if (machine.address.empty()) {
     HELIUM_ASSIGN(const Fd socket, client.connect());

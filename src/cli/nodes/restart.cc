@@ -64,7 +64,8 @@ Result<std::string> wait_while_blocked(state::Cluster& cluster, const std::strin
 
 Status prepare_node_stop(const std::string& timeout) {
   HELIUM_ASSIGN(state::Cluster cluster, open_own_node());
-  if (!node::find_daemon(node::node_agent_daemon(cluster))) {
+  const auto is_running = [](const node::Daemon& each) { return node::find_daemon(each).has_value(); };
+  if (std::ranges::none_of(node::all_daemons(cluster), is_running)) {
     print_line("This node is not running, so there is nothing to prepare.");
     return {};
   }

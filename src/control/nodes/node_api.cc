@@ -95,6 +95,10 @@ Result<node::JoinResponse> admit_node(state::Cluster& cluster, const JoinToken& 
   const HasCopy has_copy = replaced != 0 ? find_intact_copies(cluster.config) : HasCopy();
   if (replaced != 0) HELIUM_TRY(remove_node(planned, replaced, has_copy));
   HELIUM_ASSIGN(const state::NodeId planned_id, plan_join(planned, token, join, key));
+  // An existing node proves nothing about the address that it names, so it could remove a node that still runs.
+  if (replaced != 0 && cluster.config.find_node(planned_id) != nullptr)
+    return fail(ErrorCode::kInvalid, "a node of the cluster cannot replace another one",
+                "Join with an empty directory.");
   const bool is_control = planned.find_node(planned_id)->has_role(state::NodeRole::kControl);
   if (is_control) HELIUM_TRY(check_can_add_control_node(cluster, planned));
   if (join.is_trial) {

@@ -156,3 +156,16 @@ def test_a_cluster_with_several_control_nodes_is_restored(cluster):
     new.crash()
     with using(cluster, "g"):
         rename_eventually(cluster, "with a new etcd")
+
+
+def test_the_second_control_node_can_repeat_its_join_after_a_crash(one_machine):
+    """Its etcd member counts toward the majority by then, so there is no leader without it."""
+    cluster = one_machine
+    start_first_node(cluster)
+    host = cluster.join("b", ROLES)
+    wait_until(lambda: "counts toward the majority" in (cluster.host.disk / ".helium/control.log").read_text(), 90, "the promotion")
+    host.crash()
+    wait_until(lambda: cluster.api.send("PATCH", cluster.main.project, {"project": {"name": "x"}})[0] == 503, 90, "no leader", 0.3)
+    host.boot()
+    cluster.helium("node", "join", "a", "--token-file", "token", "--address", "b", on=host)
+    rename_eventually(cluster, "after the crash")

@@ -118,7 +118,11 @@ def test_storage_nodes_stop_in_turn_and_return_without_their_disk(one_machine):
 
     # b may stop once c has the WAL again. Commits then need c.
     cluster.helium("node", "prepare-stop", "--timeout", TIMEOUT, on=b)
+    b.run("bash", "-c", "kill -KILL $(cat .helium/node.pid)")
+    checked = cluster.run("node", "prepare-stop", "--timeout", "0s", on=b, check=False)
+    assert "nothing to prepare" not in checked.stdout  # Its safekeeper still runs.
     cluster.helium("stop", on=b)
+    assert "nothing to prepare" in cluster.helium("node", "prepare-stop", on=b)
     assert cluster.run("node", "ready", on=b, check=False).returncode == 1
     main.sql("INSERT INTO t VALUES (3)")
     cluster.helium("start", on=b)
