@@ -26,7 +26,8 @@ def shop(api):
                   INSERT INTO product VALUES (1, 'a', 10), (2, 'b', 20), (3, 'c', 30)""")
     yield branch
     api("PATCH", branch.path, {"branch": {"protected": False}})
-    api("DELETE", branch.project)
+    # The removal of a rehearsal may still be in progress.
+    wait_until(lambda: api.send("DELETE", branch.project)[0] != 423, 120, "the deletion of the project", 0.2)
 
 
 def set_price(branch, product, price):
