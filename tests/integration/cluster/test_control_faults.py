@@ -165,7 +165,7 @@ def test_the_second_control_node_can_repeat_its_join_after_a_crash(one_machine):
     host = cluster.join("b", ROLES)
     wait_until(lambda: "counts toward the majority" in (cluster.host.disk / ".helium/control.log").read_text(), 90, "the promotion")
     host.crash()
-    wait_until(lambda: cluster.api.send("PATCH", cluster.main.project, {"project": {"name": "x"}})[0] == 503, 90, "no leader", 0.3)
+    wait_until(lambda: "started as a follower" in (cluster.host.disk / ".helium/control.log").read_text(), 90, "the end of the lease")
     host.boot()
     cluster.helium("node", "join", "a", "--token-file", "token", "--address", "b", on=host)
     rename_eventually(cluster, "after the crash")
