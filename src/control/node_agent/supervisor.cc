@@ -140,7 +140,7 @@ void Supervisor::reconcile() {
     if (!lock || node::find_daemon(daemon) || !node::check_not_fenced(cluster_)) continue;
     schedule.record_start(Clock::now());
     log::info("starting a daemon", {{"daemon", daemon.id}});
-    if (const Status started = node::launch_daemon(daemon); !started)
+    if (const Status started = node::launch_daemon(daemon); !started && !node::find_daemon(daemon))
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
   }
   const std::set<pid_t> signaled = std::exchange(stopping_, {});
