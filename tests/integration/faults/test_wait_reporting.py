@@ -1,9 +1,11 @@
 """While storage is unavailable, the agent's log and `helium endpoint start` report what they wait for and from
 where."""
 
+import contextlib
 import json
 import os
 import signal
+import stat
 import subprocess
 import threading
 
@@ -33,6 +35,18 @@ def start_until(cluster, wait, *arguments):
 def agent_is_running(endpoint):
     pid_file = endpoint.dir / "compute_ctl.pid"
     return pid_file.exists() and pid_alive(int(pid_file.read_text()))
+
+
+def permissions_below(directory):
+    """Returns the mode of each file and directory. It leaves out links, and what the running daemons delete meanwhile."""
+    modes = {}
+    for parent, directories, files in os.walk(directory):
+        directories[:] = [name for name in directories if name != "trash"]
+        for path in (os.path.join(parent, name) for name in directories + files):
+            with contextlib.suppress(FileNotFoundError):
+                if not stat.S_ISLNK(mode := os.lstat(path).st_mode):
+                    modes[path] = mode
+    return modes
 
 
 def test_a_compute_logs_the_start_and_end_of_each_wait(make_cluster_of):
@@ -72,8 +86,8 @@ def test_a_compute_logs_the_start_and_end_of_each_wait(make_cluster_of):
     assert cluster.repo.stat().st_mode & 0o777 == 0o700
     endpoint.stop("immediate")
     for part in ("safekeepers", "pageserver_1", "object_store", "endpoints"):
-        paths = [path for path in (cluster.repo / part).rglob("*") if not path.is_symlink() and "trash" not in path.parts]
-        assert paths and not [path for path in paths if path.lstat().st_mode & 0o077], paths
+        modes = permissions_below(cluster.repo / part)
+        assert modes and not [path for path, mode in modes.items() if mode & 0o077], modes
 
 
 def test_a_take_over_that_is_interrupted_does_not_happen_later(make_cluster_of):
