@@ -7,8 +7,8 @@ import time
 import pytest
 
 from harness.cluster import wait_until
-from harness.control_nodes import (ROLES, join_control_nodes, placement, project_name, rename_eventually, start_first_node, using,
-                                   wait_for_leader, wait_until_spread)
+from harness.control_nodes import (ROLES, join_control_nodes, placement, project_name, rename_eventually, send_eventually,
+                                   start_first_node, using, wait_for_leader, wait_until_spread)
 
 pytestmark = pytest.mark.long
 
@@ -97,7 +97,7 @@ def test_all_control_nodes_stop_and_start_with_ipv6(cluster):
     cluster.wait_until_healthy()
     for name in cluster.hosts:  # A member of etcd that has started alone needs some seconds more than the others.
         with using(cluster, name):
-            wait_until(lambda: cluster.api.send("GET", cluster.main.project)[0] == 200, 90, f"the API on {name}", 0.3)
+            send_eventually(cluster, "GET", cluster.main.project)
     assert project_name(cluster) == "before the stop"
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
 

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness.cluster import wait_until
-from harness.control_nodes import ROLES, join_control_nodes, project_name, rename_eventually, start_first_node, using, wait_for_leader
+from harness.control_nodes import ROLES, join_control_nodes, project_name, rename_eventually, send_eventually, start_first_node, using, wait_for_leader
 
 CLIENT_FILES = ["--etcd-ca-file", "ca.crt", "--etcd-cert-file", "client.crt", "--etcd-key-file", "client.key"]
 
@@ -95,7 +95,7 @@ def test_control_nodes_use_an_existing_etcd(etcd, one_machine):
     cluster.hosts[leader].crash()
     with using(cluster, next(name for name in cluster.hosts if name != leader)):
         wait_for_leader(cluster, other_than=leader)
-        wait_until(lambda: cluster.api.send("GET", cluster.main.project)[0] == 200, 90, "the new leader")
+        send_eventually(cluster, "GET", cluster.main.project)
         assert project_name(cluster) == "without a member"
         rename_eventually(cluster, "without the leader")
     assert len(etcd.call("cluster/member/list", {})["members"]) == 3

@@ -7,6 +7,7 @@ import psycopg
 import pytest
 
 from harness.cluster import wait_until
+from harness.control_nodes import send_eventually
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from test_proxies import connect_at, value_at
 
@@ -46,7 +47,7 @@ def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine
     # The endpoint's node gets a lease again only with the routes that it has missed.
     cluster.host = b
     allowed = {"project": {"settings": {"allowed_ips": {"ips": [cluster.network.address]}}}}
-    wait_until(lambda: cluster.api.send("PATCH", main.project, allowed)[0] == 200, 90, "a change through the API", 0.2)
+    send_eventually(cluster, "PATCH", main.project, allowed)
     cluster.host = a
     cluster.network.heal()
     wait_until(lambda: relay_status(a)["may_serve"], 90, "a new lease")

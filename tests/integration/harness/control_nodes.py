@@ -1,6 +1,7 @@
 """Helpers for a NodeCluster with several control nodes."""
 
 import contextlib
+import http.client
 import json
 
 from harness.cluster import wait_until
@@ -58,8 +59,19 @@ def rename(cluster, name):
     return cluster.api.send("PATCH", cluster.main.project, {"project": {"name": name}})
 
 
+def send_eventually(cluster, method, path, body=None):
+    """Repeats a request until it succeeds. A leader that loses its lease restarts, and so closes its connections."""
+    def succeeds():
+        try:
+            return cluster.api.send(method, path, body)[0] == 200
+        except (OSError, http.client.HTTPException):
+            return False
+
+    wait_until(succeeds, 90, f"the success of {method} {path} on {cluster.host.name}", 0.2)
+
+
 def rename_eventually(cluster, name):
-    wait_until(lambda: rename(cluster, name)[0] == 200, 90, "a change through the API", 0.2)
+    send_eventually(cluster, "PATCH", cluster.main.project, {"project": {"name": name}})
 
 
 def project_name(cluster):
