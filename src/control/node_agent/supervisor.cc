@@ -1,6 +1,5 @@
 #include "control/node_agent/supervisor.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
 #include <unistd.h>
@@ -10,6 +9,7 @@
 #include "common/base/log.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
+#include "control/node/disk_check.h"
 #include "control/node/leader/etcd_member.h"
 #include "control/node/front.h"
 #include "control/node/local_daemons.h"
@@ -25,13 +25,6 @@ using namespace std::chrono_literals;
 
 constexpr const char* kDiskCheck = "disk";
 constexpr auto kCheckTimeout = 3s;
-
-// Overwrites one block in place, so that a disk which is only full does not count as failed.
-Status check_disk(const std::filesystem::path& dir) {
-  HELIUM_ASSIGN(const Fd file, open_file(dir / "disk_check", O_CREAT | O_WRONLY));
-  HELIUM_TRY(pwrite_all(file, as_bytes(std::to_string(state::unix_millis())), 0));
-  return ::fdatasync(file.get()) == 0 ? Status() : fail_errno("could not sync a file", errno);
-}
 
 Status check_daemon(const HostPort& status) {
   HELIUM_TRY(http::expect_ok(http::request(status, "GET", "/v1/status", "", kCheckTimeout)));
@@ -93,7 +86,7 @@ Result<std::unique_ptr<Supervisor>> Supervisor::start() {
 Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
   watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
     HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
-    return check_disk(dir);
+    return node::check_disk(dir);
   });
   task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
 }

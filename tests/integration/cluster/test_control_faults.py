@@ -53,6 +53,25 @@ def test_one_bad_link_moves_nothing(cluster):
     wait_until(lambda: health() == "down", 60, "most control nodes to find d down", 0.3)
 
 
+def test_a_leader_whose_disk_fails_is_replaced(cluster):
+    old = cluster.hosts[wait_for_leader(cluster)]
+    old.run("ln", "--symbolic", "--force", "/missing/file", ".helium/disk_check")
+    others = [name for name in cluster.hosts if name != old.name]
+    with using(cluster, others[0]):
+        wait_for_leader(cluster, other_than=old.name)
+        rename_eventually(cluster, "without a disk")
+        wait_until(lambda: cluster.nodes()[old.name]["health"] == "down", 60, "the detection of the failed disk", 0.3)
+
+    # The node does not lead even if no other node wants to. It does so again after the repair.
+    for name in others:
+        cluster.hosts[name].run("bash", "-c", "kill -STOP $(cat .helium/control.pid)")
+    wait_until(lambda: metric(old, "has_leader") == 0, 60, "the end of the lease", 0.3)
+    time.sleep(2)
+    assert metric(old, "has_leader") == 0
+    (old.disk / ".helium/disk_check").unlink()
+    wait_until(lambda: metric(old, "has_leader") == 1, 60, "the repaired node to lead", 0.3)
+
+
 def test_a_drain_hands_over_both_leaderships(cluster):
     for _ in range(2):
         name = next(name for name, host in cluster.hosts.items() if leads_etcd(host))

@@ -16,6 +16,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
+#include "control/node/disk_check.h"
 #include "control/node/leader/etcd_member.h"
 #include "control/node/leadership.h"
 #include "control/state/etcd/replica.h"
@@ -36,6 +37,8 @@ constexpr auto kRenewalInterval = 300ms, kFollowInterval = 300ms, kRetryInterval
 constexpr Timeout kElectionRequestTimeout = 1s;
 // A draining or stopping node campaigns only if no other node has done so for this long.
 constexpr auto kDrainingDelay = 3s;
+// A leader stops leading if it could not write to its disk for this long. A busy disk can take seconds for one sync.
+constexpr auto kDiskTimeout = 10s, kDiskCheckInterval = 1s;
 constexpr state::Revision kCommitsPerSnapshot = 5000;
 // A start number is used before it is committed, so the last leader may have used some that the state lacks.
 constexpr uint64_t kSkippedStartNumbers = 10'000;
@@ -47,8 +50,10 @@ struct Election {
   std::atomic<bool> is_running = false, has_won = true, is_serving = true;
   std::atomic<int64_t> lease = 0;  // It is set once, and stays set after it has been lost.
   std::atomic<ElectionClock::time_point> lease_end{};
-  std::atomic<ElectionClock::time_point> current_at{};   // The replica has all commits that were finished then.
-  std::atomic<ElectionClock::time_point> majority_at{};  // The last response of etcd, or the start of the process.
+  std::atomic<ElectionClock::time_point> current_at{};     // The replica has all commits that were finished then.
+  std::atomic<ElectionClock::time_point> majority_at{};    // The last response of etcd, or the start of the process.
+  std::atomic<ElectionClock::time_point> disk_works_at{};  // The last check that passed, or the start of the checks.
+  std::atomic<bool> has_passed_disk_check = false;         // The result of the last check.
   Fd epoch_file;
   Mutex mutex;
   std::optional<KnownLeader> leader GUARDED_BY(mutex);
@@ -57,6 +62,22 @@ struct Election {
 Election& election() {
   static auto* const instance = new Election;
   return *instance;
+}
+
+bool has_disk_timed_out() {
+  return election().is_running && ElectionClock::now() > election().disk_works_at.load() + kDiskTimeout;
+}
+
+// A leader without a disk could renew its lease forever, but could commit no failover.
+[[noreturn]] void check_disk_repeatedly() {
+  Election& self = election();
+  for (bool was_working = true;; std::this_thread::sleep_for(kDiskCheckInterval)) {
+    const Status checked = check_disk(self.dir);
+    if (checked) self.disk_works_at = ElectionClock::now();
+    self.has_passed_disk_check = checked.has_value();
+    if (std::exchange(was_working, checked.has_value()) && !checked)
+      log::info("this node cannot write to its disk, so it cannot be the leader", {{"error", checked.error()}});
+  }
 }
 
 // Exiting ends all work of the leader at once. helium_node starts the process again, as a follower.
@@ -94,7 +115,9 @@ Result<etcd::Epoch> acquire_lease(state::NodeId node) {
   self.lease_end = begin + kLeaderLeaseDuration;
   self.lease = own.lease;
   const auto watch_lease = [&self] {
-    while (ElectionClock::now() < self.lease_end.load()) std::this_thread::sleep_for(50ms);
+    for (; ElectionClock::now() < self.lease_end.load(); std::this_thread::sleep_for(50ms)) {
+      if (has_disk_timed_out()) std::_Exit(0);  // A log message could hang on that disk.
+    }
     stop_leading("it could not renew its lease");
   };
   if (!start_detached(watch_lease) || !start_detached([own] { renew_lease_repeatedly(own); }))
@@ -161,7 +184,8 @@ class Follower {
       return client_.revoke_lease(status.leader->lease);
     if (status.leader) leader_seen_at_ = begin;
     const bool is_draining = should_avoid_leading(cluster_, cluster_.config.own_node);
-    if (!status.leader && (!is_draining || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
+    const bool has_disk = self.has_passed_disk_check && !has_disk_timed_out();
+    if (!status.leader && has_disk && (!is_draining || begin > leader_seen_at_ + kDrainingDelay)) return campaign();
     etcd::wait_for_new_status(client_, status, kFollowInterval);
     return {};
   }
@@ -213,8 +237,9 @@ Status leave_raft_leadership_if_draining(state::Cluster& cluster) {
 Status start_election_threads() {
   HELIUM_ASSIGN(state::Cluster followed, state::Cluster::open());
   HELIUM_ASSIGN(state::Cluster maintained, state::Cluster::open());
-  election().majority_at = ElectionClock::now();
+  election().majority_at = election().disk_works_at = ElectionClock::now();
   election().is_running = true;
+  HELIUM_TRY(start_detached(check_disk_repeatedly));
   HELIUM_TRY(start_detached([follower = std::make_shared<Follower>(std::move(followed))] { follower->run(); }));
   HELIUM_ASSIGN(state::Cluster drained, state::Cluster::open());
   HELIUM_TRY(start_detached([cluster = std::make_shared<state::Cluster>(std::move(drained))] {
