@@ -10,6 +10,7 @@
 #include <functional>
 #include <optional>
 #include <thread>
+#include <utility>
 
 #include "common/base/daemon.h"
 #include "common/base/output.h"
@@ -22,6 +23,7 @@
 #include "control/node/relay_client.h"
 #include "control/node/relay_daemons.h"
 #include "control/relay/relay.h"
+#include "control/state/release.h"
 
 namespace helium::relay {
 namespace {
@@ -99,8 +101,13 @@ Status serve_relay() {
   is_serving = true;
   is_serving.notify_all();
   log::info("relay started", {{"listen", to_string(node::relay_address(*own))}});
+  state::accept_newer_clusters();  // An upgrade does not restart the relay, because that would end its sessions.
+  bool was_working = true;
   const PeriodicTask refresh(Timeout(200), PeriodicTask::FirstRun::kAfterInterval, [&] {
-    if (cluster.refresh()) nodes.set(cluster.config.nodes);
+    const Status refreshed = cluster.refresh();
+    if (refreshed) nodes.set(cluster.config.nodes);
+    if (std::exchange(was_working, refreshed.has_value()) && !refreshed)
+      log::info("could not read the list of nodes, retrying", {{"error", refreshed.error()}});
   });
   wait_for_stop(dir);
   log::info("relay is stopping");

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdlib>
 
 namespace helium::state {
@@ -10,6 +11,8 @@ namespace {
 
 // Raise this number in each feature release (docs/internals/releasing.md).
 constexpr uint32_t kOwnClusterVersion = 1;
+
+std::atomic<bool> accepts_newer_clusters = false;
 
 }  // namespace
 
@@ -25,6 +28,7 @@ const Release& own_release() {
 
 Status check_release_fits(const Release& release, uint32_t cluster_version, const std::string& subject) {
   cluster_version = std::max(cluster_version, 1u);
+  if (release.cluster_version < cluster_version && accepts_newer_clusters) return {};
   if (release.cluster_version < cluster_version)
     return fail(
         ErrorCode::kTooNew,
@@ -40,5 +44,7 @@ Status check_release_fits(const Release& release, uint32_t cluster_version, cons
         "Upgrade by one feature release at a time, and run 'helium cluster finalize' after each.");
   return {};
 }
+
+void accept_newer_clusters() { accepts_newer_clusters = true; }
 
 }  // namespace helium::state

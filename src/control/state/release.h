@@ -26,4 +26,8 @@ const Release& own_release();
 // message, as in "this program" or "the node".
 Status check_release_fits(const Release& release, uint32_t cluster_version, const std::string& subject);
 
+// Makes check_release_fits() accept a cluster that is too new, in this whole process. It is for a process that only
+// reads the configuration, and keeps running across upgrades.
+void accept_newer_clusters();
+
 }  // namespace helium::state

@@ -76,6 +76,14 @@ def test_an_upgrade_can_be_undone_until_it_is_final(one_machine):
         select_release(host, 1)
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
 
+    # The relay on a still runs the old release, and must learn of a new node.
+    select_release(c, 1)
+    cluster.join("c", "compute")
+    cluster.wait_until_healthy()
+    cluster.helium("endpoint", "move", cluster.main.endpoint_id, "c")
+    assert cluster.main.sql("SELECT sum(x) FROM t") == 3
+    assert c.run("pgrep", "compute_ctl").stdout
+
 
 @pytest.mark.long
 def test_control_nodes_of_both_releases_can_lead(one_machine):
