@@ -3,6 +3,7 @@
 
 #include "common/base/check.h"
 #include "control/node/node_messages.h"
+#include "control/node/restart_messages.h"
 
 namespace {
 
@@ -24,9 +25,9 @@ void check_round_trips(std::string_view text) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string text(reinterpret_cast<const char*>(data), size);
   // The fuzzer would need long to find the names of the fields, so the input is also tried as their values.
-  for (const char* field : {"", "daemons", "orders", "labels", "pg_versions", "proof", "key"}) {
+  for (const char* field : {"", "daemons", "orders", "labels", "pg_versions", "proof", "key", "blockers"}) {
     const std::string message = *field == '\0' ? text : "{\"" + std::string(field) + "\":" + text + "}";
-    check_round_trips<NodeReport, ReportResponse, JoinRequest, JoinResponse, ProvenMessage>(message);
+    check_round_trips<NodeReport, ReportResponse, JoinRequest, JoinResponse, ProvenMessage, RestartResponse>(message);
     if (const auto proven = decode_message<ProvenMessage>(message))
       CHECK(!is_proven(*proven, "token", {}, JoinDirection::kRequest));
   }
