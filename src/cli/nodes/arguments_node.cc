@@ -1,9 +1,10 @@
-// Declares `helium cluster enable` and `helium node`, and implements `helium node token`.
+// Declares `helium cluster enable` and `helium node`, and implements the commands for join tokens.
 
 #include <fmt/format.h>
 
 #include <iostream>
 #include <string>
+#include <vector>
 
 #include "cli/arguments.h"
 #include "cli/nodes/cluster_commands.h"
@@ -17,7 +18,7 @@ namespace helium::cli {
 namespace {
 
 struct TokenOptions {
-  std::string roles = "safekeeper,pageserver", lifetime;
+  std::string roles = "safekeeper,pageserver", lifetime, name;
   bool is_reusable = false, reads_token = false;
 };
 
@@ -36,7 +37,8 @@ Result<std::string> read_own_token() {
 Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
   HELIUM_TRY(check_has_nodes(cluster));
   HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
-  nodes::JoinToken wanted{.roles = state::format_node_roles(roles), .is_reusable = options.is_reusable};
+  nodes::JoinToken wanted{
+      .roles = state::format_node_roles(roles), .is_reusable = options.is_reusable, .name = options.name};
   if (!options.is_reusable || !options.lifetime.empty()) {
     HELIUM_ASSIGN(const uint64_t seconds, parse_duration(options.lifetime.empty() ? "1h" : options.lifetime));
     wanted.expires_at =
@@ -53,6 +55,16 @@ Status print_join_token(const state::Cluster& cluster, const TokenOptions& optio
   print_progress("Save this token in a file on the new machine, and run 'helium node join {} --token-file FILE' there:",
                  to_string(HostPort{cluster.config.host, cluster.config.control.listen.http_port}));
   print_line("{}", token);
+  return {};
+}
+
+Status revoke_tokens_command() {
+  HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
+  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_ASSIGN(const std::vector<nodes::JoinToken> valid, nodes::list_valid_join_tokens(cluster));
+  HELIUM_TRY(nodes::revoke_join_tokens(cluster));
+  print_line("Revoked {} join token{}. No machine can join until you run 'helium node token'.", valid.size(),
+             valid.size() == 1 ? "" : "s");
   return {};
 }
 
@@ -91,6 +103,9 @@ void add_node_commands(CommandLine& line) {
   command->add_flag("--reusable", token.is_reusable, "Let any number of machines join with the token.");
   command->add_flag("--from-stdin", token.reads_token,
                     "Read the token from the standard input instead of creating one.");
+  command->add_option("--name", token.name, "Name of the token. An earlier token with that name is revoked.");
+  add_action(line, group, "revoke-tokens", "Revoke all join tokens. Nodes that have joined are not affected.",
+             revoke_tokens_command);
 
   static JoinOptions join;
   command = add_action(line, group, "join", "Make this machine a node of a cluster, and start it.",

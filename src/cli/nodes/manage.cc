@@ -1,5 +1,6 @@
 // Implements `helium node list`, `drain`, `undrain`, `remove` and `renew-key`, and `helium endpoint move`.
 
+#include <algorithm>
 #include <set>
 #include <thread>
 
@@ -13,6 +14,7 @@
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/node/front.h"
 #include "control/node/node_orders.h"
+#include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
@@ -237,6 +239,10 @@ Status remove_node_command(const std::string& name, bool is_forced) {
   print_line("Node '{}' was removed, and its key is revoked. On that machine, run 'helium stop', and delete the "
              "cluster directory.",
              name);
+  const auto tokens = nodes::list_valid_join_tokens(cluster);
+  if (tokens && std::ranges::any_of(*tokens, &nodes::JoinToken::is_reusable))
+    print_progress("note: the machine can join again if it has a reusable token. To prevent that, run 'helium node "
+                   "revoke-tokens'.");
   return {};
 }
 

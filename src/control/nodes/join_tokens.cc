@@ -10,7 +10,7 @@
 
 namespace helium::nodes {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expires_at, is_reusable, used_by)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expires_at, is_reusable, used_by, name)
 
 namespace {
 
@@ -24,7 +24,8 @@ state::Document document_of(const JoinToken& token) {
 bool has_expired(const JoinToken& token) { return token.expires_at != 0 && state::unix_millis() > token.expires_at; }
 
 auto fail_for_unknown_token() {
-  return fail(ErrorCode::kInvalid, "the join token is not valid for this cluster, or has expired", kNewTokenHint);
+  return fail(ErrorCode::kInvalid, "the join token is not valid for this cluster, or has expired or been revoked",
+              kNewTokenHint);
 }
 
 Result<JoinToken> load_join_token(const state::Cluster& cluster, const std::string& id) {
@@ -32,6 +33,18 @@ Result<JoinToken> load_join_token(const state::Cluster& cluster, const std::stri
   if (!document && document.error().code == ErrorCode::kNotFound) return fail_for_unknown_token();
   if (!document) return fail(document.error());
   return node::decode_message<JoinToken>(document->body);
+}
+
+// Returns the documents that delete the tokens which match. A token that cannot be decoded has default values.
+template <typename Predicate>
+Result<std::vector<state::Document>> plan_removals(const state::Cluster& cluster, Predicate matches) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kJoinTokenKind));
+  std::vector<state::Document> removals;
+  for (const state::Document& each : documents) {
+    if (matches(node::decode_message<JoinToken>(each.body).value_or(JoinToken())))
+      removals.push_back({kJoinTokenKind, each.id, "", ""});
+  }
+  return removals;
 }
 
 Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinRequest& request,
@@ -57,10 +70,17 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
 }  // namespace
 
 Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token) {
+  // The lock orders this with a join, which writes its token back.
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   if (token.secret.empty()) token.secret = "helium_join_" + auth::to_base64(auth::random_bytes(32), auth::Base64::kUrl);
   const Result<JoinToken> existing = load_join_token(cluster, node::join_token_id(token.secret));
   if (existing) token.used_by = existing->used_by;
-  if (!existing || document_of(*existing) != document_of(token)) HELIUM_TRY(cluster.state().put({document_of(token)}));
+  const auto is_replaced = [&](const JoinToken& other) {
+    return !token.name.empty() && other.name == token.name && other.secret != token.secret;
+  };
+  HELIUM_ASSIGN(std::vector<state::Document> changes, plan_removals(cluster, is_replaced));
+  if (!existing || document_of(*existing) != document_of(token)) changes.push_back(document_of(token));
+  if (!changes.empty()) HELIUM_TRY(cluster.state().put(changes));
   return token.secret;
 }
 
@@ -115,13 +135,25 @@ Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string
   return id;
 }
 
-Status remove_expired_join_tokens(const state::Cluster& cluster) {
+Result<std::vector<JoinToken>> list_valid_join_tokens(const state::Cluster& cluster) {
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kJoinTokenKind));
-  std::vector<state::Document> removals;
+  std::vector<JoinToken> tokens;
   for (const state::Document& each : documents) {
-    if (has_expired(node::decode_message<JoinToken>(each.body).value_or(JoinToken())))
-      removals.push_back({kJoinTokenKind, each.id, "", ""});
+    HELIUM_ASSIGN(JoinToken token, node::decode_message<JoinToken>(each.body));
+    if (!has_expired(token) && (token.is_reusable || token.used_by.empty())) tokens.push_back(std::move(token));
   }
+  return tokens;
+}
+
+Status revoke_join_tokens(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_ASSIGN(const std::vector<state::Document> removals,
+                plan_removals(cluster, [](const JoinToken&) { return true; }));
+  return removals.empty() ? Status() : cluster.state().put(removals);
+}
+
+Status remove_expired_join_tokens(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Document> removals, plan_removals(cluster, has_expired));
   return removals.empty() ? Status() : cluster.state().put(removals);
 }
 

@@ -3,6 +3,9 @@
 
 #pragma once
 
+#include <string>
+#include <vector>
+
 #include "control/node/node_messages.h"
 #include "control/state/cluster.h"
 
@@ -14,10 +17,11 @@ struct JoinToken {
   state::UnixMillis expires_at = 0;  // 0 means never.
   bool is_reusable = false;          // Otherwise only one node can join with it.
   std::string used_by{};             // The key of the last node that has joined with it.
+  std::string name{};                // It may be empty. At most one token has each name.
 };
 
 // Stores the token. If its secret is empty, it gets a random one. Returns the secret. If a token with that secret
-// exists, it is changed, and stays used if it was.
+// exists, it is changed, and stays used if it was. Another token with the same name is revoked in the same commit.
 Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token);
 
 // Returns the token of a request, or kInvalid if the request does not prove that its sender knows a token.
@@ -35,6 +39,10 @@ Result<state::NodeId> plan_join(state::ClusterConfig& config, const JoinToken& t
 Result<state::NodeId> join_with_token(state::Cluster& cluster, const std::string& token_id,
                                       const node::JoinRequest& request, const auth::PublicKey& key);
 
+// Returns the tokens with which another node could still join.
+Result<std::vector<JoinToken>> list_valid_join_tokens(const state::Cluster& cluster);
+// Deletes all tokens. Nodes that have joined are not affected.
+Status revoke_join_tokens(const state::Cluster& cluster);
 Status remove_expired_join_tokens(const state::Cluster& cluster);
 
 }  // namespace helium::nodes

@@ -1,9 +1,12 @@
 """Tests how one machine grows into a cluster of several nodes."""
 
+import subprocess
+
 import pytest
 
-from harness.cluster import wait_until
+from harness.cluster import ROOT, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.nodes import virtual_hosts
 
 
 @pytest.mark.parametrize("network", [pytest.param("ipv4", marks=pytest.mark.long), "ipv6"], indirect=True)
@@ -44,3 +47,45 @@ def test_an_interrupted_enable_can_be_repeated(one_machine):
     cluster.join("b")
     cluster.wait_until_healthy()
     assert project.sql("SELECT x FROM t") == 1
+
+
+def test_join_tokens_are_replaced_and_revoked(one_machine):
+    cluster = one_machine
+    cluster.enable()
+    b, c = cluster.add_host("b"), cluster.add_host("c")
+    options = ("--reusable", "--name", "pool", "--roles", "proxy")
+
+    def join_arguments(host):
+        return "node", "join", "a", "--token-file", "token", "--address", host.name
+
+    cluster.give_token(b, *options)
+    cluster.give_token(c, *options)
+    assert "has expired or been revoked" in cluster.error_on(b, *join_arguments(b))
+    cluster.helium(*join_arguments(c), on=c)
+    assert "helium node revoke-tokens" in cluster.run("node", "remove", "c", "--force").stderr
+
+    cluster.give_token(b)
+    assert "Revoked 2 join tokens" in cluster.helium("node", "revoke-tokens")
+    assert "has expired or been revoked" in cluster.error_on(b, *join_arguments(b))
+    (b.disk / "token").write_text((c.disk / "token").read_text())
+    assert "has expired or been revoked" in cluster.error_on(b, *join_arguments(b))
+    assert list(cluster.nodes()) == ["a"]
+
+
+@pytest.mark.long
+def test_a_first_pod_that_was_killed_during_init_keeps_its_cluster(one_machine):
+    """The cluster is committed to control.db, but config.json has not been written."""
+    cluster, host = one_machine, one_machine.host
+    cluster.helium("stop")
+    (host.disk / ".helium/config.json").unlink()
+    (host.disk / "creates_cluster").touch()
+    (host.disk / "pod_start").write_text((ROOT / "packaging/pod_start").read_text())
+    variables = {"REPO_DIR": virtual_hosts.HOME / ".helium", "POD_NAME": "a", "FIRST_POD": "a", "POD_ADDRESS": "a", "POD_ROLES": "all",
+                 "POD_LABELS": "", "POD_MACHINE": "m", "ZONE_LABEL": "", "JOIN_ADDRESS": "a", "JOIN_TOKENS": ".", "POOL": "main", "POOL_ROLES": ""}
+    host.environment |= {f"HELIUM_{name}": value for name, value in variables.items()}
+    with subprocess.Popen(host.command("sh", "pod_start")):
+        try:
+            wait_until((host.disk / "pod_ready").exists, 90, "the pod to become a node")
+            assert list(cluster.nodes()) == ["a"]
+        finally:
+            host.crash()
