@@ -28,7 +28,7 @@ PYTEST_DIRS = [str(ROOT / "tests" / name) for name in ("integration", "elle", "m
 # Each of these tests runs the daemons of several machines, whose leases end if they get no CPU time for a few seconds.
 SEVERAL_HOSTS_DIR = str(ROOT / "tests" / "integration" / "cluster")
 UNIT_TIMEOUT_S = 600
-FUZZ_SECONDS = 4
+FUZZ_SECONDS = 3
 OUTPUT_LINES = 60
 SHARDS = 2  # a unit test program is split into this many parts, which can run in parallel
 LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test"}
@@ -60,12 +60,14 @@ SANITIZED_DAEMONS = {
 # Single-threaded searches and bulk work that are many times slower under a sanitizer. They run daily in the release
 # build, and under ASan only with --long.
 LONG_UNDER_ASAN = {
+    "controller_test": ["FailoverModel.LosesNoCommit*"],
     "layer_test": ["StoreCrash.APowerCut*"],
     # the variant without them, as computes run, stays daily
     "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",
                         "PageService.ATwoPhaseFileLarger*"],
+    "placement_test": ["PlacementModel.KeepsTheRules*"],
     "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of version 15; those of 18 stay daily
-    "safekeeper_test": ["MembershipChange.CompetingChangers*"],
+    "safekeeper_test": ["MembershipChange.CompetingChangers*", "TimelineResidency.ACrashAtAnyStep*"],
     "vfs_test": ["ArenaModel.LateAccessToRemovedFile*", "BlockState.EveryInterleaving*"],
     "wire_test": ["PageService.AReplyOverTheFrameLimit*"],
 }

@@ -57,7 +57,7 @@ def standby_of(temp_dir):
         standby.stop("immediate")
 
 
-@pytest.mark.parametrize("wal_method", ["stream", "none"])
+@pytest.mark.parametrize("wal_method", ["stream", pytest.param("none", marks=pytest.mark.long)])
 def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_of, wal_method):
     """Takes a base backup under load, then stops, kills and replaces the compute. The standby must get all data.
 

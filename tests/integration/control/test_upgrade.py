@@ -66,8 +66,8 @@ def assert_unchanged(main, timelines):
     assert main.timelines() == timelines
 
 
-@pytest.mark.parametrize("old, new", [(15, 18), pytest.param(15, 19, marks=pytest.mark.long), pytest.param(14, 15, marks=pytest.mark.long),
-                                      pytest.param(18, 19, marks=pytest.mark.long)])
+@pytest.mark.long  # The daily check runs the commands of the guide, which upgrade a project too.
+@pytest.mark.parametrize("old, new", [(15, 18), (15, 19), (14, 15), (18, 19)])
 def test_a_pgbench_project_is_upgraded_under_load_by_one_command(api, old, new):
     require(old, new)
     main = api.project(pg_version=old)

@@ -115,7 +115,10 @@ def test_tour_word_for_word(make_cluster):
     tour(make_cluster(start=False))
 
 
-@pytest.mark.parametrize("name", ["with a space", "żółć-日本", "quote's \"and\" $more", "-dash"])
+SPECIAL_NAMES = ["with a space", "żółć-日本", "quote's \"and\" $more", "-dash"]
+
+
+@pytest.mark.parametrize("name", [" ".join(reversed(SPECIAL_NAMES)), *(pytest.param(name, marks=pytest.mark.long) for name in SPECIAL_NAMES)])
 def test_tour_in_a_directory_of_any_name(make_cluster, name):
     tour(make_cluster(name, start=False))
 

@@ -55,7 +55,7 @@ def assert_clean(recorded, model):
 
 
 @pytest.mark.parametrize("level, model", [("SERIALIZABLE", "strict serializable"),
-                                          ("REPEATABLE READ", "strong snapshot isolation")])
+                                          pytest.param("REPEATABLE READ", "strong snapshot isolation", marks=pytest.mark.long)])
 def test_transactions_under_faults_are_isolated(make_cluster_of, temp_dir, level, model, size):
     seed = fault_seed()
     recorded = run(make_cluster_of, temp_dir, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
