@@ -118,7 +118,7 @@ void add_node_commands(CommandLine& line) {
       "Remove the node with the same name and address first. Use it for a machine that has lost its disk.");
   add_machine_options(command, join.node);
 
-  static std::string stop_timeout = "5m", ready_timeout = "0s";
+  static std::string stop_timeout = "5min", ready_timeout = "0s";
   static bool cancels_stop = false;
   command = add_action(line, group, "prepare-stop",
                        "Move this node's work away, and wait until it can stop without failing a query.",

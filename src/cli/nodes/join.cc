@@ -236,7 +236,8 @@ Status join_cluster(const JoinOptions& options) {
   while (response.etcd_files.empty() && !check_contact_with_control(cluster) &&
          std::chrono::steady_clock::now() < deadline)
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
-  print_line("This machine is now node '{}'.", cluster.config.find_node(response.node)->name);
+  print_line("This machine is {} node '{}'.", existing && existing->id != 0 ? "still" : "now",
+             cluster.config.find_node(response.node)->name);
   if (node::has_etcd_member(cluster) && cluster.config.control_addresses().size() == 2)
     print_line("The control plane now needs both of its nodes. Add a third, so that it survives the loss of one.");
   return {};

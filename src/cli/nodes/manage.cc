@@ -268,7 +268,7 @@ Status renew_node_key(const std::string& name) {
     return {};
   }
   return fail(ErrorCode::kTimeout, fmt::format("node '{}' still uses its old key", before.name),
-              "The renewal continues by itself when all nodes are up. Run 'helium node list' on the first node.");
+              "The renewal continues by itself when all nodes are up. Run 'helium node list' on a control node.");
 }
 
 void warn_of_outdated_nodes(state::Cluster& cluster) {

@@ -61,7 +61,7 @@ void add_placement_command(CommandLine& line) {
                                  "Show or change how a cluster with nodes reacts to failures.",
                                  [] { return with_open_cluster(configure_placement, options); });
   command->add_option("--replace-after", options.replace_after,
-                      "Time after which a safekeeper or a secondary that is down is replaced, such as 5m.");
+                      "Time after which a safekeeper or a secondary that is down is replaced, such as 5min.");
   command->add_option("--return-delay", options.return_delay,
                       "Time for which a node gets no work after it has returned. It doubles with each recent failure.");
   command->add_option(

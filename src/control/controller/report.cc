@@ -22,7 +22,7 @@ struct RuleText {
 // In the order of the enum. The names of the objects follow the message.
 constexpr RuleText kRuleTexts[] = {
     {"node_down", false, "a node sends no reports or cannot write to its disk",
-     "Start the node with 'helium start'. If it is gone for good, run 'helium node remove'."},
+     "Start the node with 'helium start'. If it is gone for good, run 'helium node remove NAME --force'."},
     {"wrong_clock", false, "a node gets no work because its clock is at least a minute off",
      "Synchronize the node's clock."},
     {"safekeeper_down", false, "a safekeeper does not respond", "Run 'helium logs' on its node."},

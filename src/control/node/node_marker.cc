@@ -18,7 +18,7 @@ Status fenced_error(const state::Cluster& cluster, const std::string& reason) {
               marker_node(cluster.config) == 0
                   ? "If the cluster was restored on another machine, remove this directory, and run 'helium node join' "
                     "to use this machine again. Otherwise run 'helium cluster restore' with an empty directory."
-                  : "Run 'helium node remove' on the first node if it still lists this node. Then remove this "
+                  : "Run 'helium node remove' on a control node if it still lists this node. Then remove this "
                     "directory, and run 'helium node join'.");
 }
 

@@ -15,7 +15,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expire
 namespace {
 
 constexpr const char* kJoinTokenKind = "join_token";
-constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on the first node.";
+constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on a control node.";
 
 state::Document document_of(const JoinToken& token) {
   return {kJoinTokenKind, node::join_token_id(token.secret), "", node::encode_message(token)};

@@ -98,7 +98,7 @@ def test_storage_nodes_stop_in_turn_and_return_without_their_disk(one_machine):
     assert join(b).returncode == 0 and join(c, "--replace").returncode == 0
     wait_until_settled(cluster, lambda placed: all(each["timelines"] == 1 for each in placed.values()))
 
-    cluster.helium("node", "prepare-stop", "--timeout", TIMEOUT, on=b)
+    cluster.helium("node", "prepare-stop", on=b)
     assert "prepared to stop" in cluster.error_on(b, "node", "ready")
     assert "node 'b' stops first" in cluster.error_on(c, "node", "prepare-stop", "--timeout", "0s")
     cluster.helium("node", "prepare-stop", "--cancel", on=b)
