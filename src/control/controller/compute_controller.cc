@@ -69,6 +69,24 @@ placement::Health ComputeController::health_for_computes(const state::NodeConfig
   return health;
 }
 
+void ComputeController::add_broken_links(std::span<placement::ComputeNodeView> views,
+                                         const placement::ClusterView& storage, Millis now) {
+  const auto before = std::exchange(link_broken_at_, {});
+  const std::map<state::NodeId, nodes::ReceivedReport> reports = reports_.latest();
+  for (placement::ComputeNodeView& view : views) {
+    const auto received = reports.find(view.id);
+    if (received == reports.end() || !view.health.is_up()) continue;
+    for (const placement::DaemonView& pageserver : storage.pageservers) {
+      // The health of a pageserver is unknown if the broken link is also that of the leader.
+      if (pageserver.health.is_down() || !received->second.report.unreachable_pageservers.contains(pageserver.id))
+        continue;
+      const std::pair<state::NodeId, uint64_t> link(view.id, pageserver.id);
+      link_broken_at_[link] = before.contains(link) ? before.at(link) : now;
+      view.unreachable_pageservers[pageserver.id] = now - link_broken_at_[link];
+    }
+  }
+}
+
 Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
     const state::Cluster& cluster, const control::ComputeNodeRecords& records,
     std::span<const placement::ComputeNodeView> nodes) {
@@ -77,7 +95,7 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
     const auto node = std::ranges::find(nodes, id, &placement::ComputeNodeView::id);
     const bool is_removed = node == nodes.end();
     HELIUM_ASSIGN(std::vector<Assignment> found, control::active_assignments_on(cluster, id));
-    if (!is_removed && !node->health.is_down() && !node->is_leaving())
+    if (!is_removed && !node->health.is_down() && !node->is_leaving() && node->unreachable_pageservers.empty())
       std::erase_if(found, [](const Assignment& each) { return !each.needs_start && !each.is_moving; });
     if (is_removed || node->is_draining) {
       HELIUM_ASSIGN(const std::vector<Assignment> some, control::assignments_on(cluster, id, kSleepingPerPlanMax));
@@ -108,13 +126,13 @@ Result<std::vector<placement::ComputeView>> ComputeController::view_computes(
   return views;
 }
 
-Status ComputeController::plan_and_act(state::Cluster& cluster, std::span<const placement::NodeView> nodes,
+Status ComputeController::plan_and_act(state::Cluster& cluster, const placement::ClusterView& storage,
                                        const placement::Policy& policy, placement::PlacementStatus& status) {
   const Millis now = monotonic_now();
   const control::ComputeNodeRecords stored = control::load_compute_nodes(cluster);
   control::ComputeNodeRecords records;
   std::map<state::NodeId, placement::Health> healths;
-  for (const placement::NodeView& each : nodes) {
+  for (const placement::NodeView& each : storage.nodes) {
     const state::NodeConfig* const node = cluster.config.find_node(each.id);
     if (node == nullptr || !control::may_run_endpoints(*node)) continue;
     const placement::Health health = healths[each.id] = health_for_computes(*node, each.health, now);
@@ -126,6 +144,7 @@ Status ComputeController::plan_and_act(state::Cluster& cluster, std::span<const 
   }
   HELIUM_ASSIGN(std::vector<placement::ComputeNodeView> views, control::view_compute_nodes(cluster, records));
   for (placement::ComputeNodeView& view : views) view.health = healths[view.id];
+  add_broken_links(views, storage, now);
 
   const MutexLock lock(mutex_);
   HELIUM_ASSIGN(const std::vector<placement::ComputeView> computes, view_computes(cluster, records, views));

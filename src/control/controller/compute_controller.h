@@ -8,25 +8,27 @@
 #include <map>
 #include <span>
 #include <string>
+#include <utility>
 
 #include "common/base/threads/mutex.h"
 #include "control/controller/compute_watch.h"
 #include "control/controller/report.h"
+#include "control/nodes/node_reports.h"
 #include "control/placement/cluster_view.h"
 
 namespace helium::controller {
 
 class ComputeController {
  public:
-  ComputeController(control::Engine& engine, PlacementMetrics& metrics)
-      : metrics_(metrics), watch_(engine), work_(engine) {}
+  ComputeController(control::Engine& engine, const nodes::NodeReports& reports, PlacementMetrics& metrics)
+      : reports_(reports), metrics_(metrics), watch_(engine), work_(engine) {}
 
   // See ComputeWatch::tick().
   Status watch_nodes(state::Cluster& cluster) { return watch_.tick(cluster); }
   // Stores the health of the nodes, starts the moves that are due in the background, and adds endpoints to `status`.
   // Call it from one thread.
-  Status plan_and_act(state::Cluster& cluster, std::span<const placement::NodeView> nodes,
-                      const placement::Policy& policy, placement::PlacementStatus& status);
+  Status plan_and_act(state::Cluster& cluster, const placement::ClusterView& storage, const placement::Policy& policy,
+                      placement::PlacementStatus& status);
 
  private:
   // The attempts to move one endpoint.
@@ -39,15 +41,20 @@ class ComputeController {
   };
 
   placement::Health health_for_computes(const state::NodeConfig& node, placement::Health health, placement::Millis now);
+  // Adds the pageservers that are up, and that the nodes report as unreachable.
+  void add_broken_links(std::span<placement::ComputeNodeView> views, const placement::ClusterView& storage,
+                        placement::Millis now);
   Result<std::vector<placement::ComputeView>> view_computes(const state::Cluster& cluster,
                                                             const control::ComputeNodeRecords& records,
                                                             std::span<const placement::ComputeNodeView> nodes)
       REQUIRES(mutex_);
   void attempt(state::Cluster& cluster, const placement::ComputeMove& move, const placement::Policy& policy);
 
+  const nodes::NodeReports& reports_;
   PlacementMetrics& metrics_;
   ComputeWatch watch_;
   std::map<state::NodeId, placement::Millis> excluded_at_;
+  std::map<std::pair<state::NodeId, uint64_t>, placement::Millis> link_broken_at_;  // By node and pageserver.
 
   Mutex mutex_;
   std::map<std::string, Attempts> attempts_ GUARDED_BY(mutex_);  // By endpoint.

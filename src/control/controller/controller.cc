@@ -165,7 +165,7 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   }
   run_stored_moves(records);
   run_requests(plan, survey);
-  keep_first_error(first_error, computes_.plan_and_act(cluster, view.nodes, policy, status));
+  keep_first_error(first_error, computes_.plan_and_act(cluster, view, policy, status));
   metrics_.publish(status);
   restarts_.publish(std::move(view), status);
   const MutexLock lock(mutex_);

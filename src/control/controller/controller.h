@@ -24,7 +24,11 @@ namespace helium::controller {
 class Controller {
  public:
   Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
-      : engine_(engine), reports_(reports), metrics_(registry), computes_(engine, metrics_), peers_(registry) {}
+      : engine_(engine),
+        reports_(reports),
+        metrics_(registry),
+        computes_(engine, reports, metrics_),
+        peers_(registry) {}
 
   // Starts to judge the nodes' reports. A follower calls it too, so that it knows their health when it becomes the
   // leader.

@@ -44,7 +44,7 @@ constexpr RuleText kRuleTexts[] = {
     {"mass_failure", true, "most pageserver nodes look down, so failovers wait for a minute",
      "Check the network of the control node."},
     {"paused", false, "automatic moves and failovers are paused", "Run 'helium cluster placement --resume'."},
-    {"endpoint_unavailable", true, "an endpoint cannot leave a node that is down",
+    {"endpoint_unavailable", true, "an endpoint cannot leave a node that is down or cut off from its pageserver",
      "Helium fails over if another compute node with the same PostgreSQL is up, but at most twice in ten minutes. "
      "'helium endpoint move' moves it at once."},
 };

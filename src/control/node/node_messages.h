@@ -34,9 +34,11 @@ struct NodeReport {
   uint32_t cluster_version = 1;  // That of the release (state/release.h).
   // The daemons that still run a program which has been replaced on disk, so their release may be an older one.
   std::vector<std::string> outdated_daemons{};
+  std::set<uint64_t> unreachable_pageservers{};  // The pageservers of other nodes that a compute node cannot reach.
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node,
-                                                key, next_key, started_at_ms, cluster_version, outdated_daemons)
+                                                key, next_key, started_at_ms, cluster_version, outdated_daemons,
+                                                unreachable_pageservers)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {

@@ -11,6 +11,7 @@
 #include "control/node_agent/compute_routes.h"
 #include "control/node_agent/lease_route.h"
 #include "control/node_agent/marker_watch.h"
+#include "control/node_agent/pageserver_probes.h"
 #include "control/node_agent/reporter.h"
 #include "control/node_agent/supervisor.h"
 #include "control/node_agent/takeover_route.h"
@@ -29,7 +30,13 @@ Status serve_node() {
   const DirWatch dir(cluster.dir());
   HELIUM_ASSIGN(const PeriodicTask marker_watch, start_marker_watch());
   HELIUM_ASSIGN(const auto supervisor, Supervisor::start());
-  HELIUM_ASSIGN(const auto reporter, Reporter::start([&] { return supervisor->report(); }));
+  HELIUM_ASSIGN(const auto probes, PageserverProbes::start());
+  const auto make_report = [&] {
+    node::NodeReport report = supervisor->report();
+    report.unreachable_pageservers = probes->unreachable();
+    return report;
+  };
+  HELIUM_ASSIGN(const auto reporter, Reporter::start(make_report));
 
   http::Server server(std::make_shared<prometheus::Registry>());
   HELIUM_TRY(add_lease_route(server));

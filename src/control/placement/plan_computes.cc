@@ -10,6 +10,14 @@ namespace {
 
 // A node in another zone than the pageserver counts as if it ran this many more endpoints.
 constexpr size_t kOtherZoneLoad = 4;
+// An endpoint leaves a node that has not reached its pageserver for this long. A move ends sessions, so it is not
+// quick.
+constexpr Millis kBrokenLinkDelay{10'000};
+
+bool has_broken_link(const ComputeNodeView& node, const ComputeView& compute, Millis for_at_least = {}) {
+  const auto found = node.unreachable_pageservers.find(compute.pageserver);
+  return found != node.unreachable_pageservers.end() && found->second >= for_at_least;
+}
 
 size_t count_compute_nodes(std::span<const ComputeNodeView> nodes) {
   return static_cast<size_t>(std::ranges::count_if(nodes, &ComputeNodeView::has_compute_role));
@@ -47,16 +55,17 @@ bool is_compatible(const ComputeNodeView& node, const ComputeView& compute) {
 }
 
 uint64_t choose_compute_node(std::span<const ComputeNodeView> nodes, const ComputeView& compute, Urgency urgency) {
-  std::optional<std::tuple<bool, bool, size_t, bool, uint64_t>> best;
+  std::optional<std::tuple<bool, bool, bool, size_t, bool, uint64_t>> best;
   for (const ComputeNodeView& node : nodes) {
     if (node.id == compute.node || !node.health.is_up() || !is_compatible(node, compute)) continue;
     if (node.is_leaving() && urgency < Urgency::kAcceptsAny) continue;
     if (!node.health.takes_work() && urgency < Urgency::kAcceptsHeldBack) continue;
     const size_t load = node.load + (node.zone == compute.pageserver_zone ? 0 : kOtherZoneLoad);
-    const std::tuple rank(node.is_leaving(), !node.health.takes_work(), load, node.is_control, node.id);
+    const std::tuple rank(has_broken_link(node, compute), node.is_leaving(), !node.health.takes_work(), load,
+                          node.is_control, node.id);
     if (!best || rank < *best) best = rank;
   }
-  return best ? std::get<4>(*best) : 0;
+  return best ? std::get<5>(*best) : 0;
 }
 
 ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const ComputeView> computes,
@@ -88,6 +97,15 @@ ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const Co
       else if (is_removed || (may_leave && compute.is_temporary))
         add(kRelease, compute, 0, policy.repairs_max);
       else if (needs_node)
+        plan.unavailable.push_back(compute.name);
+    } else if (compute.is_active() && !compute.is_temporary && has_broken_link(*node, compute, kBrokenLinkDelay)) {
+      // A clean stop would wait for the pageserver, so this is a failover.
+      const auto to =
+          std::ranges::find(nodes, choose_compute_node(nodes, compute, Urgency::kAcceptsAny), &ComputeNodeView::id);
+      if (may_fail_over && history.may_fail_over(compute.name, now) && to != nodes.end() &&
+          !has_broken_link(*to, compute))
+        add(kFailOver, compute, to->id, urgent_max);
+      else
         plan.unavailable.push_back(compute.name);
     } else if (compute.needs_start) {
       if (node->health.is_up()) add(kStart, compute, compute.node, urgent_max);

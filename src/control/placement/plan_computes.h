@@ -26,6 +26,8 @@ struct ComputeNodeView {
   // The processor architecture and the collation versions, as a text, for each installed major version of PostgreSQL.
   std::map<int, std::string> platforms{};
   size_t load = 0;  // The number of endpoints that run there, or are about to.
+  // The pageservers that are up but that the node cannot reach, by id, and for how long that has been so.
+  std::map<uint64_t, Millis> unreachable_pageservers{};
 
   bool is_leaving() const { return is_draining || is_stopping; }
 };
@@ -41,6 +43,7 @@ struct ComputeView {
   bool is_running = false;
   bool needs_start = false;  // True if it was running before its last move, and has not been started since.
   bool is_busy = false;      // True while a move of the endpoint is in progress, or waits for its retry.
+  uint64_t pageserver = 0;
 
   bool is_active() const { return is_running || needs_start; }
 };
@@ -62,7 +65,8 @@ struct ComputePlan {
   std::vector<ComputeMove> moves{};
   // The nodes that are down and that no brake holds. A sleeping endpoint leaves such a node at its next start.
   std::set<uint64_t> failed_nodes{};
-  std::vector<std::string> unavailable{};    // The running endpoints that cannot leave a node that is down.
+  std::vector<std::string>
+      unavailable{};  // The running endpoints that cannot leave a node that is down or lacks their pageserver.
   std::vector<std::string> drain_blocked{};  // The endpoints that cannot leave a draining node.
 };
 
@@ -86,12 +90,12 @@ enum class Urgency {
   kAcceptsHeldBack,  // Also a node that has only just returned.
   kAcceptsAny,       // Also a node that is draining or stopping.
 };
-// Returns the least loaded compatible node other than `compute.node`, or 0 if there is none. It prefers the zone of the
-// pageserver.
+// Returns the least loaded compatible node other than `compute.node`, or 0 if there is none. It prefers the nodes that
+// reach the pageserver, and then the zone of the pageserver.
 uint64_t choose_compute_node(std::span<const ComputeNodeView> nodes, const ComputeView& compute, Urgency urgency);
 
 // `computes` may leave out the endpoints that need no move: those that sleep on a node which is neither draining nor
-// removed, and those that run on a healthy node which is neither draining nor stopping.
+// removed, and those that run on a healthy node which reaches all pageservers and is neither draining nor stopping.
 ComputePlan plan_computes(std::vector<ComputeNodeView> nodes, std::span<const ComputeView> computes,
                           const ComputeHistory& history, Millis now, const Policy& policy);
 

@@ -40,6 +40,22 @@ TEST_F(PlanComputes, ARunningEndpointFailsOverToTheLeastLoadedNodeWithItsCollati
   EXPECT_EQ(plan_at().unavailable.size(), 1u);
 }
 
+TEST_F(PlanComputes, AnEndpointLeavesANodeThatCannotReachItsPageserver) {
+  compute_.pageserver = 7;
+  nodes_[0].unreachable_pageservers = {{7, Millis(2000)}, {8, Millis(60'000)}};
+  EXPECT_TRUE(plan_at().moves.empty());
+  nodes_[0].unreachable_pageservers[7] = Millis(10'000);
+  EXPECT_TRUE(plan_at().moves == move_to(ComputeKind::kFailOver, 3));
+  nodes_[2].unreachable_pageservers[7] = Millis(0);
+  EXPECT_TRUE(plan_at().moves == move_to(ComputeKind::kFailOver, 2));
+  policy_.is_paused = true;
+  EXPECT_TRUE(plan_at().moves.empty());
+  policy_.is_paused = false;
+  nodes_[1].unreachable_pageservers[7] = Millis(0);
+  EXPECT_TRUE(plan_at().moves.empty());
+  EXPECT_EQ(plan_at().unavailable.size(), 1u);
+}
+
 TEST_F(PlanComputes, TheBrakesHoldAFailover) {
   nodes_[0].health.state = nodes_[1].health.state = Health::State::kDown;
   EXPECT_TRUE(plan_at().moves.empty());

@@ -149,7 +149,8 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
                               .node = node_of(config, endpoint),
                               .pg_version = endpoint.pg_version,
                               .pageserver_zone = storage == nullptr ? "" : storage->zone,
-                              .is_temporary = is_temporary(endpoint)};
+                              .is_temporary = is_temporary(endpoint),
+                              .pageserver = config.pageserver_of(endpoint.tenant).id};
   // The endpoint needs the platform of its last node, or else that of its project. A new project has the leader's.
   if (recorded_start_number(cluster, endpoint.name).value_or(0) != 0)
     view.platform = platform_of(records, view.node, view.pg_version);
