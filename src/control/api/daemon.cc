@@ -305,6 +305,10 @@ Status serve_cluster() {
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(dir, 100ms) == 0 && !nodes::should_hand_over_leadership(engine, node_reports)) {
+    if (placement.knows_better_leader()) {
+      log::info("another control node reaches a node that this one does not, so this one hands over");
+      break;
+    }
     engine.retry_due();
     metrics.update(engine.counts());
   }

@@ -90,6 +90,11 @@ placement::Detector Controller::detector() const {
   return detector_;
 }
 
+bool Controller::knows_better_leader() const {
+  const MutexLock lock(mutex_);
+  return better_leader_.exists();
+}
+
 Status Controller::detect(state::Cluster& cluster) {
   HELIUM_ASSIGN(const Settings settings, load_settings(cluster));
   HELIUM_ASSIGN(const std::vector<state::NodeId> voters, ControlPeers::load_voters(cluster));
@@ -102,7 +107,8 @@ Status Controller::detect(state::Cluster& cluster) {
   return peers_.poll(
       cluster, [this](state::NodeId node, placement::Millis requested_at, std::vector<placement::Opinion> opinions) {
         const MutexLock lock(mutex_);
-        detector_.receive_opinions(node, requested_at, std::move(opinions));
+        detector_.receive_opinions(node, requested_at, opinions);
+        better_leader_.compare(detector_, node, opinions, requested_at);
       });
 }
 

@@ -18,6 +18,7 @@
 #include "control/controller/restarts.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/core/operations/engine.h"
+#include "control/placement/better_leader.h"
 
 namespace helium::controller {
 
@@ -37,6 +38,8 @@ class Controller {
   void start();
   // Returns the status at the last plan.
   placement::PlacementStatus status() const;
+  // Returns true if this leader should hand over, because another control node reaches more nodes.
+  bool knows_better_leader() const;
   // Adds GET /v1/placement, which returns status(), the route for this node's opinions, and those of Restarts.
   void add_routes(http::Server& server);
 
@@ -77,6 +80,7 @@ class Controller {
 
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);
+  placement::BetterLeader better_leader_ GUARDED_BY(mutex_);
   std::shared_ptr<const Survey> survey_ GUARDED_BY(mutex_) = std::make_shared<Survey>();
   placement::PlacementStatus status_ GUARDED_BY(mutex_);
 

@@ -74,12 +74,13 @@ def test_the_loss_of_a_proxy_node_ends_only_its_sessions_and_frees_their_locks(c
 
 def test_an_endpoint_leaves_a_node_that_cannot_reach_its_pageserver(cluster):
     cluster.helium("cluster", "placement", "--failover-window", "0s")
-    leader = cluster.leader()
-    first, second = (host for host in cluster.hosts.values() if host is not leader)
     pageservers = {node["name"]: each["id"] for node in cluster.placement()["nodes"] for each in node["daemons"] if each["role"] == "pageserver"}
-    # Each row has the hosts of the endpoint and of the pageserver, and the host that the pageserver cannot reach.
-    cases = [(first, leader, first), (second, first, second), (leader, first, leader), (first, first, leader)]
-    for number, (compute, storage, cut_off) in enumerate(cases, 1):
+    # Each case has the hosts of the endpoint and of the pageserver, and the host that the pageserver cannot reach. 0 is the leader.
+    cases = [(0, 1, 0), (1, 1, 0), (1, 0, 1), (2, 1, 2)]
+    for number, case in enumerate(cases, 1):
+        leader = cluster.leader()
+        hosts = sorted(cluster.hosts.values(), key=lambda host: host is not leader)
+        compute, storage, cut_off = (hosts[index] for index in case)
         if host_of_pageserver(cluster) is not storage:
             cluster.helium("tenant", "migrate", cluster.main.project_id, "--to", str(pageservers[storage.name]))
         cluster.helium("endpoint", "move", cluster.main.endpoint_id, compute.name)
@@ -87,9 +88,10 @@ def test_an_endpoint_leaves_a_node_that_cannot_reach_its_pageserver(cluster):
         cluster.wait_until_redundant()
         cluster.network.block([storage, cut_off], [storage, cut_off])
         (cluster.host,) = (host for host in cluster.hosts.values() if host not in (storage, cut_off))
-        wait_until(lambda: cluster.host_of_endpoint(cluster.main) is not compute, 90, f"the failover in case {number}", 0.3)
+        if compute is cut_off:
+            wait_until(lambda: cluster.host_of_endpoint(cluster.main) is not compute, 90, f"the failover in case {number}", 0.3)
         insert_eventually(ViaProxy(cluster.main, cluster.host), number)
-        assert cluster.main.sql(f"SELECT count(*) FROM cold_{number}") == 50000
+        assert ViaProxy(cluster.main, cluster.host).sql(f"SELECT count(*) FROM cold_{number}") == 50000
         cluster.network.heal()
         cluster.wait_until_redundant()
     assert stored_values(cluster) == list(range(len(cases) + 1))
