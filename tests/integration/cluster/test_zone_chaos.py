@@ -108,6 +108,8 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
         assert cluster.placement()["moves"] == [] and locations(cluster, branches) == before
         writers.pause(120)
 
+    for each in rows[0], lists[0]:  # The audit of an hour's rows pauses for longer than this timeout within its transaction.
+        each.sql("ALTER ROLE CURRENT_USER RESET idle_in_transaction_session_timeout")
     for branch in branches:  # After a restart the rows can only come from storage.
         cluster.api("POST", branch.endpoint + "/restart")
     acknowledged, unknown = writers.audit(rows[0])
