@@ -77,7 +77,7 @@ void ComputeController::add_broken_links(std::span<placement::ComputeNodeView> v
     const auto received = reports.find(view.id);
     if (received == reports.end() || !view.health.is_up()) continue;
     for (const placement::DaemonView& pageserver : storage.pageservers) {
-      // The health of a pageserver is unknown if the broken link is also that of the leader.
+      // Do not require is_up(). The health of a pageserver can be unknown if the leader cannot reach it either.
       if (pageserver.health.is_down() || !received->second.report.unreachable_pageservers.contains(pageserver.id))
         continue;
       const std::pair<state::NodeId, uint64_t> link(view.id, pageserver.id);

@@ -41,7 +41,7 @@ class ComputeController {
   };
 
   placement::Health health_for_computes(const state::NodeConfig& node, placement::Health health, placement::Millis now);
-  // Adds the pageservers that are up, and that the nodes report as unreachable.
+  // Adds the pageservers that the nodes report as unreachable, unless they are down.
   void add_broken_links(std::span<placement::ComputeNodeView> views, const placement::ClusterView& storage,
                         placement::Millis now);
   Result<std::vector<placement::ComputeView>> view_computes(const state::Cluster& cluster,

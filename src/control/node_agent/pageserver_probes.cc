@@ -10,7 +10,7 @@
 namespace helium::node_agent {
 namespace {
 
-// Together they are shorter than the detection of a failed node, so a failover already knows which nodes to avoid.
+// Their sum is less than the time to detect a failed node, so a failover already knows which nodes to avoid.
 constexpr std::chrono::milliseconds kProbeInterval{2000}, kProbeTimeout{2000};
 
 }  // namespace

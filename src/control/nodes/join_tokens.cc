@@ -70,7 +70,7 @@ Result<state::NodeConfig> node_for(const JoinToken& token, const node::JoinReque
 }  // namespace
 
 Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken token) {
-  // The lock orders this with a join, which writes its token back.
+  // Without the lock, a concurrent join could store a token again after it was revoked.
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   if (token.secret.empty()) token.secret = "helium_join_" + auth::to_base64(auth::random_bytes(32), auth::Base64::kUrl);
   const Result<JoinToken> existing = load_join_token(cluster, node::join_token_id(token.secret));

@@ -1,6 +1,7 @@
-// BetterLeader decides when the leader should hand over, because a link has failed that another control node does not
-// need. The leader must reach a pageserver to start its endpoints, and a node that only the leader cannot reach is not
-// down, so nothing fails over. The class is pure.
+// BetterLeader decides when the leader should hand over to a control node that reaches more nodes.
+//
+// The leader must reach a pageserver to start its endpoints. If only the leader's link to that pageserver has failed,
+// the pageserver is not down and does not fail over, so only another leader helps. The class is pure.
 
 #pragma once
 
@@ -19,18 +20,19 @@ class BetterLeader {
 
   // Records the opinions of another control node. `own` is the leader's detector.
   void compare(const Detector& own, uint64_t peer, std::span<const Opinion> opinions, Millis now) {
-    const auto found = leads_.find(peer);
+    const auto found = periods_.find(peer);
     if (!reaches_more_nodes(own, opinions))
-      leads_.erase(peer);
-    else if (found == leads_.end() || now - found->second.last > kDelay)
-      leads_[peer] = {now, now};
+      periods_.erase(peer);
+    else if (found == periods_.end() || now - found->second.last > kDelay)
+      periods_[peer] = {now, now};
     else
       found->second.last = now;
   }
 
   // Returns true if one peer has reached more nodes than the leader for kDelay.
   bool exists() const {
-    return std::ranges::any_of(leads_, [](const auto& each) { return each.second.last - each.second.first >= kDelay; });
+    return std::ranges::any_of(periods_,
+                               [](const auto& each) { return each.second.last - each.second.first >= kDelay; });
   }
 
  private:
@@ -47,7 +49,8 @@ class BetterLeader {
   struct Period {
     Millis first, last;
   };
-  std::map<uint64_t, Period> leads_;  // By peer.
+  // For each peer, the time during which it has reached more nodes.
+  std::map<uint64_t, Period> periods_;
 };
 
 }  // namespace helium::placement

@@ -10,8 +10,8 @@ namespace {
 
 // A node in another zone than the pageserver counts as if it ran this many more endpoints.
 constexpr size_t kOtherZoneLoad = 4;
-// An endpoint leaves a node that has not reached its pageserver for this long. A move ends sessions, so it is not
-// quick.
+// An endpoint leaves a node that has not reached its pageserver for this long. The delay is long because a move ends
+// the endpoint's sessions.
 constexpr Millis kBrokenLinkDelay{10'000};
 
 bool has_broken_link(const ComputeNodeView& node, const ComputeView& compute, Millis for_at_least = {}) {

@@ -26,7 +26,7 @@ struct ComputeNodeView {
   // The processor architecture and the collation versions, as a text, for each installed major version of PostgreSQL.
   std::map<int, std::string> platforms{};
   size_t load = 0;  // The number of endpoints that run there, or are about to.
-  // The pageservers that are up but that the node cannot reach, by id, and for how long that has been so.
+  // The pageservers that the node cannot reach although they are not down, by id, and for how long that has been so.
   std::map<uint64_t, Millis> unreachable_pageservers{};
 
   bool is_leaving() const { return is_draining || is_stopping; }
@@ -65,8 +65,8 @@ struct ComputePlan {
   std::vector<ComputeMove> moves{};
   // The nodes that are down and that no brake holds. A sleeping endpoint leaves such a node at its next start.
   std::set<uint64_t> failed_nodes{};
-  std::vector<std::string>
-      unavailable{};  // The running endpoints that cannot leave a node that is down or lacks their pageserver.
+  // The running endpoints that cannot leave their node, although it is down or cannot reach their pageserver.
+  std::vector<std::string> unavailable{};
   std::vector<std::string> drain_blocked{};  // The endpoints that cannot leave a draining node.
 };
 

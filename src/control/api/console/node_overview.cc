@@ -86,8 +86,8 @@ NodeOverview fetch_node_overview(const state::ClusterConfig& config) {
   const auto reports = get_from_control<nlohmann::json>(config, "/v1/node/reports");
   if (!reports)
     overview.findings.push_back(
-        {false,
-         "the health of the nodes is unknown, and the other information may be out of date, because this node's control plane does not respond. Run 'helium start', or use another control node."});
+        {false, "the health of the nodes is unknown, and the other information may be out of date, because "
+                "this node's control plane does not respond. Run 'helium start', or use another control node."});
   state::NodeId leader = 0;
   const bool has_status = reports && describe_control_nodes(config, leader, overview.findings);
   const auto status =

@@ -68,7 +68,7 @@ bool has_disk_timed_out() {
   return election().is_running && ElectionClock::now() > election().disk_works_at.load() + kDiskTimeout;
 }
 
-// A leader without a disk could renew its lease forever, but could commit no failover.
+// Records whether the disk works. A leader with a failed disk could still renew its lease, but could commit nothing.
 [[noreturn]] void check_disk_repeatedly() {
   Election& self = election();
   for (bool was_working = true;; std::this_thread::sleep_for(kDiskCheckInterval)) {
