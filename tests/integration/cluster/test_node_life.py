@@ -356,8 +356,8 @@ def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
         d.environment["HELIUM_CLI_DIES_AT_STEP"] = str(int(d.environment["HELIUM_CLI_DIES_AT_STEP"]) + 1)
         assert cluster.run(*JOIN, on=d, check=False).returncode not in (0, 1)
     del d.environment["HELIUM_CLI_DIES_AT_STEP"]
-    for _ in range(2):
-        assert "now node 'd'" in cluster.helium(*JOIN, on=d)
+    assert "now node 'd'" in cluster.helium(*JOIN, on=d)
+    assert "still node 'd'" in cluster.helium(*JOIN, on=d)
     cluster.wait_until_healthy()
     node, key = cluster.nodes()["d"]["id"], secret_key_of(d)
     tokens = [field_of(path, "token") for path in (d.disk / ".helium/keys/holders").iterdir()]
