@@ -1,6 +1,9 @@
 """The roles that the API creates can do what docs/concepts/roles.md lists, and cannot reach the server."""
 
+import concurrent.futures
 import contextlib
+import fcntl
+import json
 import os
 import shutil
 import tempfile
@@ -215,6 +218,31 @@ def test_an_extensions_script_runs_no_code_of_the_owner(api, temp_dir):
         check_refused(branch, f"{trap}; CREATE EXTENSION careless", "as a superuser, but")
     branch.sql("CREATE EXTENSION careless")
     assert (branch.sql("TABLE installer"), branch.sql("SHOW is_superuser")) == ("cloud_admin", "off")
+    api("DELETE", branch.project)
+
+
+def test_an_endpoint_that_is_being_launched_does_not_keep_a_revoked_superuser(api):
+    branch, helium = new_project(api, 15), api.cluster.helium
+    helium("project", "set", branch.project_id, "--superuser")
+    api("POST", branch.endpoint + "/suspend")
+
+    def wake():
+        with contextlib.suppress(psycopg.OperationalError):  # The restart may end the session.
+            branch.sql("SELECT 1")
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        # A launch needs the keyring's lock after it has written endpoint.json, and before it starts the agent.
+        keyring = os.open(api.cluster.repo / "keys", os.O_RDONLY)
+        try:
+            fcntl.flock(keyring, fcntl.LOCK_EX)
+            pool.submit(wake)
+            wait_until(lambda: json.loads((branch.dir / "endpoint.json").read_text())["wanted"] == "running")
+            revoked = pool.submit(helium, "project", "set", branch.project_id, "--no-superuser")
+            wait_until(lambda: not api("GET", branch.project)["project"]["settings"]["superuser"])
+        finally:
+            os.close(keyring)
+        revoked.result()
+    assert branch.sql("SHOW is_superuser") == "off"
     api("DELETE", branch.project)
 
 

@@ -51,8 +51,8 @@ void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
 
 // Primaries start first, because a standby needs the new wal_level of its primary.
 void restart_running_endpoints(Call& call, const TenantId& tenant, control::Operation& operation) {
-  std::vector<control::Endpoint> running =
-      control::running_among(call.cluster, control::endpoints_on(call.cluster, {tenant, {}}));
+  std::vector<control::Endpoint> running = control::endpoints_on(call.cluster, {tenant, {}});
+  std::erase_if(running, [&](const auto& each) { return !control::is_running_or_launching(call.cluster, each); });
   std::ranges::stable_partition(running, &control::Endpoint::is_primary);
   for (const control::Endpoint& endpoint : running) {
     operation.holds.insert(endpoint.id());

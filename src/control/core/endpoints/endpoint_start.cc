@@ -34,6 +34,8 @@ constexpr Timeout kEndpointFastStopTimeout = std::chrono::seconds(60);
 constexpr Timeout kEndpointImmediateStopTimeout = std::chrono::seconds(10);
 constexpr Timeout kFencedExitTimeout = std::chrono::seconds(10);
 
+std::string launch_lock_name(const Endpoint& endpoint) { return "the launch of endpoint " + endpoint.name; }
+
 // Ensures that the endpoint's timeline exists at the safekeepers, unless the endpoint is static.
 Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
   const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
@@ -241,7 +243,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
         // An agent on another node makes no trial start before it replaces the primary.
         if (takes_over && !is_local(cluster.config, endpoint)) HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
         // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
-        HELIUM_TRY(register_launch(cluster, endpoint, storage, /*sets_autostart=*/!takes_over));
+        HELIUM_ASSIGN(const state::WorkLock launching,
+                      register_launch(cluster, endpoint, storage, /*sets_autostart=*/!takes_over));
         attempted = endpoint;
         HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
         const bool has_running_primary = std::ranges::any_of(
@@ -311,11 +314,12 @@ Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& n
   }
 }
 
-Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
-                       bool sets_autostart) {
+Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
+                                        bool sets_autostart) {
   Endpoint with_free_ports = endpoint;
   HELIUM_TRY(acquire_ports(cluster, with_free_ports));
   free_space_for_launch(cluster, endpoint);
+  HELIUM_ASSIGN(state::WorkLock launching, state::WorkLock::acquire(cluster, launch_lock_name(endpoint)));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(endpoint.tenant));
   HELIUM_ASSIGN(Endpoint current, load_endpoint(cluster, endpoint.name));
@@ -332,7 +336,13 @@ Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const Cluste
   }
   current.node = node_of(cluster.config, current);
   endpoint = std::move(current);
-  return sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage);
+  HELIUM_TRY(sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage));
+  return launching;
+}
+
+bool is_running_or_launching(const state::Cluster& cluster, const Endpoint& endpoint) {
+  // Check the lock first, because a launch releases it only after the agent exists.
+  return state::WorkLock::is_held(cluster, launch_lock_name(endpoint)) || find_compute(cluster, endpoint);
 }
 
 Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
@@ -385,7 +395,7 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
       if (!stop_compute(cluster, other.name, node::StopMode::kImmediate)) continue;
     }
     // Rewrite the previous primary's endpoint.json, because safekeepers may have been replaced since its last start.
-    const Status stored = register_launch(cluster, other, *storage, /*sets_autostart=*/false);
+    const Result<state::WorkLock> stored = register_launch(cluster, other, *storage, /*sets_autostart=*/false);
     const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
     print_line("{}", launched ? fmt::format("Endpoint '{}' was restarted", other.name) : launched.error().full_text());
   }

@@ -34,9 +34,13 @@ struct LaunchLock {
 Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& name);
 // Chooses the endpoint's ports and stores its registration with the current addresses of storage. Fails if the endpoint
 // may no longer start. With `sets_autostart`, the endpoint becomes the one that 'helium start' starts on its branch.
-// The caller must hold a LaunchLock. Reloads the cluster and `endpoint`.
-Status register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
-                       bool sets_autostart);
+// The caller must hold a LaunchLock, and must keep the returned lock until launch_compute() has returned. Reloads the
+// cluster and `endpoint`.
+Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
+                                        bool sets_autostart);
+// Returns true if the endpoint's agent runs, or is about to start with a registration that may already be written. If
+// it returns false under the cluster lock, the endpoint's next launch sees what the caller stores under that lock.
+bool is_running_or_launching(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // A further check before each launch. It runs under the LaunchLock, and its error ends the start.
 using LaunchCondition = std::function<Status(const Endpoint&)>;

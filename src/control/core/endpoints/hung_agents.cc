@@ -77,7 +77,7 @@ Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
   if (std::ranges::any_of(conflicting_primaries(cluster, endpoint), &RunningPrimary::is_serving)) return {};
   const ClusterIdentity storage =
       clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
-  HELIUM_TRY(register_launch(cluster, endpoint, storage, /*sets_autostart=*/false));
+  HELIUM_ASSIGN(const state::WorkLock launching, register_launch(cluster, endpoint, storage, /*sets_autostart=*/false));
   HELIUM_ASSIGN(const LaunchedCompute launched, launch_compute(cluster, endpoint, false));
   log::info("started a new agent in place of the hung one", {{"endpoint", name}, {"pid", launched.pid}});
   return {};
