@@ -78,6 +78,17 @@ def wait_for_three_copies(kube):
     wait_until(lambda: [each["timelines"] for name, each in list_nodes(kube).items() if "main" in name] == [1, 1, 1], 300, "a safekeeper in each pod", 3)
 
 
+def kill_pods(kube, names):
+    def uids():
+        return {pod["metadata"]["uid"] for pod in kube.get("pods")["items"] if pod["metadata"]["name"] in names}
+
+    killed = uids()
+    assert len(killed) == len(names)
+    # kubectl's own wait can miss a deletion if the StatefulSet has already created a pod with the same name.
+    kube.run("kubectl", "delete", "pods", *names, "--grace-period=1", "--wait=false")
+    wait_until(lambda: not killed & uids(), 300, "the deletion of the pods", 1)
+
+
 def wait_for_pods(kube):
     for state in ("create", "condition=Ready"):
         for number in range(3):
@@ -112,8 +123,8 @@ def test_the_chart_loses_no_commit(kube):
 
         # Without a grace period, a pod is killed before it has prepared its stop. Each new pod gets another address.
         leader = next(name for name, each in nodes.items() if each["is_leader"])
-        for pods in ([f"pod/{leader}"], ["pods", "--all"]):
-            kube.run("kubectl", "delete", *pods, "--grace-period=1")
+        for pods in ([leader], list(nodes)):
+            kill_pods(kube, pods)
             wait_for_pods(kube)
             writer.check()
         writer.stop.set()
