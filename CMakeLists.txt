@@ -84,6 +84,7 @@ foreach(component
     proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
+    control/limits
     control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp
     control/nodes control/relay control/node_agent control/placement control/controller

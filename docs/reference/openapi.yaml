@@ -1395,7 +1395,7 @@ paths:
                       minimum: 0.25
                       maximum: 1024
                       description: >-
-                        The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+                        The smallest compute size. Sizes set CPU and memory only with the setting `compute-limits`.
                     autoscaling_limit_max_cu:
                       type: number
                       minimum: 0.25
@@ -1475,7 +1475,7 @@ paths:
                       minimum: 0.25
                       maximum: 1024
                       description: >-
-                        The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+                        The smallest compute size. Sizes set CPU and memory only with the setting `compute-limits`.
                     autoscaling_limit_max_cu:
                       type: number
                       minimum: 0.25
@@ -3828,7 +3828,7 @@ components:
           type: number
           minimum: 0.25
           maximum: 1024
-          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+          description: The smallest compute size. Sizes set CPU and memory only with the setting `compute-limits`.
         autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
         pg_settings:
           type: object
@@ -3995,7 +3995,7 @@ components:
           type: number
           minimum: 0.25
           maximum: 1024
-          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+          description: The smallest compute size. Sizes set CPU and memory only with the setting `compute-limits`.
         autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
         settings:
           type: object
@@ -4034,7 +4034,7 @@ components:
           type: number
           minimum: 0.25
           maximum: 1024
-          description: The smallest compute size. Sizes are only used to calculate usage, and do not set CPU or memory.
+          description: The smallest compute size. Sizes set CPU and memory only with the setting `compute-limits`.
         autoscaling_limit_max_cu: {type: number, minimum: 0.25, maximum: 1024, description: The largest compute size.}
         settings:
           type: object
@@ -4043,6 +4043,17 @@ components:
               type: object
               additionalProperties: {type: string}
               description: PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
+        resources:
+          type: object
+          description: What a running endpoint uses. It is present only with the setting `compute-limits`.
+          properties:
+            current_cu: {type: number, description: The size that counts towards usage now.}
+            used_cores: {type: number, description: 'The processor time of the last second, in cores.'}
+            used_memory_bytes: {type: integer, description: 'The memory in use, without the page cache.'}
+            guaranteed_memory_bytes: {type: integer, description: The memory that is guaranteed now.}
+            memory_limit_bytes: {type: integer, description: The limit on memory that applies now.}
+            oom_kills: {type: integer, description: The processes that were killed for lack of memory since the start.}
+            pending_restart: {type: boolean, description: Whether the size has changed since PostgreSQL's settings were derived from it.}
         keeps_awake: {type: array, items: {type: string}, description: What keeps a running endpoint from suspending.}
         proxy_host: {type: string, description: The domain of the host name.}
         pooler_enabled: {type: boolean, description: A field for compatibility that has no effect.}
@@ -4594,5 +4605,5 @@ components:
         request_id:
           type: string
           description: The id under which `control.log` has the cause of an error inside the server.
-        code: {type: string, description: Always empty.}
+        code: {type: string, description: '`NO_CAPACITY` if the server is too full to start an endpoint. Otherwise empty.'}
       required: [message]

@@ -84,6 +84,8 @@ void add_cluster_commands(CommandLine& line) {
   command->add_flag("--superuser", init.config.postgres.superuser,
                     "Make the owners of all projects superusers, unless a project has its own setting. They can then "
                     "run programs on the server and reach all projects.");
+  command->add_flag("--compute-limits", init.config.compute_limits.enabled,
+                    "Limit the processor time and memory of each endpoint to its compute units. Needs root.");
   add_front_options(command, init.config);
   add_budget_options(command, init.pageserver, "no limit", "1GB", "256MB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });

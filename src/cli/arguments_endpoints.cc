@@ -18,6 +18,15 @@ void add_temp_limit(CLI::App* command, std::string& size) {
                       "for a new endpoint, uses the limit of 'helium init --temp-limit'.");
 }
 
+void add_units(CLI::App* command, UnitOptions& units) {
+  command->add_option(
+      "--min-cu", units.min,
+      "Guaranteed size in compute units of one core and 4 GB, from 0.25 to 1024. It reserves resources only "
+      "with the setting compute-limits.");
+  command->add_option("--max-cu", units.max,
+                      "Largest size in compute units. It is a limit only with the setting compute-limits.");
+}
+
 void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
   command
       ->add_option("--backpressure", limits,
@@ -70,6 +79,7 @@ void add_endpoint_commands(CommandLine& line) {
   add_backpressure(command, create.backpressure);
   add_cache_size(command, create.cache_size);
   add_temp_limit(command, create.temp_limit);
+  add_units(command, create.units);
   command->callback([&line] { line.action = [] { return with_open_cluster(create_endpoint, create); }; });
 
   static EndpointSetOptions set;
@@ -92,6 +102,7 @@ void add_endpoint_commands(CommandLine& line) {
   add_backpressure(command, set.backpressure);
   add_cache_size(command, set.cache_size);
   add_temp_limit(command, set.temp_limit);
+  add_units(command, set.units);
   command->callback([&line] { line.action = [] { return set_endpoint(set); }; });
 
   static bool all = false;

@@ -8,6 +8,7 @@ import tempfile
 
 import pytest
 
+from harness.cgroups import cgroup  # noqa: F401
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import PG_DISTRIB_DIR, Cluster

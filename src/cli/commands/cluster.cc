@@ -32,6 +32,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "cli/commands/backup.h"
 #include "control/backup/restore_record.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -215,6 +216,7 @@ Status init_cluster(InitOptions options) {
       state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
+  HELIUM_TRY(control::check_limits_supported(config));
   HELIUM_TRY(prepare_object_store(config));
   if (options.is_only_first) HELIUM_TRY(check_store_has_no_cluster(config));
   HELIUM_TRY(check_pg_distrib_dir(config.pg_distrib_dir));

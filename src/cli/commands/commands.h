@@ -106,6 +106,10 @@ Status evict_timeline(const BranchSelector& selector);
 Status fsck_tenant(const std::string& tenant_id);
 Status dump_layers(std::vector<std::string> files, bool with_entries);
 
+// An endpoint's size in compute units. A bound that is not set changes only as far as the other one requires.
+struct UnitOptions {
+  std::optional<double> min, max;
+};
 struct EndpointCreateOptions {
   std::string name;
   std::string tenant_id;
@@ -121,6 +125,7 @@ struct EndpointCreateOptions {
   std::vector<std::string> backpressure;
   std::string cache_size;    // The size of the endpoint's local page cache, such as "1GB", or "auto".
   std::string temp_limit{};  // The maximum disk space for temporary files, such as "1GB", or "auto".
+  UnitOptions units{};
 };
 Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& options);
 struct EndpointSetOptions {
@@ -132,6 +137,7 @@ struct EndpointSetOptions {
   std::string temp_limit{};
   std::optional<uint16_t> pg_port;
   std::optional<uint16_t> http_port;
+  UnitOptions units{};
 };
 // Changes the endpoint's stored configuration. The changes take effect at its next start.
 Status set_endpoint(const EndpointSetOptions& options);

@@ -32,6 +32,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "cli/commands/backup.h"
 #include "control/backup/restore_record.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -88,6 +89,33 @@ void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
         fmt::format("only {} of disk space is free. Commits wait when the disk is full.", format_size(free_bytes)));
   else if (!error)
     findings.ok(fmt::format("{} of disk space is free", format_size(free_bytes)));
+}
+
+void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
+  const state::ClusterConfig& config = cluster.config;
+  const bool runs_endpoints =
+      config.runs_role(state::NodeRole::kCompute) || config.runs_role(state::NodeRole::kControl);
+  if (!config.compute_limits.enabled || !runs_endpoints || !findings.check(control::check_limits_supported(config)))
+    return;
+  const Result<limits::MachineLoad> load = control::measure_own_machine(cluster);
+  if (!findings.check(load)) return;
+  findings.ok(fmt::format("endpoints may use {} of memory, of which {} is guaranteed to running endpoints",
+                          format_size(load->capacity.memory_bytes),
+                          format_size(wire::memory_of_units(load->guaranteed_units()))));
+  if (const auto missing = load->missing_for("", wire::kUnitsMin))
+    findings.warning(fmt::format("no further endpoint can start on this machine, because it lacks {}", *missing));
+  for (const limits::RunningGroup& group : load->groups) {
+    if (group.usage.oom_kills > 0)
+      findings.warning(
+          fmt::format("endpoint {} has run out of memory. Raise its size, or lower work_mem.", group.endpoint));
+  }
+  std::error_code error;
+  for (fs::directory_iterator it(cluster.endpoints_dir(), error), end; !error && it != end; it.increment(error)) {
+    const std::string name = it->path().filename().string();
+    if (process::running_pid(cluster.endpoint_files(name).pid_file) &&
+        std::ranges::count(load->groups, name, &limits::RunningGroup::endpoint) == 0)
+      findings.warning(fmt::format("endpoint {0} runs without limits. Run 'helium endpoint restart {0}'.", name));
+  }
 }
 
 void diagnose_auth(const state::Cluster& cluster, Findings& findings) {
@@ -300,6 +328,7 @@ Status run_doctor() {
         fmt::format("there is no cluster in '{}'. Run 'helium init' to create one.", cluster.display_path()));
   const bool is_loaded = cluster.exists() && findings.check(cluster.load());
   diagnose_machine(cluster, findings);
+  if (is_loaded) diagnose_limits(cluster, findings);
   if (is_loaded && !cluster.config.runs_role(state::NodeRole::kControl)) {
     diagnose_storage_node(cluster, findings);
   } else if (is_loaded) {

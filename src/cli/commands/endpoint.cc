@@ -20,6 +20,7 @@
 #include "control/clients/timelines.h"
 #include "cli/commands/changes.h"
 #include "control/core/operations/effects.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -148,6 +149,16 @@ Status stop_launched_compute(state::Cluster& cluster, const control::Endpoint& e
   return control::stop_compute(cluster, endpoint.name, mode);
 }
 
+Status set_units(const state::ClusterConfig& config, const UnitOptions& units, control::Endpoint& endpoint) {
+  double &min = endpoint.api_settings.min_units, &max = endpoint.api_settings.max_units;
+  min = units.min.value_or(std::min(min, units.max.value_or(min)));
+  max = units.max.value_or(std::max(min, max));
+  if (wire::kUnitsMin <= min && min <= max && max <= wire::kUnitsMax)
+    return control::check_settings_fit_size(config, endpoint);
+  return fail(ErrorCode::kInvalid, fmt::format("an endpoint cannot have {} to {} compute units", min, max),
+              "Choose numbers from 0.25 to 1024, with --min-cu no higher than --max-cu.");
+}
+
 // Loads an endpoint after finishing its tenant's interrupted commands, so that none of them takes effect afterwards.
 Result<control::Endpoint> prepare_endpoint(state::Cluster& cluster, const std::string& name) {
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::load_endpoint(cluster, name));
@@ -179,6 +190,8 @@ Status create_endpoint(state::Cluster& cluster, const EndpointCreateOptions& opt
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
   HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
   HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
+  endpoint.api_settings.min_units = control::default_min_units(cluster.config);
+  HELIUM_TRY(set_units(cluster.config, options.units, endpoint));
   endpoint.has_fixed_ports = options.pg_port || options.http_port;
   if (options.pg_port && options.http_port) {
     endpoint.pg_port = *options.pg_port;
@@ -221,10 +234,11 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_ASSIGN(before, control::load_endpoint(cluster, options.name));
   control::Endpoint endpoint = before;
   if (options.settings.empty() && options.unset.empty() && options.backpressure.empty() && options.cache_size.empty() &&
-      options.temp_limit.empty() && !options.pg_port && !options.http_port) {
+      options.temp_limit.empty() && !options.pg_port && !options.http_port && !options.units.min &&
+      !options.units.max) {
     return fail(ErrorCode::kInvalid, "nothing to change",
-                "Pass -c name=value, --unset name, --cache-size, --temp-limit, --backpressure, --pg-port or "
-                "--http-port.");
+                "Pass -c name=value, --unset name, --min-cu, --max-cu, --cache-size, --temp-limit, --backpressure, "
+                "--pg-port or --http-port.");
   }
   for (const std::string& name : options.unset) {
     if (endpoint.settings.erase(name) == 0) {
@@ -238,6 +252,7 @@ Status set_endpoint(const EndpointSetOptions& options) {
   HELIUM_TRY(add_lag_limits(endpoint, options.backpressure));
   HELIUM_TRY(set_disk_size("--cache-size", options.cache_size, endpoint.cache_bytes));
   HELIUM_TRY(set_disk_size("--temp-limit", options.temp_limit, endpoint.temp_limit_bytes));
+  HELIUM_TRY(set_units(cluster.config, options.units, endpoint));
   endpoint.pg_port = options.pg_port.value_or(endpoint.pg_port);
   endpoint.http_port = options.http_port.value_or(endpoint.http_port);
   endpoint.has_fixed_ports |= options.pg_port || options.http_port;
@@ -265,6 +280,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
     return {};
   };
   HELIUM_TRY(change_tenant(cluster, before.tenant, plan));
+  if (cluster.config.compute_limits.enabled && endpoint.api_settings != before.api_settings)
+    print_line("The new limits need no restart. Only the PostgreSQL settings that depend on the size need one.");
   return print_restart_note_if_running(cluster, before);
 }
 

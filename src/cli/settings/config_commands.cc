@@ -18,6 +18,7 @@
 #include "control/core/error_codes.h"
 #include "control/node/front.h"
 #include "control/state/work_lock.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -123,6 +124,7 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
   if (affects_proxy) HELIUM_TRY(check_new_certificate(after.proxy));
   if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");
+  if (after.compute_limits != before.compute_limits) HELIUM_TRY(control::check_limits_supported(after));
   if (after.s3 != before.s3) HELIUM_TRY(open_store({after.object_store, after.s3}));
   if (after.pg_distrib_dir == before.pg_distrib_dir) return {};
   return check_pg_distrib_dir(after.pg_distrib_dir);

@@ -163,6 +163,12 @@ Setting budget_setting(const char* name, std::string state::PageserverConfig::* 
           }};
 }
 
+Result<std::string> parse_cgroup(const std::string& text) {
+  if (text.starts_with('/') && !text.contains("..") && !text.starts_with("/sys/")) return text;
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a cgroup", text),
+              "Write it as in /proc/self/cgroup, for example /helium.slice, without the mount point.");
+}
+
 std::vector<Setting> make_settings() {
   using enum Effect;
   const Codec<std::string> text = text_codec(parse_required_text), path = text_codec(parse_path);
@@ -171,6 +177,9 @@ std::vector<Setting> make_settings() {
   const Codec<bool> flag{parse_switch, [](bool value) { return value ? "true" : "false"; }};
   const Codec<uint32_t> limit = number_codec<uint32_t>(0, UINT32_MAX), period{parse_period, format_duration};
   const auto size = optional_codec(Codec<uint64_t>{parse_size, format_exact_size});
+  const Codec<uint64_t> size_or_zero{
+      [](const std::string& value) { return value.empty() ? Result<uint64_t>(0) : parse_size(value); },
+      [](uint64_t bytes) { return bytes == 0 ? "" : format_exact_size(bytes); }};
   const auto count = optional_codec(number_codec<uint64_t>(0, UINT32_MAX));
   const Codec<std::vector<std::string>> networks{
       parse_networks, [](const std::vector<std::string>& list) { return fmt::format("{}", fmt::join(list, ",")); }};
@@ -204,6 +213,10 @@ std::vector<Setting> make_settings() {
       make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),
       make_setting("extensions", kEndpointRestart, extensions, FIELD(postgres.extensions)),
       make_setting("superuser", kEndpointRestart, flag, FIELD(postgres.superuser)),
+      make_setting("compute-limits", kEndpointRestart, flag, FIELD(compute_limits.enabled)),
+      make_setting("compute-cgroup", kEndpointRestart, text_codec(parse_cgroup), FIELD(compute_limits.cgroup)),
+      make_setting("compute-memory", kImmediate, size_or_zero, FIELD(compute_limits.memory_bytes)),
+      make_setting("compute-units-max", kImmediate, number_codec<uint32_t>(1, 1024), FIELD(compute_limits.units_max)),
       budget_setting("disk-budget", &state::PageserverConfig::disk_budget),
       budget_setting("memory-budget", &state::PageserverConfig::memory_budget),
       budget_setting("job-budget", &state::PageserverConfig::job_budget),

@@ -256,7 +256,8 @@ void remove_pid_file(const fs::path& pid_file) {
 
 }  // namespace
 
-Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready) {
+Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input, Fd* ready,
+                           const std::function<bool()>& before_exec) {
   HELIUM_ASSIGN(const Fd log, open_untrusted_file(files.log_file, O_CREAT | O_WRONLY | O_APPEND));
   Fd ready_write_end;
   if (int ends[2]; ready != nullptr && pipe2(ends, O_CLOEXEC) == 0) {
@@ -279,7 +280,7 @@ Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFil
       .new_session = true,
       .unblock_signals = true,
       .default_sigpipe = true,
-      .before_exec = [&files] { return lock_pid_file(files.pid_file.c_str()); },
+      .before_exec = [&] { return lock_pid_file(files.pid_file.c_str()) && (!before_exec || before_exec()); },
       .after_fork = hit_cli_failpoint,
   });
   if (!pid && pid.error().code == ErrorCode::kExists) {

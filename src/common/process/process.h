@@ -16,6 +16,7 @@
 
 #include <chrono>
 #include <filesystem>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -36,9 +37,9 @@ struct DaemonFiles {
 // Starts argv[0] with `argv`, detached from the terminal. The child locks and writes the pid file, then execs. It
 // remains a child of this process (see has_exited()). Its stdin is `input`, or /dev/null by default. `ready` receives
 // the end of a pipe that becomes readable when the daemon is ready or has exited (common/base/readiness.h). Errors:
-// kExists if another process holds the pid file, otherwise kIo.
+// kExists if another process holds the pid file, otherwise kIo. `before_exec` is like that of SpawnOptions.
 Result<pid_t> spawn_daemon(const std::vector<std::string>& argv, const DaemonFiles& files, const Fd& input = {},
-                           Fd* ready = nullptr);
+                           Fd* ready = nullptr, const std::function<bool()>& before_exec = {});
 // Reaps the spawned daemons that have exited. A long-running process calls this to avoid zombies.
 void reap_daemons();
 

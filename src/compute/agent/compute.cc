@@ -20,6 +20,7 @@
 #include "compute/agent/postgres/log_tail.h"
 #include "common/io/durable_file.h"
 #include "common/wire/unclean_stop.h"
+#include "compute/agent/postgres/process_memory_limit.h"
 
 namespace helium::agent {
 namespace {
@@ -475,7 +476,9 @@ void Compute::advance_stop(pid_t pid) {
 
 Compute::Outcome Compute::supervise(pid_t pid) {
   const std::shared_ptr<ComputeRun> current = current_run();
+  ProcessMemoryLimit memory_limit(options_.spec.memory_limit_file, pid);
   while (true) {
+    memory_limit.update();
     advance_stop(pid);
     watch_storage();
     if (current->fenced() || current->needs_restart()) ::kill(pid, SIGKILL);

@@ -73,6 +73,8 @@ struct EndpointSpec {
   uint64_t cache_bytes = 0;  // The disk space that the cache may use. 0 derives it from the free disk space.
   WarmStartOptions warm_start;
   DiskLimits disk_limits{};
+  // The cgroup's file with the memory limit, from a command line argument. It is empty if the endpoint has no limits.
+  std::string memory_limit_file{};
   // The lock file through which a new primary finds older primaries on this machine (primary_lock.h). A command line
   // argument names it, and it stays open until compute_ctl exits.
   int primary_lock_fd = -1;

@@ -37,6 +37,8 @@
 #include "common/io/privileges.h"
 #include "common/io/untrusted_file.h"
 #include "common/wire/endpoint_sockets.h"
+#include "compute/agent/postgres/sized_settings.h"
+#include "compute/vfs/eviction/disk_space_manager.h"
 
 namespace helium::agent {
 namespace {
@@ -200,8 +202,23 @@ void rotate_postgres_log(const std::stop_token& stop, Compute& compute) {
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
+struct SizeOptions {
+  wire::ComputeUnits units;
+  std::string memory_limit_file;  // If it is empty, the endpoint has no limits and `units` has no effect.
+};
+
+// Fills in the settings and the cache size that the user has not chosen.
+void apply_size(const SizeOptions& size, EndpointSpec& spec) {
+  if (size.memory_limit_file.empty()) return;
+  spec.memory_limit_file = size.memory_limit_file;
+  spec.settings.merge(sized_settings(size.units, spec.pg_version));
+  std::error_code ignored;
+  if (spec.cache_bytes == 0)
+    spec.cache_bytes = std::min(sized_cache_bytes(size.units), vfs::default_budget(fs::space(".", ignored).available));
+}
+
 Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
-                bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits) {
+                bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits, const SizeOptions& size) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd cancel_pipe;
@@ -217,6 +234,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   HELIUM_ASSIGN(EndpointSpec spec, read_spec(text));
   spec.warm_start = warm_start;
   spec.disk_limits = disk_limits;
+  apply_size(size, spec);
   Fd primary_lock;  // Opened before root privileges are dropped, because PostgreSQL's user has no access to it.
   if (!primary_lock_path.empty()) {
     HELIUM_ASSIGN(primary_lock, open_file(primary_lock_path, O_RDONLY));
@@ -302,6 +320,12 @@ int main(int argc, char** argv) {
                  "Maximum total size of temporary files, in bytes. 0 derives the limit from the disk.");
   app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
                  "Disk space that the cache and temporary files must leave free, in bytes.");
+  helium::agent::SizeOptions size;
+  CLI::Option* limit_file = app.add_option(
+      "--memory-limit-file", size.memory_limit_file,
+      "File with the endpoint's memory limit in bytes. Each PostgreSQL process may allocate half of it.");
+  app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.")->needs(limit_file);
+  app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.")->needs(limit_file);
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !check_only) throw CLI::RequiredError("--endpoint-dir");
@@ -313,9 +337,9 @@ int main(int argc, char** argv) {
     warm_start.starts_cold = true;
     warm_start.saves_cache = false;
   }
-  const helium::Result<int> status =
-      check_only ? helium::agent::check_spec()
-                 : helium::agent::run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits);
+  const helium::Result<int> status = check_only ? helium::agent::check_spec()
+                                                : helium::agent::run(endpoint_dir, credentials, primary_lock,
+                                                                     takes_over, warm_start, disk_limits, size);
   if (!status) {
     std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
     return helium::agent::kExitFailed;

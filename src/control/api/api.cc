@@ -20,6 +20,7 @@
 #include "control/api/handlers/job_requests.h"
 #include "control/api/handlers/copies.h"
 #include "control/api/handlers/protection.h"
+#include "common/wire/compute_units.h"
 
 namespace helium::api {
 namespace {
@@ -61,10 +62,10 @@ http::Response serve_or_report_error(const std::string& peer,
     error.message = exception.what();
   }
   log_failure(error, request);
-  http::Response response{
-      static_cast<int>(control::http_status(error)),
-      control::json_text(
-          {{"code", ""}, {"message", control::public_text(error, request.id)}, {"request_id", request.id}})};
+  http::Response response{static_cast<int>(control::http_status(error)),
+                          control::json_text({{"code", error.code == control::kNoCapacity ? wire::kNoCapacityCode : ""},
+                                              {"message", control::public_text(error, request.id)},
+                                              {"request_id", request.id}})};
   if (error.code == control::kTooManyRequests) response.headers.emplace_back("Retry-After", "1");
   return response;
 }

@@ -10,6 +10,7 @@
 #include "common/base/text/percent_encoding.h"
 #include "control/state/history_timelines.h"
 #include "control/api/connection_strings.h"
+#include "control/core/units/unit_meter.h"
 
 namespace helium::api {
 namespace {
@@ -59,6 +60,18 @@ void log_password_reveal(Call& call, const std::string& role) {
   entry.details["branch"] = branch;
   entry.details["role"] = role;
   (void)people::append_audit_entry(call.cluster, entry);
+}
+
+json resources_view(const control::Endpoint& endpoint, const control::UnitMeter::Sample& sample) {
+  const limits::GroupUsage& usage = sample.group.usage;
+  const wire::ComputeUnits units{endpoint.api_settings.min_units, endpoint.api_settings.max_units};
+  return {{"current_cu", sample.current_units(endpoint)},
+          {"used_cores", std::round(sample.used_cores * 100) / 100},
+          {"used_memory_bytes", usage.used_bytes},
+          {"guaranteed_memory_bytes", usage.guaranteed_bytes},
+          {"memory_limit_bytes", usage.limit_bytes},
+          {"oom_kills", usage.oom_kills},
+          {"pending_restart", sample.group.at_start != units}};
 }
 
 }  // namespace
@@ -167,6 +180,8 @@ json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints)
                                          {"passwordless_access", false},
                                          {"creation_source", "helium"},
                                          {"provisioner", kProvisioner}});
+    if (const auto sample = control::unit_meter().find(endpoint.name); sample && !is_idle)
+      view["resources"] = resources_view(endpoint, *sample);
     json& settings = view["settings"]["pg_settings"] = json::object();
     for (const auto& [name, value] : endpoint.settings) {
       if (is_api_setting(name)) settings[name] = value;

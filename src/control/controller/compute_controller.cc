@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "control/controller/observation.h"
 #include "control/core/computes/compute_moves.h"
+#include "control/core/endpoints/endpoint_node.h"
 
 namespace helium::controller {
 namespace {
@@ -189,7 +190,8 @@ void ComputeController::attempt(state::Cluster& cluster, const ComputeMove& move
   lock.unlock();
   const Status done = control::perform_compute_move(cluster, move);
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, move.endpoint);
-  const bool has_moved = move.from != move.to && endpoint && endpoint->node == move.to;
+  // The endpoint is on another node than `move.to` if that one was full.
+  const bool has_moved = move.from != move.to && endpoint && control::node_of(cluster.config, *endpoint) != move.from;
   if (has_moved || done) log::info("an endpoint has moved or started", {{"move", description}});
   metrics_.count_move(compute_move_name(move.kind), has_moved || done ? "finished" : "failed");
 

@@ -30,6 +30,7 @@ inline constexpr ErrorCode kTooManyRequests{429};    // The project's share is u
 inline constexpr ErrorCode kTemporarilyUnavailable{
     503};                                      // A component is unavailable or busy. The request can be retried.
 inline constexpr ErrorCode kUncleanStop{507};  // The endpoint has stopped, but has lost its unlogged tables.
+inline constexpr ErrorCode kNoCapacity{510};   // No machine can guarantee the endpoint's minimum size now.
 
 // Returns true if the error may be temporary, so that the same request can succeed later.
 inline bool is_retryable(const Error& error) {

@@ -19,6 +19,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/backup/restore_record.h"
+#include "control/core/units/unit_meter.h"
 
 namespace helium::control {
 namespace {
@@ -117,7 +118,7 @@ Status Housekeeper::tick() {
   const std::vector<Endpoint> running = running_endpoints_.list(*cluster);
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
-    unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * endpoint.api_settings.min_units};
+    unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * unit_meter().charged_units(endpoint)};
     on_usage_(endpoint, seconds);
   }
   // Count the control plane's running time only while a deleted branch or project exists, because it is used only to

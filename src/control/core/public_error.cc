@@ -16,7 +16,7 @@ std::optional<HttpStatus> status_of_public_code(ErrorCode code) {
       {kObjectConflict, HttpStatus::kConflict},         {kPasswordNotStored, HttpStatus::kPreconditionFailed},
       {kNotAllowed, HttpStatus::kUnprocessableContent}, {kObjectLocked, HttpStatus::kLocked},
       {kTooManyRequests, HttpStatus::kTooManyRequests}, {kTemporarilyUnavailable, HttpStatus::kServiceUnavailable},
-      {kUncleanStop, HttpStatus::kInsufficientStorage},
+      {kUncleanStop, HttpStatus::kInsufficientStorage}, {kNoCapacity, HttpStatus::kServiceUnavailable},
   };
   for (const auto& [public_code, status] : kStatuses) {
     if (public_code == code) return status;

@@ -7,7 +7,7 @@ namespace helium::control {
 
 struct Usage {
   double active_seconds = 0;
-  double compute_seconds = 0;  // active_seconds multiplied by the endpoint's minimum compute units.
+  double compute_seconds = 0;  // active_seconds multiplied by the endpoint's size in compute units.
   void operator+=(const Usage& added) {
     active_seconds += added.active_seconds;
     compute_seconds += added.compute_seconds;

@@ -22,6 +22,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
                                                 https_port, load_balancers, local_networks, public_address)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PostgresDefaults, settings, extensions, superuser)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max)
 
 namespace {
 
@@ -182,6 +183,7 @@ ClusterConfig decode_or_throw(const json& in) {
   if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
   config.control = in.value("control", config.control);
   config.postgres = in.value("postgres", config.postgres);
+  config.compute_limits = in.value("compute_limits", config.compute_limits);
   config.proxy = in.value("proxy", config.proxy);
   config.nodes = in.value("nodes", config.nodes);
   config.cluster_version = in.value("cluster_version", 0u);
@@ -448,6 +450,7 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
   if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
+  if (config.compute_limits != ComputeLimitsConfig()) out["compute_limits"] = config.compute_limits;
   if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
   if (!config.nodes.empty() && !config.unknown_fields.empty())

@@ -82,9 +82,9 @@ void RowStatements::insert(const Values& new_row) {
 
 void RowStatements::hold(std::string row, bool is_insert) {
   holds_inserts_ = is_insert;
-  held_bytes_ += row.size();
+  used_bytes_ += row.size();
   held_.push_back(std::move(row));
-  if (held_bytes_ >= kMaxHeldBytes || (is_insert && held_.size() == kMaxInsertedRows)) flush();
+  if (used_bytes_ >= kMaxHeldBytes || (is_insert && held_.size() == kMaxInsertedRows)) flush();
 }
 
 void RowStatements::flush() {
@@ -111,7 +111,7 @@ void RowStatements::flush() {
         table_name(*table_.a), join(held_, ",\n    "), join(columns));
   }
   held_.clear();
-  held_bytes_ = 0;
+  used_bytes_ = 0;
 }
 
 }  // namespace helium::diff::schema

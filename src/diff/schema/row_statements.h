@@ -33,7 +33,7 @@ class RowStatements {
   const DiffTable& table_;
   std::string& out_;
   std::vector<std::string> held_;
-  size_t held_bytes_ = 0;
+  size_t used_bytes_ = 0;
   bool holds_inserts_ = false;
 };
 

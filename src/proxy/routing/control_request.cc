@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "proxy/session/stream.h"
+#include "common/wire/compute_units.h"
 
 namespace helium::proxy {
 namespace {
@@ -18,6 +19,7 @@ Result<ControlResponse> parse_control_response(const std::string& response) {
     if (field.value().is_string()) fields[field.key()] = field.value().get<std::string>();
   }
   if (response.starts_with("HTTP/1.1 200")) return fields;
+  if (fields["code"] == wire::kNoCapacityCode) return fail(ErrorCode::kNoSpace, fields["message"]);
   // 423 means that an operation has locked the endpoint, and 429 that its project is busy. Both are retryable.
   const bool is_final = response.starts_with("HTTP/1.1 4") && !response.starts_with("HTTP/1.1 423") &&
                         !response.starts_with("HTTP/1.1 429");

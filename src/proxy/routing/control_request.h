@@ -14,7 +14,7 @@ namespace helium::proxy {
 using ControlResponse = std::map<std::string, std::string>;  // the string fields of the JSON body
 
 // Posts the JSON text `body` to `path`. The error has the control plane's message. Its code is kInvalid if repeating
-// the request would fail again, and otherwise kUnavailable.
+// the request would fail again, kNoSpace if no machine has capacity for the endpoint, and otherwise kUnavailable.
 Task<Result<ControlResponse>> post_to_control(asio::io_context& io, const Directory& directory, const char* path,
                                               const std::string& body, Clock::time_point deadline);
 

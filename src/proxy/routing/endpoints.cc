@@ -139,6 +139,7 @@ Task<> Endpoints::run_link(Link link) {
 
 Task<ClientResult<Endpoints::Link>> Endpoints::connect(const Target& target, Clock::time_point deadline) {
   std::string reason = "timed out waiting for it to start", woken_dir, woken_for_timeline;
+  const char* sqlstate = kCannotConnectNow;
   const std::string link_id = target.is_point_in_time() ? "" : target.id;
   while (Clock::now() < deadline) {
     HELIUM_CO_ASSIGN(wire::Route route, route_of(target.id));
@@ -152,10 +153,13 @@ Task<ClientResult<Endpoints::Link>> Endpoints::connect(const Target& target, Clo
     if (!woken_dir.empty()) co_await sleep_for(kAgentRetryDelay);
     const Result<std::string> dir = co_await wake(target, deadline);
     woken_dir = dir.value_or("");
-    if (!dir && dir.error().code != ErrorCode::kTimeout) reason = dir.error().message;
+    if (!dir && dir.error().code != ErrorCode::kTimeout) {
+      reason = dir.error().message;
+      sqlstate = dir.error().code == ErrorCode::kNoSpace ? kInsufficientResources : kCannotConnectNow;
+    }
     if (!dir && dir.error().code == ErrorCode::kInvalid) break;
   }
-  co_return refuse(kCannotConnectNow, fmt::format("{} did not start: {}", target.id, reason));
+  co_return refuse(sqlstate, fmt::format("{} did not start: {}", target.id, reason));
 }
 
 Task<Result<std::string>> Endpoints::wake(const Target& target, Clock::time_point deadline) {

@@ -14,6 +14,7 @@ inline constexpr const char* kFeatureNotSupported = "0A000";
 inline constexpr const char* kNotAuthorized = "28000";
 inline constexpr const char* kWrongPassword = "28P01";
 inline constexpr const char* kInsufficientPrivilege = "42501";
+inline constexpr const char* kInsufficientResources = "53000";
 inline constexpr const char* kTooManyConnections = "53300";
 inline constexpr const char* kProgramLimitExceeded = "54000";
 inline constexpr const char* kQueryCanceled = "57014";

@@ -181,7 +181,7 @@ def test_every_block_is_run_or_marked(page):
 @pytest.mark.parametrize("page", [
     pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
     for page in PAGES if page not in (SHELL_SETUP, SEVERAL_MACHINES, KUBERNETES) and re.search("```(sh|sql)", page.read_text())])
-def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
+def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request):
     text = page.read_text()
     if "/opt/postgresql" in text and not (PG_DISTRIB_DIR / "v17").exists():
         pytest.skip("no PostgreSQL 17: see scripts/pg_versions")
@@ -199,6 +199,9 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir):
     variables = {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id, "TEST_S3_SECRET": s3_server.secret}
     if "TEST_PORT_OFFSET" in text:  # the page runs a second cluster, in the directory "drill"
         variables["TEST_PORT_OFFSET"] = str(make_cluster("cluster/drill", start=False).first_port - cluster.first_port)
+    if "TEST_CGROUP" in text:
+        variables["TEST_CGROUP"] = request.getfixturevalue("cgroup")
+        steps.append(Step(0, "helium stop\n"))  # The cgroup is removed before the cluster.
     if downloads:  # micromamba needs the machine's settings for the network
         variables |= {name: value for name, value in os.environ.items() if re.search("CONDA|MAMBA|SSL|_CA_|PROXY$", name, re.I)}
     run_steps(steps, cluster, temp_dir, variables, 1200 if downloads else 300)

@@ -120,6 +120,11 @@ PostgresCommand LocalFiles::complete_command(PostgresCommand command, const std:
   if (spec_.mode != EndpointMode::kPrimary) command.environment.push_back("HELIUM_VFS_READ_ONLY=1");
   command.environment.push_back(fmt::format("HELIUM_VFS_EXTENSIONS={}", fmt::join(spec_.extensions, ",")));
   if (spec_.owner_rights.replication) command.environment.push_back("HELIUM_VFS_SUPERUSER_BACKUPS=1");
+  // Make the kernel's OOM killer prefer PostgreSQL's child processes to the agent, which restarts them, and to storage.
+  if (!spec_.memory_limit_file.empty()) {
+    command.environment.push_back("PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj");
+    command.environment.push_back("PG_OOM_ADJUST_VALUE=1000");
+  }
   // The rehearsal of a merge has this setting. Unlike a setting, the environment is out of the reach of SQL.
   if (const auto found = spec_.settings.find("helium.outgoing_connections");
       found != spec_.settings.end() && found->second == "off")

@@ -175,7 +175,7 @@ void EvictionThread::log_warnings() {
                {"unlogged_bytes", metrics.unevictable_bytes[0]},
                {"maps_bytes", metrics.unevictable_bytes[1]},
                {"kept_bytes", metrics.unevictable_bytes[2]},
-               {"held_bytes", metrics.unevictable_bytes[3]},
+               {"used_bytes", metrics.unevictable_bytes[3]},
                {"oldest_virtualxid", metrics.oldest_virtual_xid},
                {"unstored_bytes", metrics.unstored_bytes},
                {"waits_for", !metrics.is_stalled             ? ""

@@ -9,6 +9,7 @@
 #include "control/api/views.h"
 #include "common/http/client.h"
 #include "control/state/work_lock.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::api {
 namespace {
@@ -37,12 +38,20 @@ void try_settings(Call& call, control::Endpoint endpoint) {
 
 void read_endpoint_fields(Call& call, const Input& input, control::Endpoint& endpoint) {
   const auto before = endpoint.settings;
+  const control::ApiSettings size_before = endpoint.api_settings;
   read_endpoint_options(input, input["settings"]["pg_settings"], endpoint);
   input["settings"]["preload_libraries"]["enabled_libraries"].reject_if_set();
   if (input["name"])
     or_throw(control::make_public(state::check_label("endpoint", endpoint.api_settings.label = input["name"].text())));
   endpoint.api_settings.is_disabled = input["disabled"].flag(endpoint.api_settings.is_disabled);
   endpoint.api_settings.updated_at = state::unix_millis();
+  or_throw(control::check_size_is_allowed(call.cluster.config, size_before, endpoint.api_settings));
+  if (call.key.is_restricted() && call.cluster.config.compute_limits.enabled &&
+      (endpoint.api_settings.min_units > size_before.min_units ||
+       endpoint.api_settings.max_units > size_before.max_units))
+    reject_request(control::kPermissionDenied, "this API key cannot choose a size above the project's default");
+  if (endpoint.settings != before || endpoint.api_settings.max_units < size_before.max_units)
+    or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
   if (endpoint.settings != before) check_settings(call, endpoint);
 }
 
@@ -187,6 +196,7 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
                              .tenant = operation.tenant,
                              .mode = is_primary ? EndpointMode::kPrimary : EndpointMode::kStandby,
                              .api_settings = {.created_at = operation.created_at, .suspend_timeout_seconds = 0}};
+  endpoint.api_settings.min_units = control::default_min_units(call.cluster.config);
   endpoint.set_branch(timeline);
   const json stored = stored_settings(call.project().project);
   const Input defaults = Input(&stored, "")["default_endpoint_settings"];

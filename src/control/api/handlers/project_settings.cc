@@ -4,6 +4,7 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/state/names.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::api {
 namespace {
@@ -40,6 +41,7 @@ void check_project_pg_settings(Call& call, const state::TenantConfig& tenant,
                                const std::map<std::string, std::string>& before) {
   for (control::Endpoint& endpoint : control::endpoints_on(call.cluster, {tenant.id, {}})) {
     const auto after = control::effective_pg_settings(call.cluster.config, tenant.id, endpoint.settings);
+    if (!endpoint.is_point_in_time) or_throw(control::check_settings_fit_size(call.cluster.config, endpoint));
     endpoint.settings.insert(before.begin(), before.end());
     check_shared_memory(endpoint.settings, after);
   }

@@ -12,6 +12,7 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/pageserver_call.h"
 #include "common/wire/route.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::api {
 namespace {
@@ -54,10 +55,15 @@ void change_project(Call& call, state::TenantConfig& tenant, control::Operation&
   read_project_settings(input["settings"], stored["settings"]);
   json& defaults = stored["default_endpoint_settings"];
   control::Endpoint sample{.name = "sample", .tenant = tenant.id, .api_settings = {.suspend_timeout_seconds = 0}};
-  for (const Input& each : {Input(&defaults, ""), input["default_endpoint_settings"]})
-    read_endpoint_options(each, each["pg_settings"], sample);
+  sample.api_settings.min_units = control::default_min_units(call.cluster.config);
+  const Input old_defaults(&defaults, ""), new_defaults = input["default_endpoint_settings"];
+  read_endpoint_options(old_defaults, old_defaults["pg_settings"], sample);
+  const control::ApiSettings size_before = sample.api_settings;
+  read_endpoint_options(new_defaults, new_defaults["pg_settings"], sample);
+  or_throw(control::check_size_is_allowed(call.cluster.config, size_before, sample.api_settings));
+  if (new_defaults) or_throw(control::check_settings_fit_size(call.cluster.config, sample));
   sample.set_branch(control::default_branch(tenant));
-  if (input["default_endpoint_settings"]["pg_settings"]) check_settings(call, sample);
+  if (new_defaults["pg_settings"]) check_settings(call, sample);
   defaults = {{"pg_settings", sample.settings},
               {"autoscaling_limit_min_cu", sample.api_settings.min_units},
               {"autoscaling_limit_max_cu", sample.api_settings.max_units},

@@ -17,6 +17,7 @@ void use_settings_of_primary(Call& call, control::Operation& operation, const Ti
   if (primary == nullptr) return;
   control::Endpoint endpoint = or_throw(control::decode_endpoint(operation.steps.back().input));
   endpoint.settings = primary->settings;
+  endpoint.api_settings.max_units = std::max(endpoint.api_settings.max_units, primary->api_settings.max_units);
   endpoint.settings.erase("archive_mode");  // The copy must not write to the branch's WAL archive.
   operation.steps.back() = control::put_endpoint_step(endpoint);
 }

@@ -30,6 +30,7 @@
 #include "control/state/names.h"
 #include "control/state/postgres_builds.h"
 #include "control/state/work_lock.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::control {
 
@@ -239,6 +240,10 @@ Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, co
 Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
   using enum ComputeAction;
   if (order.action == kList) return list_saved_assignments(cluster, order.is_complete);
+  if (order.action == kMeasure) {
+    HELIUM_ASSIGN(const limits::MachineLoad load, measure_own_machine(cluster));
+    return ComputeReply{.data = encode_machine_load(load)};
+  }
   HELIUM_TRY(state::check_name("endpoint", order.name));
   if (order.action == kRead) return read_file_for_order(cluster, order);
   HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));

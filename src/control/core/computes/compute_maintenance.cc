@@ -12,6 +12,7 @@
 #include "control/core/computes/saved_assignments.h"
 #include "control/node/node_orders.h"
 #include "control/node/relay_daemons.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::control {
 namespace {
@@ -43,7 +44,7 @@ void remove_old_ended_assignments(const state::Cluster& cluster) {
 
 void ComputeMaintenance::tick(const state::Cluster& cluster) {
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
-  std::vector<Endpoint> with_ports;
+  std::vector<Endpoint> running, with_ports;
   for (const std::string& name : saved_assignment_names(cluster)) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
     // The storage nodes refuse the computes of a removed node.
@@ -57,7 +58,9 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     if (kill_if_hung(cluster, endpoint, watch, agent_timeout() * 3 / 2) && kill_without_order(cluster, endpoint))
       log::warn("killed an agent that did not respond", {{"endpoint", name}});
     if (endpoint.pg_port != 0) with_ports.push_back(endpoint);
+    running.push_back(endpoint);
   }
+  update_limits(cluster, running);
   // The relay holds back the other clients of a node without a lease. Those of a TCP port could read old rows for ever.
   ticks_without_lease_ = !with_ports.empty() && lacks_lease(cluster) ? ticks_without_lease_ + 1 : 0;
   for (const Endpoint& endpoint : with_ports) {

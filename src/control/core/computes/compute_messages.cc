@@ -2,6 +2,18 @@
 
 #include "control/node/node_messages.h"
 
+namespace helium::wire {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeUnits, min, max)
+}  // namespace helium::wire
+
+namespace helium::limits {
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Capacity, cores, memory_bytes)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(GroupUsage, cpu_seconds, used_bytes, guaranteed_bytes, limit_bytes,
+                                                oom_kills)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RunningGroup, endpoint, at_start, usage)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(MachineLoad, capacity, groups)
+}  // namespace helium::limits
+
 namespace helium::control {
 
 struct ComputeReplyError {
@@ -26,6 +38,19 @@ Result<ComputeReply> decode_compute_reply(std::string_view text) {
   HELIUM_ASSIGN(ComputeReply reply, node::decode_message<ComputeReply>(text.substr(0, end)));
   reply.data = text.substr(end + 1);
   return reply;
+}
+
+std::string encode_machine_load(const limits::MachineLoad& load) { return node::encode_message(load); }
+
+Result<limits::MachineLoad> decode_machine_load(std::string_view text) try {
+  // Unlike the other messages, this one has fractions. Their conversion to an integer field must not overflow.
+  const auto check_range = [](int, nlohmann::json::parse_event_t, const nlohmann::json& value) {
+    if (value.is_number() && (value.get<double>() < 0 || value.get<double>() > 1e19)) throw std::out_of_range("number");
+    return true;
+  };
+  return nlohmann::json::parse(text, check_range).get<limits::MachineLoad>();
+} catch (const std::exception&) {
+  return fail(ErrorCode::kInvalid, "the measurements of a node are malformed");
 }
 
 }  // namespace helium::control

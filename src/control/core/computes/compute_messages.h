@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/base/result.h"
+#include "control/limits/endpoint_groups.h"
 
 namespace helium::control {
 
@@ -16,16 +17,17 @@ inline constexpr const char* kComputeOrderPath = "/v1/compute_order";
 
 enum class ComputeAction {
   kUnknown,
-  kList,    // Lists the node's assignments.
-  kStart,   // Saves the assignment, and launches the agent unless it runs.
-  kUpdate,  // Replaces the registration or the credentials of the assignment.
-  kWait,    // Waits a short time for PostgreSQL to accept connections.
-  kFind,    // Returns the agent's pid.
-  kState,   // Returns the ComputeState and its description.
-  kCall,    // Forwards an HTTP request to the agent.
-  kRead,    // Returns the end of a file in the endpoint's directory.
-  kStop,    // Signals the agent. The assignment remains.
-  kEnd,     // Ends the assignment, and kills its processes.
+  kList,     // Lists the node's assignments.
+  kStart,    // Saves the assignment, and launches the agent unless it runs.
+  kUpdate,   // Replaces the registration or the credentials of the assignment.
+  kWait,     // Waits a short time for PostgreSQL to accept connections.
+  kFind,     // Returns the agent's pid.
+  kState,    // Returns the ComputeState and its description.
+  kCall,     // Forwards an HTTP request to the agent.
+  kRead,     // Returns the end of a file in the endpoint's directory.
+  kStop,     // Signals the agent. The assignment remains.
+  kEnd,      // Ends the assignment, and kills its processes.
+  kMeasure,  // Returns the node's capacity, and what its endpoints use.
 };
 NLOHMANN_JSON_SERIALIZE_ENUM(ComputeAction, {{ComputeAction::kUnknown, nullptr},
                                              {ComputeAction::kList, "list"},
@@ -37,7 +39,8 @@ NLOHMANN_JSON_SERIALIZE_ENUM(ComputeAction, {{ComputeAction::kUnknown, nullptr},
                                              {ComputeAction::kCall, "call"},
                                              {ComputeAction::kRead, "read"},
                                              {ComputeAction::kStop, "stop"},
-                                             {ComputeAction::kEnd, "end"}})
+                                             {ComputeAction::kEnd, "end"},
+                                             {ComputeAction::kMeasure, "measure"}})
 
 // The comments name the actions that use each field.
 struct ComputeOrder {
@@ -84,7 +87,7 @@ struct ComputeReply {
   std::vector<ListedCompute> computes{};   // kList
   std::map<int, std::string> platforms{};  // A complete kList. The result of describe_pg_platform() by major version.
   std::string instance{};                  // kList. Changes when the node restarts, or kills a compute by itself.
-  std::string data{};                      // kState, kCall, kRead. Any bytes.
+  std::string data{};                      // kState, kCall, kRead, kMeasure. Any bytes.
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms,
                                                 computes, platforms, instance)
@@ -93,5 +96,9 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeReply, pid, log_offset, s
 std::string encode_compute_reply(const Result<ComputeReply>& reply);
 // Returns the node's error, or kInvalid if the text is malformed.
 Result<ComputeReply> decode_compute_reply(std::string_view text);
+
+// Convert the data of a reply to kMeasure, which is JSON. Decoding returns kInvalid if the text is malformed.
+std::string encode_machine_load(const limits::MachineLoad& load);
+Result<limits::MachineLoad> decode_machine_load(std::string_view text);
 
 }  // namespace helium::control

@@ -14,5 +14,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     const std::string encoded = encode_compute_reply(reply);
     CHECK(encode_compute_reply(decode_compute_reply(encoded)) == encoded);
   }
+  for (const std::string& text : {input, R"({"groups":[{"usage":{"used_bytes":)" + input + "}}]}"}) {
+    if (const auto load = decode_machine_load(text)) CHECK(decode_machine_load(encode_machine_load(*load)).has_value());
+  }
   return 0;
 }

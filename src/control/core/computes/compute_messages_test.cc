@@ -42,6 +42,16 @@ TEST(ComputeMessages, TheGoldenMessagesAreReadAndWritten) {
   }
 }
 
+TEST(ComputeMessages, TheGoldenMeasurementsAreReadAndWritten) {
+  std::string line;
+  std::getline(std::ifstream(source_path("tests/compat/machine_load_v1.json")), line);
+  const Result<limits::MachineLoad> load = decode_machine_load(line);
+  ASSERT_TRUE(load);
+  EXPECT_EQ(load->guaranteed_units(), 0.25);
+  expect_has_fields_of(encode_machine_load(*load), line);
+  EXPECT_FALSE(decode_machine_load(R"({"capacity":{"memory_bytes":1e300}})"));
+}
+
 TEST(ComputeMessages, AnOrderOfALaterReleaseHasAnUnknownAction) {
   const Result<ComputeOrder> order = node::decode_message<ComputeOrder>(R"({"action":"freeze","later":1})");
   ASSERT_TRUE(order);

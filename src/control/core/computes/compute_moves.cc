@@ -16,6 +16,8 @@
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
+#include "control/core/units/local_limits.h"
+#include "control/core/units/unit_meter.h"
 
 namespace helium::control {
 namespace {
@@ -139,6 +141,35 @@ Result<state::NodeId> node_for_launch(const state::Cluster& cluster, const Endpo
               "Run 'helium node list'.");
 }
 
+// Returns kNoCapacity if the endpoint does not run on the node, and the node cannot guarantee its minimum size.
+Status check_node_capacity(const state::Cluster& cluster, state::NodeId node, const Endpoint& endpoint) {
+  if (!cluster.config.compute_limits.enabled || is_temporary(endpoint)) return {};
+  HELIUM_ASSIGN(const limits::MachineLoad load, measure_node(cluster, node));
+  if (std::ranges::count(load.groups, endpoint.name, &limits::RunningGroup::endpoint) > 0) return {};
+  const auto missing = load.missing_for(endpoint.name, endpoint.api_settings.min_units);
+  return missing ? fail(no_capacity_error(*missing, endpoint.api_settings.min_units)) : Status();
+}
+
+// Returns `preferred`, unless that node is full or cannot limit endpoints. It then returns the best other node, or the
+// error of `preferred` if there is none. It never returns `excluded`, which may be 0.
+Result<state::NodeId> avoid_full_node(const state::Cluster& cluster, const Endpoint& endpoint, state::NodeId preferred,
+                                      state::NodeId excluded, placement::Urgency urgency) {
+  const Status fits = check_node_capacity(cluster, preferred, endpoint);
+  // Only the controller decides that a node which does not respond has failed.
+  if (fits || fits.error().code == ErrorCode::kUnavailable) return preferred;
+  const ComputeNodeRecords records = load_compute_nodes(cluster);
+  placement::ComputeView compute = view_compute(cluster, records, endpoint);
+  // An endpoint that has run since before the limits were turned on has no cgroup.
+  if (compute.node == preferred && find_compute(cluster, endpoint)) return preferred;
+  compute.node = preferred;
+  HELIUM_ASSIGN(std::vector<placement::ComputeNodeView> nodes, view_compute_nodes(cluster, records));
+  while (const auto node = placement::choose_compute_node(nodes, compute, urgency)) {
+    if (node != excluded && check_node_capacity(cluster, node, endpoint)) return node;
+    std::erase_if(nodes, [&](const placement::ComputeNodeView& each) { return each.id == node; });
+  }
+  return fail(fits.error());
+}
+
 Result<state::WorkLock> lock_move(const state::Cluster& cluster, const std::string& name, Timeout timeout) {
   return state::WorkLock::acquire(cluster, "the move of endpoint " + name, timeout);
 }
@@ -201,12 +232,13 @@ Status change_node(state::Cluster& cluster, const placement::ComputeMove& move) 
   return reassign(cluster, endpoint, move.to, needs_start);
 }
 
-Status drain_endpoint(state::Cluster& cluster, const Endpoint& endpoint, const placement::ComputeMove& move) {
+Status drain_endpoint(state::Cluster& cluster, const Endpoint& endpoint, placement::ComputeMove move) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_move(cluster, endpoint.name, state::kWorkLockTimeout));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment || assignment->node != move.from || !find_compute(cluster, endpoint))
     return change_node(cluster, move);
-  // Interrupt no client for a target that does not respond.
+  // Interrupt no client for a target that is full or does not respond.
+  HELIUM_ASSIGN(move.to, avoid_full_node(cluster, endpoint, move.to, move.from, placement::Urgency::kAcceptsHeldBack));
   HELIUM_TRY(send_compute_order(cluster, move.to, {.action = ComputeAction::kFind, .name = endpoint.name}));
   Status moved = wait_for_sessions(cluster, endpoint, *assignment);
   if (moved) moved = change_node(cluster, move);
@@ -242,10 +274,15 @@ Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::
 Status place_endpoint(state::Cluster& cluster, Endpoint& endpoint) {
   if (cluster.config.nodes.empty()) return {};
   HELIUM_TRY(end_assignment_of_old_timeline(cluster, endpoint.name));
-  HELIUM_ASSIGN(const state::NodeId target, node_for_launch(cluster, endpoint));
-  if (target != node_of(cluster.config, endpoint)) return reassign(cluster, endpoint, target, /*needs_start=*/false);
-  // An endpoint that names no node changes its node when the first control node is replaced.
+  HELIUM_ASSIGN(const state::NodeId preferred, node_for_launch(cluster, endpoint));
+  HELIUM_ASSIGN(const state::NodeId target,
+                avoid_full_node(cluster, endpoint, preferred, /*excluded=*/0, placement::Urgency::kAcceptsAny));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (target != node_of(cluster.config, endpoint)) {
+    const bool continues_failover = target != preferred && assignment && assignment->needs_start;
+    return reassign(cluster, endpoint, target, /*needs_start=*/continues_failover);
+  }
+  // An endpoint that names no node changes its node when the first control node is replaced.
   return assignment && assignment->node != target ? end_assignment(cluster, endpoint) : Status();
 }
 
@@ -288,13 +325,23 @@ Status stop_remote_computes(const state::Cluster& cluster, const std::vector<End
   return first_error;
 }
 
-Status perform_compute_move(state::Cluster& cluster, const placement::ComputeMove& move) {
+Status perform_compute_move(state::Cluster& cluster, const placement::ComputeMove& planned) {
   using enum placement::ComputeMove::Kind;
+  placement::ComputeMove move = planned;
+  // With limits, planned moves run one at a time. Otherwise several endpoints could stop for the same free capacity.
+  std::optional<state::WorkLock> one_at_a_time;
+  if (move.kind == kDrain && cluster.config.compute_limits.enabled) {
+    HELIUM_ASSIGN(state::WorkLock lock, state::WorkLock::acquire(cluster, "the planned moves of endpoints"));
+    one_at_a_time.emplace(std::move(lock));
+  }
   if (move.kind != kStart) {
     HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, move.endpoint));
     // Without a majority, the endpoint could neither be fenced nor start again.
     if (endpoint.is_primary())
       HELIUM_TRY(clients::check_member_majority(cluster, {endpoint.tenant, endpoint.timeline}));
+    if (move.kind == kFailOver) {
+      HELIUM_ASSIGN(move.to, avoid_full_node(cluster, endpoint, move.to, move.from, placement::Urgency::kAcceptsAny));
+    }
     HELIUM_TRY(move.kind == kDrain ? drain_endpoint(cluster, endpoint, move) : change_node(cluster, move));
   }
   return start_after_move(cluster, move.endpoint);
@@ -321,6 +368,7 @@ Status move_endpoint(state::Cluster& cluster, const std::string& name, state::No
   if (!placement::is_compatible(*node, compute))
     return refuse(fmt::format("its indexes need '{}', and that node has '{}'", compute.platform,
                               node->platforms.at(compute.pg_version)));
+  HELIUM_TRY(check_node_capacity(cluster, target, endpoint));
   return perform_compute_move(cluster,
                               {is_on_down_node(cluster, endpoint) ? kFailOver : kDrain, name, compute.node, target});
 }

@@ -24,6 +24,7 @@
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/state/history_timelines.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::control {
 namespace {
@@ -218,6 +219,7 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
           compute.log_offset = fs::file_size(cluster.endpoint_files(name).log_file, error);
       } else {
         if (condition) HELIUM_TRY(condition(endpoint));
+        if (!is_temporary(endpoint)) HELIUM_TRY(check_settings_fit_size(cluster.config, endpoint));
         HELIUM_ASSIGN(storage, clients::check_pageserver(cluster.config, endpoint.tenant));
         if (const Status quota = check_quota(cluster, endpoint); !quota) {
           if (quota.error().code != kNotAllowed || if_in_use != IfBranchInUse::kSkip) return quota;

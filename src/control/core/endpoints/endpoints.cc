@@ -42,6 +42,7 @@
 #include "common/wire/relay/relay.h"
 #include "common/http/socket_address.h"
 #include "common/base/text/percent_encoding.h"
+#include "control/core/units/local_limits.h"
 
 namespace helium::control {
 
@@ -588,7 +589,11 @@ Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const Endpoin
     cancel_pipe_read_end = Fd(ends[0]);
     launched.cancel_pipe = Fd(ends[1]);
   }
-  HELIUM_ASSIGN(launched.pid, process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe));
+  HELIUM_ASSIGN(const Reservation reservation, reserve_capacity(cluster, endpoint));
+  argv.insert(argv.end(), reservation.agent_flags.begin(), reservation.agent_flags.end());
+  const auto enter_limits = [&] { return reservation.enter(); };
+  HELIUM_ASSIGN(launched.pid,
+                process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe, enter_limits));
   return launched;
 }
 
@@ -698,6 +703,7 @@ Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>&
                     "acknowledged commit.");
     }
   }
+  if (!stopping.empty()) update_limits(cluster, {});
   return status;
 }
 

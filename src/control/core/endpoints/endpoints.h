@@ -26,7 +26,7 @@ struct ApiSettings {
   std::string label;
   state::UnixMillis created_at = 0, updated_at = 0;  // 0 if the CLI created the endpoint.
   int64_t suspend_timeout_seconds = -1;              // -1 for never, 0 for the default.
-  double min_units = 1, max_units = 1;  // Compute units. They weight the reported usage and enforce no limit.
+  double min_units = 1, max_units = 1;               // The size in compute units. See units/local_limits.h.
   bool is_disabled = false;
   // Returns the idle time after which the endpoint is suspended, or 0 if it never is.
   int64_t effective_suspend_timeout_seconds() const {

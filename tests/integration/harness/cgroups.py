@@ -1,0 +1,31 @@
+"""Gives a test a cgroup of its own, for the setting compute-cgroup."""
+
+import contextlib
+import os
+import pathlib
+import re
+import uuid
+
+import pytest
+
+MOUNT = pathlib.Path("/sys/fs/cgroup")
+
+
+def directories(cgroup):
+    """Returns the directories of a cgroup: one with cgroup v2, and one for each controller with v1."""
+    return [path for base in (MOUNT, *MOUNT.iterdir()) if (path := base / cgroup.lstrip("/")).is_dir()]
+
+
+@pytest.fixture
+def cgroup():
+    """Yields the name of a cgroup that does not exist yet, and removes it afterwards. Skips the test without cgroups."""
+    # With v1, the endpoints stay below the test's own memory group. With v2, a group with processes cannot have children.
+    v1_group = re.search(r":memory:(.*)", pathlib.Path("/proc/self/cgroup").read_text())
+    if not os.access(MOUNT / ("memory" if v1_group else "") / "cgroup.procs", os.W_OK):
+        pytest.skip("the test needs root and writable cgroups")
+    name = os.path.join(v1_group[1] if v1_group else "/", f"helium-test-{uuid.uuid4().hex}")
+    yield name
+    for top in directories(name):
+        for directory, _, _ in os.walk(top, topdown=False):
+            with contextlib.suppress(OSError):  # A failed test may leave a process behind.
+                os.rmdir(directory)
