@@ -59,6 +59,7 @@ uint64_t choose_compute_node(std::span<const ComputeNodeView> nodes, const Compu
   for (const ComputeNodeView& node : nodes) {
     if (node.id == compute.node || !node.health.is_up() || !is_compatible(node, compute)) continue;
     if (node.is_leaving() && urgency < Urgency::kAcceptsAny) continue;
+    if (has_broken_link(node, compute) && urgency < Urgency::kAcceptsAny) continue;
     if (!node.health.takes_work() && urgency < Urgency::kAcceptsHeldBack) continue;
     const size_t load = node.load + (node.zone == compute.pageserver_zone ? 0 : kOtherZoneLoad);
     const std::tuple rank(has_broken_link(node, compute), node.is_leaving(), !node.health.takes_work(), load,

@@ -88,7 +88,7 @@ bool is_compatible(const ComputeNodeView& node, const ComputeView& compute);
 enum class Urgency {
   kNone,
   kAcceptsHeldBack,  // Also a node that has only just returned.
-  kAcceptsAny,       // Also a node that is draining or stopping.
+  kAcceptsAny,       // Also a node that is draining or stopping, or cannot reach the pageserver.
 };
 // Returns the least loaded compatible node other than `compute.node`, or 0 if there is none. It prefers the nodes that
 // reach the pageserver, and then the zone of the pageserver.

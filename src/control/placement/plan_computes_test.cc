@@ -56,6 +56,16 @@ TEST_F(PlanComputes, AnEndpointLeavesANodeThatCannotReachItsPageserver) {
   EXPECT_EQ(plan_at().unavailable.size(), 1u);
 }
 
+TEST_F(PlanComputes, ADrainWaitsForANodeThatReachesThePageserver) {
+  compute_.pageserver = 7;
+  nodes_[0].is_draining = true;
+  nodes_[1].unreachable_pageservers[7] = nodes_[2].unreachable_pageservers[7] = Millis(0);
+  EXPECT_TRUE(plan_at().moves.empty());
+  EXPECT_EQ(plan_at().drain_blocked.size(), 1u);
+  nodes_[1].unreachable_pageservers.clear();
+  EXPECT_TRUE(plan_at().moves == move_to(ComputeKind::kDrain, 2));
+}
+
 TEST_F(PlanComputes, TheBrakesHoldAFailover) {
   nodes_[0].health.state = nodes_[1].health.state = Health::State::kDown;
   EXPECT_TRUE(plan_at().moves.empty());
