@@ -10,6 +10,7 @@
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
 #include "control/node/leadership.h"
+#include "control/node/leader/election.h"
 
 namespace helium::controller {
 namespace {
@@ -104,12 +105,19 @@ Status Controller::detect(state::Cluster& cluster) {
     update_detector(detector_, cluster.config, reports_.latest(), policy_of(cluster.config, settings));
   }
   peers_.publish_metrics(cluster.config, reports_);
-  return peers_.poll(
-      cluster, [this](state::NodeId node, placement::Millis requested_at, std::vector<placement::Opinion> opinions) {
-        const MutexLock lock(mutex_);
-        detector_.receive_opinions(node, requested_at, opinions);
-        better_leader_.compare(detector_, node, opinions, requested_at);
-      });
+  std::set<state::NodeId> candidates;
+  for (const state::NodeId voter : voters) {
+    if (!node::should_avoid_leading(cluster, voter)) candidates.insert(voter);
+  }
+  return peers_.poll(cluster, [this, candidates](state::NodeId node, placement::Millis requested_at,
+                                                 std::vector<placement::Opinion> opinions) {
+    const MutexLock lock(mutex_);
+    detector_.receive_opinions(node, requested_at, opinions);
+    // A handover for a node that will not lead would make the other nodes exchange the leadership without end.
+    if (!candidates.contains(node) || !detector_.health({placement::Subject::Kind::kNode, node}).is_up())
+      opinions.clear();
+    better_leader_.compare(detector_, node, opinions, requested_at);
+  });
 }
 
 Status Controller::survey(state::Cluster& cluster) {
