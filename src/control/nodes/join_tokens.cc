@@ -15,6 +15,8 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expire
 namespace {
 
 constexpr const char* kJoinTokenKind = "join_token";
+// The ids of revoked reusable tokens are stored, because a pod registers the tokens of its Secret at each start.
+constexpr const char* kRevokedTokenKind = "revoked_join_token";
 constexpr const char* kNewTokenHint = "Create a token with 'helium node token' on a control node.";
 
 state::Document document_of(const JoinToken& token) {
@@ -41,8 +43,10 @@ Result<std::vector<state::Document>> plan_removals(const state::Cluster& cluster
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kJoinTokenKind));
   std::vector<state::Document> removals;
   for (const state::Document& each : documents) {
-    if (matches(node::decode_message<JoinToken>(each.body).value_or(JoinToken())))
-      removals.push_back({kJoinTokenKind, each.id, "", ""});
+    const JoinToken token = node::decode_message<JoinToken>(each.body).value_or(JoinToken());
+    if (!matches(token)) continue;
+    removals.push_back({kJoinTokenKind, each.id, "", ""});
+    if (token.is_reusable && !has_expired(token)) removals.push_back({kRevokedTokenKind, each.id, "", "{}"});
   }
   return removals;
 }
@@ -73,6 +77,8 @@ Result<std::string> create_join_token(const state::Cluster& cluster, JoinToken t
   // Without the lock, a concurrent join could store a token again after it was revoked.
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   if (token.secret.empty()) token.secret = "helium_join_" + auth::to_base64(auth::random_bytes(32), auth::Base64::kUrl);
+  if (cluster.state().find(kRevokedTokenKind, node::join_token_id(token.secret)))
+    return fail(ErrorCode::kInvalid, "this join token has been revoked", "Use a new token.");
   const Result<JoinToken> existing = load_join_token(cluster, node::join_token_id(token.secret));
   if (existing) token.used_by = existing->used_by;
   const auto is_replaced = [&](const JoinToken& other) {

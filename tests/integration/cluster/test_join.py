@@ -69,6 +69,8 @@ def test_join_tokens_are_replaced_and_revoked(one_machine):
     assert "has expired or been revoked" in cluster.error_on(b, *join_arguments(b))
     (b.disk / "token").write_text((c.disk / "token").read_text())
     assert "has expired or been revoked" in cluster.error_on(b, *join_arguments(b))
+    (cluster.host.disk / "token").write_text((c.disk / "token").read_text())
+    assert "has been revoked" in cluster.host.run("sh", "-c", "helium node token --reusable --from-stdin <token", check=False).stderr
     assert list(cluster.nodes()) == ["a"]
 
 
