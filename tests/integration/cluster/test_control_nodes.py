@@ -52,6 +52,7 @@ def signal_control(host, number):
 def stop_control_between_commits(host):
     """Stops helium_control and returns true, unless it is writing to control.db."""
     signal_control(host, signal.SIGSTOP)
+    wait_until(lambda: set(host.run("sh", "-c", "ps -Lo state= $(cat .helium/control.pid)").stdout.split()) == {"T"}, 60, "all threads to stop")
     with contextlib.closing(sqlite3.connect(host.disk / ".helium/control.db", timeout=0)) as state:
         with contextlib.suppress(sqlite3.OperationalError):
             state.execute("BEGIN IMMEDIATE")

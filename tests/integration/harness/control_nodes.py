@@ -60,14 +60,15 @@ def rename(cluster, name):
 
 
 def send_eventually(cluster, method, path, body=None):
-    """Repeats a request until it succeeds. A leader that loses its lease restarts, and so closes its connections."""
+    """Repeats a request until it succeeds, and returns the body. A leader that loses its lease restarts, and so closes its connections."""
     def succeeds():
         try:
-            return cluster.api.send(method, path, body)[0] == 200
+            status, response = cluster.api.send(method, path, body)
+            return status == 200 and response
         except (OSError, http.client.HTTPException):
             return False
 
-    wait_until(succeeds, 90, f"the success of {method} {path} on {cluster.host.name}", 0.2)
+    return wait_until(succeeds, 90, f"the success of {method} {path} on {cluster.host.name}", 0.2)
 
 
 def rename_eventually(cluster, name):
@@ -75,4 +76,4 @@ def rename_eventually(cluster, name):
 
 
 def project_name(cluster):
-    return cluster.api("GET", cluster.main.project)["project"]["name"]
+    return send_eventually(cluster, "GET", cluster.main.project)["project"]["name"]
