@@ -18,6 +18,7 @@
 #include "control/clients/timelines.h"
 #include "control/nodes/orders.h"
 #include "control/state/work_lock.h"
+#include "control/node/leader/etcd_trust.h"
 
 namespace helium::cli {
 namespace {
@@ -101,6 +102,11 @@ Status rotate_keys_of_nodes(state::Cluster& cluster) {
   HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
   print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
+  // This step is last, because the restart of etcd can end this node's leadership.
+  HELIUM_ASSIGN(const bool has_new_ca, node::replace_exposed_etcd_ca(cluster));
+  if (has_new_ca)
+    print_line("A removed node had the key of etcd's CA, so that CA was replaced too. The API pauses for some seconds "
+               "while etcd restarts.");
   return {};
 }
 

@@ -239,6 +239,9 @@ Status remove_node_command(const std::string& name, bool is_forced) {
   print_line("Node '{}' was removed, and its key is revoked. On that machine, run 'helium stop', and delete the "
              "cluster directory.",
              name);
+  if (node.has_role(state::NodeRole::kControl))
+    print_progress("note: a control node has the keys that sign tokens and certificates. To replace them, run 'helium "
+                   "auth rotate'.");
   const auto tokens = nodes::list_valid_join_tokens(cluster);
   if (tokens && std::ranges::any_of(*tokens, &nodes::JoinToken::is_reusable))
     print_progress("note: the machine can join again if it has a reusable token. To prevent that, run 'helium node "

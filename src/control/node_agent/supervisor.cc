@@ -10,7 +10,7 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "control/node/disk_check.h"
-#include "control/node/leader/etcd_member.h"
+#include "control/node/leader/etcd_trust.h"
 #include "control/node/front.h"
 #include "control/node/local_daemons.h"
 #include "control/node/node_orders.h"
@@ -112,8 +112,10 @@ void Supervisor::reconcile() {
   const bool is_removed = !node::check_not_removed(cluster_);
   (void)write_broker_list(cluster_);  // The next call repeats it.
   std::vector<node::Daemon> daemons = node::all_daemons(cluster_);
-  if (node::has_etcd_member(cluster_))
+  if (node::has_etcd_member(cluster_)) {
     daemons.push_back(node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
+    (void)node::update_etcd_trust(cluster_, daemons.back());  // The next call repeats it.
+  }
   for (const node::Daemon& daemon : daemons) {
     if (daemon.id == node::kNodeAgentId) continue;
     if (is_removed) {

@@ -6,7 +6,9 @@ import re
 import signal
 import socket
 import sqlite3
+import ssl
 import struct
+import subprocess
 import threading
 
 import pytest
@@ -212,3 +214,46 @@ def test_control_nodes_are_replaced(cluster):
         cluster.join("e", ROLES)
         cluster.wait_until_healthy()
         assert sorted(cluster.nodes()) == ["b", "d", "e"]
+
+
+def etcd_accepts(host, certificate, key):
+    """Returns whether the host's etcd member responds to a peer with this certificate."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.load_cert_chain(certificate, key)
+    with contextlib.suppress(OSError), context.wrap_socket(socket.create_connection((host.address, ETCD_PORT), 20)) as peer:
+        peer.sendall(b"GET /members HTTP/1.1\r\nHost: etcd\r\n\r\n")
+        return peer.recv(100).startswith(b"HTTP/1.1 200")
+    return False
+
+
+@pytest.mark.long
+def test_a_removed_control_node_cannot_use_etcd(cluster):
+    wait_until_spread(cluster)
+    removed = cluster.hosts["b" if wait_for_leader(cluster) == "c" else "c"]
+    others = [each for each in cluster.hosts.values() if each is not removed]
+    files = removed.disk / ".helium/etcd"
+    with contextlib.closing(sqlite3.connect(removed.disk / ".helium/control.db")) as state:
+        (files / "ca.key").write_text(state.execute("SELECT body FROM documents WHERE kind = 'etcd' AND id = 'ca.key'").fetchone()[0])
+    subprocess.run("openssl x509 -in member.crt -CA ca.crt -CAkey ca.key -set_serial 999 -out forged.crt".split(), cwd=files, check=True)
+
+    def accept(certificate, directory=files):
+        return [etcd_accepts(each, directory / certificate, directory / "member.key") for each in others]
+
+    def refuse(certificate):  # A member that is not running does not count.
+        return all(accept("member.crt", cluster.host.disk / ".helium/etcd")) and not any(accept(certificate))
+
+    assert all(accept("member.crt")) and all(accept("forged.crt"))
+    removed.crash()
+    wait_until(lambda: cluster.nodes()[removed.name]["health"] == "down", 60, "the detection of the crash", 0.3)
+    rename_eventually(cluster, "two nodes")
+    cluster.helium("node", "remove", removed.name, "--force")
+    wait_until(lambda: refuse("member.crt"), 60, "the revocation", 0.3)
+
+    assert "etcd" in cluster.helium("auth", "rotate")
+    wait_until(lambda: refuse("forged.crt"), 60, "the new CA", 0.3)
+    rename_eventually(cluster, "new CA")
+    cluster.join("d", ROLES)
+    cluster.wait_until_healthy()
+    others.append(cluster.hosts["d"])
+    assert refuse("member.crt") and refuse("forged.crt") and cluster.main.sql("TABLE t") == 1

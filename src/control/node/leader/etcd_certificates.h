@@ -3,7 +3,9 @@
 
 #pragma once
 
+#include <cstdint>
 #include <string>
+#include <vector>
 
 #include "common/base/result.h"
 
@@ -15,6 +17,9 @@ struct PemIdentity {
 
 Result<PemIdentity> create_etcd_ca();
 // Returns a new key, and a certificate for a server and client at `host`, which is a name or an IP address.
-Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::string& host);
+Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::string& host, uint64_t serial_number);
+// Returns a certificate revocation list (RFC 5280, section 5) as PEM. etcd reads only its serial numbers, so `signer`
+// need not be the CA.
+Result<std::string> make_revocation_list(const PemIdentity& signer, const std::vector<uint64_t>& serial_numbers);
 
 }  // namespace helium::node

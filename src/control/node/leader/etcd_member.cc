@@ -17,14 +17,13 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
-#include "control/node/leader/etcd_certificates.h"
+#include "control/node/leader/etcd_trust.h"
 #include "control/state/etcd/client.h"
 #include "control/state/etcd/state_log.h"
 
 namespace helium::node {
 namespace {
 
-constexpr const char* kEtcdKind = "etcd";
 // This file has the options that name the member and its peers. It is written last.
 constexpr const char* kEtcdOptionsFile = "options";
 
@@ -46,21 +45,18 @@ Result<std::string> listen_address_of(const std::string& host) {
   return std::string(text);
 }
 
-Result<EtcdFiles> make_member_files(const PemIdentity& ca, const state::NodeConfig& node,
+Result<EtcdFiles> make_member_files(const state::Cluster& cluster, const state::NodeConfig& node,
                                     const std::vector<state::etcd::Member>& members) {
-  HELIUM_ASSIGN(const PemIdentity identity, issue_etcd_certificate(ca, node.host));
+  HELIUM_ASSIGN(EtcdFiles files, issue_member_credentials(cluster, node));
   const std::string name = fmt::format("node-{}", node.id), url = peer_url_of(node);
   std::vector<std::string> peers{name + "=" + url};
   for (const state::etcd::Member& each : members) {
     if (each.peer_url != url) peers.push_back(fmt::format("member-{}={}", each.id, each.peer_url));
   }
-  const std::string options =
+  files[kEtcdOptionsFile] =
       fmt::format("--name={}\n--initial-advertise-peer-urls={}\n--initial-cluster={}\n--initial-cluster-state={}\n",
                   name, url, fmt::join(peers, ","), members.empty() ? "new" : "existing");
-  return EtcdFiles{{"ca.crt", ca.certificate},
-                   {"member.crt", identity.certificate},
-                   {"member.key", identity.key},
-                   {kEtcdOptionsFile, options}};
+  return files;
 }
 
 }  // namespace
@@ -99,6 +95,7 @@ Daemon etcd_daemon(const state::Cluster& cluster, const state::NodeConfig& own) 
   daemon.arguments = {"--data-dir=" + (dir / "data").string(), "--listen-client-urls=" + client_url,
                       "--advertise-client-urls=" + client_url, "--peer-client-cert-auth",
                       "--peer-trusted-ca-file=ca.crt", "--peer-cert-file=member.crt", "--peer-key-file=member.key",
+                      fmt::format("--peer-crl-file={}", kRevocationListFile),
                       // A peer's connection may come from another address than the one in its certificate.
                       "--experimental-peer-skip-client-san-verification",
                       // A member that returns from a partition must not force an election.
@@ -144,7 +141,7 @@ Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files
   if (::chmod(dir.c_str(), 0700) != 0) return fail_errno("set the permissions of etcd's directory", errno);
   if (const auto external = files.find(state::etcd::kExternalFile); external != files.end())
     return write_durable(dir / external->first, as_bytes(external->second));
-  for (const char* name : {"ca.crt", "member.crt", "member.key", kEtcdOptionsFile}) {
+  for (const char* name : {"ca.crt", "member.crt", "member.key", kRevocationListFile, kEtcdOptionsFile}) {
     if (!files.contains(name)) return fail(ErrorCode::kInvalid, fmt::format("etcd's file '{}' is missing", name));
     HELIUM_TRY(write_durable(dir / name, as_bytes(files.at(name))));
   }
@@ -154,9 +151,9 @@ Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files
 Status create_first_etcd_member(const state::Cluster& cluster) {
   if (state::etcd::uses_external_etcd(cluster.dir())) return {};
   if (has_etcd_member(cluster)) return {};
-  HELIUM_ASSIGN(const PemIdentity ca, create_etcd_ca());
-  HELIUM_TRY(cluster.state().put({{kEtcdKind, "ca.key", "", ca.key}, {kEtcdKind, "ca.crt", "", ca.certificate}}));
-  HELIUM_ASSIGN(const EtcdFiles files, make_member_files(ca, *cluster.config.find_node(cluster.config.own_node), {}));
+  HELIUM_TRY(store_first_etcd_ca(cluster));
+  HELIUM_ASSIGN(const EtcdFiles files,
+                make_member_files(cluster, *cluster.config.find_node(cluster.config.own_node), {}));
   return install_etcd_member(cluster, files);
 }
 
@@ -200,13 +197,12 @@ Result<EtcdFiles> add_etcd_member(const state::Cluster& cluster, const state::No
   if (state::etcd::uses_external_etcd(cluster.dir())) return files_for_external_etcd(cluster);
   const state::etcd::Client client(cluster.dir());
   HELIUM_ASSIGN(const std::vector<state::etcd::Member> members, client.list_members());
+  HELIUM_ASSIGN(EtcdFiles files, make_member_files(cluster, node, members));
   if (std::ranges::count(members, peer_url_of(node), &state::etcd::Member::peer_url) == 0) {
     HELIUM_TRY(check_etcd_accepts(cluster, node));
     HELIUM_TRY(client.add_learner(peer_url_of(node)));
   }
-  HELIUM_ASSIGN(const state::Document key, cluster.state().find(kEtcdKind, "ca.key"));
-  HELIUM_ASSIGN(const state::Document certificate, cluster.state().find(kEtcdKind, "ca.crt"));
-  return make_member_files({key.body, certificate.body}, node, members);
+  return files;
 }
 
 Status remove_etcd_member(const state::Cluster& cluster, const state::NodeConfig& node) {

@@ -1,0 +1,27 @@
+// Decides which certificates etcd's members accept from each other (docs/formats/etcd.md).
+//
+// The functions block and are thread safe. Errors: those of the state store and of file I/O.
+
+#pragma once
+
+#include "control/node/leader/etcd_member.h"
+
+namespace helium::node {
+
+inline constexpr const char* kRevocationListFile = "revoked.crl";
+
+// The next three functions run on the leader's machine.
+
+// Stores the CA of a new etcd cluster.
+Status store_first_etcd_ca(const state::Cluster& cluster);
+// Issues and stores a certificate for the node's member, and returns the member's files for TLS.
+Result<EtcdFiles> issue_member_credentials(const state::Cluster& cluster, const state::NodeConfig& node);
+// Replaces the CA if a removed node has had its key, and returns whether it did. The remaining members keep their
+// certificates. All control nodes should be up, because one that misses the change refuses members that join later.
+Result<bool> replace_exposed_etcd_ca(state::Cluster& cluster);
+
+// Makes this node's member refuse removed nodes and a replaced CA. etcd reads the CA only at its start, so this
+// function stops the member if the CA has changed, and the caller must start it again.
+Status update_etcd_trust(const state::Cluster& cluster, const Daemon& member);
+
+}  // namespace helium::node
