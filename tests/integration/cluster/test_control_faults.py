@@ -53,6 +53,19 @@ def test_one_bad_link_moves_nothing(cluster):
     wait_until(lambda: health() == "down", 60, "most control nodes to find d down", 0.3)
 
 
+def test_a_leader_does_not_hand_over_for_a_node_that_is_about_to_stop(cluster):
+    """Only the stopping node reaches both others. It avoids leading, so they would exchange the leadership without end."""
+    wait_until_spread(cluster)
+    leader = cluster.hosts[wait_for_leader(cluster)]
+    other, stopping = (each for each in cluster.hosts.values() if each is not leader)
+    cluster.helium("node", "prepare-stop", on=stopping)
+    cluster.network.block([leader], [other])
+    cluster.network.block([other], [leader])
+    time.sleep(25)  # A handover would come after about 10 seconds.
+    assert not any("so this one hands over" in (each.disk / ".helium/control.log").read_text() for each in (leader, other))
+    cluster.network.heal()
+
+
 def test_a_leader_whose_disk_fails_is_replaced(cluster):
     old = cluster.hosts[wait_for_leader(cluster)]
     old.run("ln", "--symbolic", "--force", "/missing/file", ".helium/disk_check")
