@@ -74,8 +74,12 @@ TEST_P(EveryStore, AnObjectCanBeReadCompletelyAndByRange) {
   EXPECT_EQ(store_->size("wal/a/b/1"), 0u);
 }
 
-TEST_P(EveryStore, ACopyIsAnObjectOfItsOwn) {
+TEST_P(EveryStore, ACopyOfAMissingObjectIsNotFound) {
   EXPECT_EQ(store_->copy("a/1", "b/1").error().code, ErrorCode::kNotFound);
+}
+
+TEST_P(EveryStore, ACopyIsAnObjectOfItsOwn) {
+  EXPECT_FALSE(store_->copy("a/1", "b/1"));
   ASSERT_TRUE(store_->put("a/1", as_bytes("first"), PutMode::kReplace));
   for (const char* to : {"b/1", "b/2"}) ASSERT_EQ(error_text(store_->copy("a/1", to)), "");
   ASSERT_TRUE(store_->put("a/1", as_bytes("second"), PutMode::kReplace));
@@ -88,16 +92,24 @@ TEST_P(EveryStore, ACopyIsAnObjectOfItsOwn) {
 TEST_P(EveryStore, WhatIsNotThereIsNotFound) {
   ASSERT_TRUE(store_->put("a/b", as_bytes("x"), PutMode::kReplace));
   Bytes part(1);
-  for (const char* key : {"a", "a/c", "a/b/c", "b"}) {
+  for (const char* key : {"a/c", "a/b/c", "b"}) {
     EXPECT_FALSE(store_->get(key)) << key;
     EXPECT_FALSE(store_->size(key)) << key;
     EXPECT_FALSE(store_->get_range(key, 0, part)) << key;
   }
   EXPECT_EQ(store_->get("a/c").error().code, ErrorCode::kNotFound);
-  EXPECT_EQ(store_->size("a").error().code, ErrorCode::kNotFound);
+  EXPECT_EQ(store_->size("a/c").error().code, ErrorCode::kNotFound);
   EXPECT_TRUE(store_->remove("a/c")) << "removing a missing object must succeed";
   ASSERT_TRUE(store_->remove("a/b"));
   EXPECT_EQ(store_->get("a/b").error().code, ErrorCode::kNotFound);
+}
+
+TEST_P(EveryStore, ADirectoryIsNoObject) {
+  ASSERT_TRUE(store_->put("a/b", as_bytes("x"), PutMode::kReplace));
+  Bytes part(1);
+  EXPECT_FALSE(store_->get("a"));
+  EXPECT_FALSE(store_->get_range("a", 0, part));
+  EXPECT_EQ(code_of(store_->size("a")), ErrorCode::kNotFound);
 }
 
 TEST_P(EveryStore, PutIfAbsentKeepsWhatIsThere) {

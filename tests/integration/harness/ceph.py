@@ -44,7 +44,7 @@ public addr = v2:127.0.0.1:{monitor_port}
 """
 
 
-def _create_bucket(server, port):
+def create_bucket(server, port):
     """Creates the bucket, which Helium never does. Uses signature version 2 because it takes only one line of code."""
     date = email.utils.formatdate(usegmt=True)
     signature = base64.b64encode(hmac.digest(server.secret.encode(), f"PUT\n\n\n{date}\n/{server.bucket}".encode(), "sha1")).decode()
@@ -82,5 +82,5 @@ def ceph_server(directory):
         start("ceph-osd", "-i", "0")
         run("radosgw-admin", "user", "create", "--uid=test", "--display-name=test", "--access-key", server.key_id, "--secret", server.secret)
         start("radosgw")
-        wait_until(lambda: _create_bucket(server, port), 180, "a bucket at Ceph's gateway", interval=0.5)
+        wait_until(lambda: create_bucket(server, port), 180, "a bucket at Ceph's gateway", interval=0.5)
         yield server

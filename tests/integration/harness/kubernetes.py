@@ -7,19 +7,18 @@ so resource limits have no effect. Volumes are directories on the hosts' disks, 
 import fcntl
 import json
 import os
-import pathlib
 import secrets
 import shutil
 import subprocess
 
 import pytest
 
+from harness import conda
 from harness.cluster import PG_BIN, ROOT, wait_until
 from harness.container_image import write_image
 from harness.nodes import virtual_hosts
 
 CONDA_PACKAGES = ["kubernetes-server=1.34.3", "kubernetes-node=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2", "coredns=1.8.4"]
-PREFIX = pathlib.Path("/var/cache/helium/kubernetes-1.34.3")
 IMAGE, TAGS = "localhost/helium", ["test", "next"]  # With the second tag, the programs act as the next release.
 HOME = virtual_hosts.HOME
 PODS, SERVICES = "10.78.0.0/16", "10.79.0.0/24"
@@ -89,15 +88,8 @@ def install_programs():
         pytest.skip(reason)
     with open(ROOT / "scripts" / "deps") as script:
         fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
-        if not (PREFIX / "complete").exists():
-            if not shutil.which("micromamba"):
-                pytest.skip("micromamba is not installed")
-            shutil.rmtree(PREFIX, ignore_errors=True)
-            subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", PREFIX, "--override-channels", "--channel", "conda-forge",
-                            *CONDA_PACKAGES], check=True)
-            (PREFIX / "complete").touch()
         subprocess.run([script.name, "kubernetes"], check=True)
-    return PREFIX / "bin"
+    return conda.install("kubernetes-1.34.3", *CONDA_PACKAGES)
 
 
 class Kubernetes:

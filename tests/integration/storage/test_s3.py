@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from harness.ceph import ceph_server
+from harness.seaweedfs import seaweedfs_server
 from harness.cluster import BIN, wait_until
 from harness.s3_fixtures import s3_options, write_keys
 from s3_server import S3Server
@@ -168,12 +169,16 @@ def test_no_program_loads_the_libraries_for_s3_at_its_start():
 
 
 @pytest.mark.long
-def test_ceph_passes_the_same_tests_as_the_test_s3_server(make_cluster, temp_dir):
-    with ceph_server(temp_dir / "ceph") as server:
+@pytest.mark.parametrize("real_server, left_out", [
+    (ceph_server, ""),
+    # SeaweedFS returns another error for a copy of a missing object, and lets a directory be read as an object. Helium depends on neither.
+    (seaweedfs_server, "*ACopyOfAMissingObject*:*ADirectoryIsNoObject*")], ids=["ceph", "seaweedfs"])
+def test_a_real_server_passes_the_same_tests_as_the_test_s3_server(real_server, left_out, make_cluster, temp_dir):
+    with real_server(temp_dir / "server") as server:
         environment = os.environ | {"HELIUM_TEST_S3_ENDPOINT": server.endpoint, "HELIUM_TEST_S3_BUCKET": server.bucket,
                                     "AWS_ACCESS_KEY_ID": server.key_id, "AWS_SECRET_ACCESS_KEY": server.secret}
-        store_tests = subprocess.run([BIN.parent / "tests" / "object_store_test", "--gtest_filter=*EveryStore*/s3"], env=environment,
-                                     capture_output=True, text=True, timeout=600)
+        store_tests = subprocess.run([BIN.parent / "tests" / "object_store_test", f"--gtest_filter=*EveryStore*/s3-{left_out}"],
+                                     env=environment, capture_output=True, text=True, timeout=600)
         assert store_tests.returncode == 0 and "[       OK ]" in store_tests.stdout, store_tests.stdout + store_tests.stderr
         check_refusals(server, make_cluster("refused", start=False), temp_dir)
         cluster = make_cluster(init_options=[*s3_options(server, temp_dir), "--keep-wal-mb", "0", "--evict-idle-after", "1"])

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <set>
 
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
@@ -254,6 +255,8 @@ Status S3Store::get_range(std::string_view key, uint64_t offset, MutableByteView
 }
 
 Result<std::vector<ObjectInfo>> S3Store::list(std::string_view prefix) {
+  // No valid key has such a prefix, and some servers would ignore the extra slash.
+  if (prefix.starts_with('/') || prefix.contains("//")) return std::vector<ObjectInfo>();
   auto objects = list_all(prefix, client_.limits().deadline);
   if (!objects) return failed("list", prefix, objects.error());
   std::erase_if(*objects, [](const ObjectInfo& object) { return !check_object_key(object.key); });
@@ -265,7 +268,9 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
   const std::string full_prefix = root + std::string(prefix);
   s3::Fields query{
       {"list-type", "2"}, {"max-keys", std::to_string(client_.limits().keys_per_request)}, {"prefix", full_prefix}};
-  std::vector<ObjectInfo> objects;
+  // Not every server sorts as S3 does. SeaweedFS lists "a/1" before "a-1".
+  const auto by_key = [](const ObjectInfo& a, const ObjectInfo& b) { return a.key < b.key; };
+  std::set<ObjectInfo, decltype(by_key)> objects;
   for (int empty_pages = 0; empty_pages < kEmptyPagesMax;) {
     s3::ListPage page;
     const auto read_page = [&](const s3::Response& response) -> Status {
@@ -277,11 +282,10 @@ Result<std::vector<ObjectInfo>> S3Store::list_all(std::string_view prefix, s3::D
       if (!object.key.starts_with(full_prefix))
         return fail(ErrorCode::kIo, "the S3 server listed an object outside the requested prefix");
       object.key.erase(0, root.size());
-      if (!objects.empty() && object.key <= objects.back().key)
-        return fail(ErrorCode::kIo, "the S3 server's listing is not sorted");
-      objects.push_back(std::move(object));
+      if (!objects.insert(std::move(object)).second)
+        return fail(ErrorCode::kIo, "the S3 server's listing has an object twice");
     }
-    if (page.next.empty()) return objects;
+    if (page.next.empty()) return std::vector(objects.begin(), objects.end());
     empty_pages = page.objects.empty() ? empty_pages + 1 : 0;
     query["continuation-token"] = page.next;
   }
