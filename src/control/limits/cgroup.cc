@@ -23,6 +23,8 @@ namespace fs = std::filesystem;
 constexpr const char* kV1Names[] = {"cpu", "cpuacct", "memory", "pids"};
 constexpr const char* kV2Names[] = {"cpu", "cpu", "memory", "pids"};
 constexpr double kCpuPeriodMicroseconds = 100'000;  // The kernel's default.
+// The default weight of a group, and the highest one.
+constexpr double kV2Weight = 100, kV2WeightMax = 10'000, kV1Weight = 1024, kV1WeightMax = 262'144;
 
 Status write_value(const fs::path& path, const std::string& value) {
   HELIUM_ASSIGN(const Fd file, open_file(path, O_WRONLY));
@@ -168,12 +170,13 @@ Status Cgroup::set_memory(uint64_t guaranteed_bytes, uint64_t limit_bytes) const
   // A kernel without support for swap lacks the file.
   if (const fs::path swap = file(kMemory, "memory.swap.max", "memory.swappiness"); ::access(swap.c_str(), F_OK) == 0)
     HELIUM_TRY(write_value(swap, "0"));
-  HELIUM_TRY(write_value(file(kMemory, "memory.low", "memory.soft_limit_in_bytes"), std::to_string(guaranteed_bytes)));
+  if (is_v2(kMemory)) HELIUM_TRY(write_value(file(kMemory, "memory.low", ""), std::to_string(guaranteed_bytes)));
   return write_value(memory_limit_file(), std::to_string(limit_bytes));
 }
 
 Status Cgroup::set_limits(const GroupLimits& limits) const {
-  const long weight = std::lround(std::min(limits.cpu_weight, 100.0) * (is_v2(kCpu) ? 100 : 1024));
+  const long weight = std::lround(is_v2(kCpu) ? std::min(limits.cpu_weight * kV2Weight, kV2WeightMax)
+                                              : std::min(limits.cpu_weight * kV1Weight, kV1WeightMax));
   HELIUM_TRY(write_value(file(kCpu, "cpu.weight", "cpu.shares"), std::to_string(weight)));
   // Writing a quota refills it, so an unchanged one is not written.
   const fs::path quota_file = file(kCpu, "cpu.max", "cpu.cfs_quota_us");
@@ -186,8 +189,14 @@ Status Cgroup::set_limits(const GroupLimits& limits) const {
 }
 
 Result<GroupUsage> Cgroup::usage() const {
-  GroupUsage usage{.guaranteed_bytes = read_number(file(kMemory, "memory.low", "memory.soft_limit_in_bytes")),
-                   .limit_bytes = read_number(memory_limit_file())};
+  GroupUsage usage{.limit_bytes = read_number(memory_limit_file())};
+  if (is_v2(kMemory)) {
+    usage.guaranteed_bytes = read_number(file(kMemory, "memory.low", ""));
+  } else {
+    // Some kernels ignore the soft limit of v1 and do not store it. The weight is the same guarantee in units.
+    const auto weight = static_cast<double>(read_number(file(kCpu, "cpu.weight", "cpu.shares")));
+    usage.guaranteed_bytes = wire::memory_of_units(weight / (is_v2(kCpu) ? kV2Weight : kV1Weight));
+  }
   const fs::path cpu_file = file(kCpuAccounting, "cpu.stat", "cpuacct.usage");
   if (is_v2(kCpuAccounting)) {
     HELIUM_ASSIGN(auto cpu, read_counters(cpu_file));

@@ -73,6 +73,7 @@ Status EndpointGroups::resize(const std::map<std::string, wire::ComputeUnits>& w
     // Guaranteed memory is given to other endpoints only after it has been freed.
     limits.guaranteed_bytes =
         std::max(limits.guaranteed_bytes, std::min(group.usage.guaranteed_bytes, group.usage.used_bytes));
+    limits.cpu_weight = wire::units_of_memory(limits.guaranteed_bytes);
     limits.limit_bytes = next_memory_limit(std::max(limits.limit_bytes, limits.guaranteed_bytes), group.usage);
     group.usage.guaranteed_bytes = limits.guaranteed_bytes;
     const Status changed = group_of(group.endpoint, group.at_start).set_limits(limits);

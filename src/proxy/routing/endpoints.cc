@@ -244,6 +244,7 @@ Task<ClientResult<wire::LinkRole>> Endpoints::fetch_role(const Target& target, c
     current_target.id = target.is_point_in_time() ? route.roles_from : target.id;
     const ClientResult<Link> link = co_await connect(current_target, deadline);
     if (link) continue;
+    if (link.error().sqlstate == kInsufficientResources) co_return std::unexpected(link.error());  // It quotes no log.
     reason = link.error().full_text();
     break;
   }
