@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <fstream>
 #include <sstream>
+#include <nlohmann/json.hpp>
 
 #include "broker/server.h"
 #include "common/pg/system_postgres.h"
@@ -346,6 +347,19 @@ TEST(Cluster, DamagedSyncedWalFailsItsTimelineAndReportsTheLocation) {
       R"({{"tenant_id":"{}","timeline_id":"{}","pg_version":15,"system_id":"5","start_lsn":"0/2000028","members":[{}]}})",
       to_string(random_id<TenantId>()), to_string(random_id<TimelineId>()), cluster.members());
   EXPECT_TRUE(http::expect_ok(http::request(cluster.http(1), "POST", "/v1/tenant/timeline", other)).has_value());
+}
+
+TEST(Cluster, BriefListingHasOnlyTheFieldsOfTheHealthCheck) {
+  Cluster cluster(1);
+  cluster.create_timeline();
+  const auto list = http::expect_ok(http::request(cluster.http(1), "GET", "/v1/timeline?brief=true"));
+  ASSERT_TRUE(list.has_value());
+  const nlohmann::json full = nlohmann::json::parse(cluster.status(1));
+  nlohmann::json expected;
+  for (const char* name :
+       {"tenant_id", "timeline_id", "state", "filling", "log_term", "flush_lsn", "commit_lsn", "remote_consistent_lsn"})
+    expected[name] = full.at(name);
+  EXPECT_EQ(nlohmann::json::parse(*list).at(0).dump(), expected.dump());
 }
 
 TEST(Cluster, TimelinesAreCreatedOnlyOnRequestAndDeletedPermanently) {

@@ -18,12 +18,15 @@ constexpr Timeout kHealthRequestTimeout = std::chrono::seconds(3);
 using TimelineListing = std::map<std::string, nlohmann::json>;
 
 std::optional<TimelineListing> list_safekeeper_timelines(const state::ClusterConfig& config, uint64_t safekeeper_id) {
-  const Result<std::string> response = get_from_safekeeper(config, safekeeper_id, "/v1/timeline");
-  const auto entries = nlohmann::json::parse(response.value_or(""), nullptr, false);
+  // An earlier release ignores the parameter and returns all fields.
+  const Result<std::string> response = get_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=true");
+  auto entries = nlohmann::json::parse(response.value_or(""), nullptr, false);
   if (!entries.is_array()) return std::nullopt;
   TimelineListing listing;
-  for (const nlohmann::json& entry : entries) {
-    if (entry.is_object()) listing[entry.value("tenant_id", "") + entry.value("timeline_id", "")] = entry;
+  for (nlohmann::json& entry : entries) {
+    if (!entry.is_object()) continue;
+    const std::string key = entry.value("tenant_id", "") + entry.value("timeline_id", "");
+    listing[key] = std::move(entry);
   }
   return listing;
 }

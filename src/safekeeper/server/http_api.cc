@@ -156,7 +156,23 @@ Result<std::shared_ptr<Timeline>> find_timeline(Safekeeper& safekeeper, const ht
   return safekeeper.timeline(id);
 }
 
-Result<json> list(Safekeeper& safekeeper) {
+// Returns the fields that the control plane's periodic health check needs.
+json to_brief_json(const Timeline& timeline) {
+  const TimelineView view = timeline.view();
+  json entry;  // An initializer list would allocate a temporary array for each field.
+  entry["tenant_id"] = to_string(timeline.id().tenant);
+  entry["timeline_id"] = to_string(timeline.id().timeline);
+  entry["state"] = "active";
+  entry["filling"] = view.filling;
+  entry["log_term"] = view.log_term;
+  entry["flush_lsn"] = to_string(view.flush_lsn);
+  entry["commit_lsn"] = to_string(view.commit_lsn);
+  entry["remote_consistent_lsn"] = to_string(view.remote_consistent_lsn);
+  return entry;
+}
+
+Result<json> list(Safekeeper& safekeeper, const http::Request& request) {
+  const bool is_brief = request.query.contains("brief") && request.query.at("brief") == "true";
   json all = json::array();
   for (const Safekeeper::TimelineListing& listing : safekeeper.timelines()) {
     if (listing.timeline && !listing.timeline->recovered()) {
@@ -165,7 +181,7 @@ Result<json> list(Safekeeper& safekeeper) {
                      {"state", "recovering"}});
       continue;
     }
-    all.push_back(listing.timeline ? to_json(*listing.timeline)
+    all.push_back(listing.timeline ? (is_brief ? to_brief_json(*listing.timeline) : to_json(*listing.timeline))
                                    : json{{"tenant_id", to_string(listing.id.tenant)},
                                           {"timeline_id", to_string(listing.id.timeline)},
                                           {"state", "broken"},
@@ -299,7 +315,7 @@ void add_routes(http::Server& server, Safekeeper& safekeeper) {
         },
         action);
   };
-  route("GET", "/v1/timeline", [](Safekeeper& s, const http::Request&) { return list(s); });
+  route("GET", "/v1/timeline", list);
   route("POST", "/v1/tenant/timeline", create);
   route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id", show, auth::Action::kReadTimelineStatus);
   route("DELETE", "/v1/tenant/:tenant_id/timeline/:timeline_id", remove);

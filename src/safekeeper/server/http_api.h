@@ -1,6 +1,8 @@
 // The safekeeper's HTTP API creates, shows and deletes timelines. Bodies are JSON, and an error is {"msg":…}.
 //
 //   GET    /v1/timeline                          lists all timelines: [{tenant_id, timeline_id, state, …}]
+//   GET    /v1/timeline?brief=true               the same, but the only further fields of an active timeline are
+//                                                filling, log_term, flush_lsn, commit_lsn and remote_consistent_lsn
 //   POST   /v1/tenant/timeline                   {tenant_id, timeline_id, pg_version, system_id, start_lsn,
 //                                                 members:[{id,host,pg_port,http_port}], generation}; idempotent
 //   GET    /v1/tenant/:tenant/timeline/:timeline {term, log_term, flush_lsn, commit_lsn, term_history, …,
