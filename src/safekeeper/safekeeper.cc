@@ -4,6 +4,7 @@
 
 #include <chrono>
 
+#include "common/base/crc32c.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
@@ -14,10 +15,10 @@ namespace helium::safekeeper {
 namespace {
 
 constexpr auto kPublishInterval = std::chrono::milliseconds(50);  // Minimum time between publishing rounds.
-constexpr auto kPublishAllInterval = std::chrono::seconds(1);     // Every open timeline is published this often.
-// Timelines whose WAL files are closed are split into this many batches, and one batch is published per
-// kPublishAllInterval.
-constexpr size_t kClosedTimelineBatches = 60;
+constexpr auto kRepublishInterval = std::chrono::seconds(1);      // A busy, open timeline is published this often.
+// The other timelines, unless they are dormant, are split into this many batches. One batch is published per
+// kRepublishInterval.
+constexpr size_t kIdleTimelineBatches = 60;
 constexpr auto kHousekeepingInterval = std::chrono::seconds(1);
 constexpr auto kOffloadInterval = std::chrono::seconds(1);
 constexpr auto kCatchUpInterval = std::chrono::seconds(1);
@@ -49,7 +50,7 @@ Result<std::unique_ptr<Safekeeper>> Safekeeper::open(Options options) {
   return safekeeper;
 }
 
-Safekeeper::Safekeeper(Options options) : options_(std::move(options)) {
+Safekeeper::Safekeeper(Options options) : options_(std::move(options)), activity_(options_.id) {
   if (options_.environment.store)
     backup_ = std::make_unique<WalBackup>(options_.backup, *options_.environment.time, metrics_);
 }
@@ -137,6 +138,7 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& dir, TenantId ten
     }
     log::error("could not load timeline", {{"timeline", to_string(id)}, {"error", error}});
     timelines_[id] = {.timeline = nullptr, .load_error = std::move(error)};
+    activity_.add(id, now());
   }
   return {};
 }
@@ -219,8 +221,9 @@ void Safekeeper::register_timeline(const std::shared_ptr<Timeline>& timeline) {
                                          housekeeping_requested_ = true;
                                          work_cv_.notify_all();
                                        },
-                                   .on_progress = [this, id = timeline->id()] { schedule_publish(id); }});
+                                   .on_progress = [this, id = timeline->id()] { on_timeline_changed(id); }});
   timelines_[timeline->id()] = {.timeline = timeline, .load_error = {}};
+  activity_.add(timeline->id(), now());
 }
 
 Status Safekeeper::create_timeline(const ControlFile& initial) {
@@ -287,6 +290,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     // Write the tombstone first. From then on the timeline counts as deleted, even after a crash (rule 8).
     HELIUM_TRY(options_.environment.disk->replace_file(tombstone_path(id), as_bytes("deleted\n")));
     timelines_.erase(found);
+    activity_.remove(id);
     metrics_.set_timelines(timelines_.size());
   }
   if (timeline) {
@@ -346,6 +350,14 @@ std::vector<Safekeeper::TimelineListing> Safekeeper::timelines() const {
   return listings;
 }
 
+std::vector<std::shared_ptr<Timeline>> Safekeeper::timelines_to_visit() const {
+  std::vector<std::shared_ptr<Timeline>> found;
+  for (const TenantTimelineId& id : activity_.snapshot().to_visit) {
+    if (std::shared_ptr<Timeline> timeline = find(id)) found.push_back(std::move(timeline));
+  }
+  return found;
+}
+
 void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address) {
   wal_address_ = wal_address;
   http_address_ = http_address;
@@ -386,8 +398,9 @@ void Safekeeper::on_broker_message(const broker::TimelineProgress& progress) {
   if (progress.safekeeper_id == options_.id) return;
   {
     const MutexLock lock(peer_contacts_mutex_);
-    peer_contacts_[progress.safekeeper_id] = {options_.environment.time->now(), progress.wal_address};
+    peer_contacts_[progress.safekeeper_id] = {now(), progress.wal_address};
   }
+  activity_.on_peer_report(progress, now());
   const std::shared_ptr<Timeline> timeline = find(progress.id);
   if (!timeline || !timeline->recovered()) return;
   timeline->on_peer_progress({.safekeeper_id = progress.safekeeper_id,
@@ -402,11 +415,10 @@ void Safekeeper::on_broker_message(const broker::TimelineProgress& progress) {
 }
 
 Offloader::PeerSilence Safekeeper::peer_silence() const {
-  const auto now = options_.environment.time->now();
   Offloader::PeerSilence ages;
   const MutexLock lock(peer_contacts_mutex_);
   for (const auto& [id, contact] : peer_contacts_)
-    ages[id] = std::chrono::duration_cast<Age>(now - contact.received_at);
+    ages[id] = std::chrono::duration_cast<Age>(now() - contact.received_at);
   return ages;
 }
 
@@ -426,10 +438,9 @@ void Safekeeper::catch_up_loop() {
     work_cv_.wait_for(lock, kCatchUpInterval, [&]() REQUIRES(work_mutex_) { return stopping_; });
     lock.unlock();
     std::set<TenantTimelineId> current_ids;
-    for (const TimelineListing& listing : timelines()) {
-      if (!listing.timeline) continue;
-      current_ids.insert(listing.id);
-      if (follower.catch_up_if_lagging(*listing.timeline)) metrics_.count_catch_up();
+    for (const std::shared_ptr<Timeline>& timeline : timelines_to_visit()) {
+      current_ids.insert(timeline->id());
+      if (follower.catch_up_if_lagging(*timeline)) metrics_.count_catch_up();
     }
     for (const TenantTimelineId& id : previous_ids) {
       if (!current_ids.contains(id)) follower.remove_timeline(id);
@@ -439,38 +450,47 @@ void Safekeeper::catch_up_loop() {
   }
 }
 
+void Safekeeper::on_timeline_changed(const TenantTimelineId& id) {
+  activity_.on_change(id, now());
+  schedule_publish(id);
+}
+
 void Safekeeper::schedule_publish(const TenantTimelineId& id) {
   const MutexLock lock(work_mutex_);
   if (unpublished_.insert(id).second) publish_cv_.notify_one();
 }
 
+std::set<TenantTimelineId> Safekeeper::timelines_to_republish(uint64_t round) {
+  std::set<TenantTimelineId> due;
+  for (const std::shared_ptr<Timeline>& timeline : timelines_to_visit()) {
+    const TenantTimelineId& id = timeline->id();
+    const uint32_t hash = crc32c(std::as_bytes(std::span(id.timeline.bytes)));
+    const bool is_in_batch = hash % kIdleTimelineBatches == round % kIdleTimelineBatches;
+    if (is_in_batch || (timeline->wal().is_open() && activity_.is_busy(id))) due.insert(id);
+  }
+  // One message in each round shows the peers that this safekeeper is running, even if all timelines are dormant.
+  if (const std::optional<TenantTimelineId> id = activity_.next_in_rotation()) due.insert(*id);
+  return due;
+}
+
 void Safekeeper::publish_loop() {
   auto last_full_round = std::chrono::steady_clock::time_point();
-  size_t closed_batch = 0;
+  uint64_t full_rounds = 0;
   PublishThrottle throttle;
   MutexLock lock(work_mutex_);
   while (!stopping_) {
-    publish_cv_.wait_until(lock, last_full_round + kPublishAllInterval, [&]() REQUIRES(work_mutex_) {
+    publish_cv_.wait_until(lock, last_full_round + kRepublishInterval, [&]() REQUIRES(work_mutex_) {
       return stopping_ || !unpublished_.empty() || !throttle.is_idle();
     });
-    const std::set<TenantTimelineId> changed = throttle.next_round(std::exchange(unpublished_, {}));
+    std::set<TenantTimelineId> due = throttle.next_round(std::exchange(unpublished_, {}));
     lock.unlock();
-    const auto now = std::chrono::steady_clock::now();
-    const bool is_full_round = now - last_full_round >= kPublishAllInterval;
-    if (is_full_round) {
-      last_full_round = now;
-      closed_batch = (closed_batch + 1) % kClosedTimelineBatches;
+    if (const auto time = std::chrono::steady_clock::now(); time - last_full_round >= kRepublishInterval) {
+      last_full_round = time;
+      due.merge(timelines_to_republish(++full_rounds));
     }
-    size_t index = 0;
-    for (const TimelineListing& listing :
-         is_full_round || !changed.empty() ? timelines() : std::vector<TimelineListing>()) {
-      ++index;
-      if (!listing.timeline || !listing.timeline->recovered()) continue;
-      // Timelines whose WAL files are closed do not change, so they are published to the broker less often. After a
-      // reconnect, the broker client resends their last published state by itself.
-      const bool due = is_full_round && (listing.timeline->wal().is_open() ||
-                                         index % kClosedTimelineBatches == closed_batch || index == 1);
-      if (due || changed.contains(listing.id)) publish(listing.id, *listing.timeline);
+    for (const TenantTimelineId& id : due) {
+      if (const std::shared_ptr<Timeline> timeline = find(id); timeline && timeline->recovered())
+        publish(id, *timeline);
     }
     lock.lock();
     work_cv_.wait_for(lock, kPublishInterval, [&]() REQUIRES(work_mutex_) { return stopping_; });
@@ -501,21 +521,43 @@ void Safekeeper::housekeeping_loop() {
                       [&]() REQUIRES(work_mutex_) { return stopping_ || housekeeping_requested_; });
     housekeeping_requested_ = false;
     lock.unlock();
-    Metrics::ResidencyStats residencies;
-    for (const TimelineListing& listing : timelines()) {
-      if (!listing.timeline) {
-        ++residencies.broken;
-        continue;
-      }
-      listing.timeline->wal().run_housekeeping();
-      const RetentionInputs inputs = listing.timeline->retention_inputs();
-      add_to_residency_stats(inputs, residencies);
-      if (backup_ && listing.timeline->recovered()) backup_->observe(listing.timeline, inputs);
-    }
-    metrics_.set_residency_stats(residencies);
-    if (backup_) metrics_.set_recovery_point(backup_->max_lag(), !backup_->fence_reason().empty());
+    run_housekeeping();
     lock.lock();
   }
+}
+
+size_t Safekeeper::run_housekeeping() {
+  // If the object store has lost objects, the WAL of dormant timelines must be uploaded again too.
+  if (backup_ && backup_->take_store_loss()) activity_.visit_all_again();
+  const TimeSource::TimePoint began_at = now();
+  const ActivityTable::Snapshot activity = activity_.snapshot();
+  Metrics::ResidencyStats residencies;
+  residencies.evicted = activity.dormant_count;
+  for (const TenantTimelineId& id : activity.to_visit) {
+    const std::shared_ptr<Timeline> timeline = find(id);
+    if (!timeline) {
+      const MutexLock lock(mutex_);
+      if (timelines_.contains(id)) ++residencies.broken;  // Otherwise it was just deleted.
+      continue;
+    }
+    const bool is_saved = timeline->wal().run_housekeeping();
+    const RetentionInputs inputs = timeline->retention_inputs();
+    add_to_residency_stats(inputs, residencies);
+    if (!timeline->recovered()) continue;
+    if (backup_) backup_->observe(timeline, inputs);
+    const ActivityTable::Visit visit{.began_at = began_at,
+                                     .view = timeline->view(),
+                                     .has_writers = inputs.has_writers,
+                                     .has_unsaved_state = !is_saved || (backup_ && backup_->has_backlog(id))};
+    // A timeline is published when it becomes dormant, because its batch may not have been due since the start.
+    if (activity_.on_visit(id, visit)) schedule_publish(id);
+  }
+  metrics_.set_residency_stats(residencies);
+  if (backup_) {
+    backup_->on_all_observed(began_at);
+    metrics_.set_recovery_point(backup_->max_lag(), !backup_->fence_reason().empty());
+  }
+  return activity.to_visit.size();
 }
 
 bool Safekeeper::observe_timelines() {
@@ -557,10 +599,9 @@ void Safekeeper::offload_loop() {
     if (stopping_) return;
     lock.unlock();
     std::set<TenantTimelineId> current_ids;
-    for (const TimelineListing& listing : timelines()) {
-      if (!listing.timeline) continue;
-      current_ids.insert(listing.id);
-      has_more_work = offloader.run_round(*listing.timeline, peer_silence()) || has_more_work;
+    for (const std::shared_ptr<Timeline>& timeline : timelines_to_visit()) {
+      current_ids.insert(timeline->id());
+      has_more_work = offloader.run_round(*timeline, peer_silence()) || has_more_work;
     }
     for (const TenantTimelineId& id : previous_ids) {
       if (!current_ids.contains(id)) offloader.remove_timeline(id);

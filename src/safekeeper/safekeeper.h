@@ -34,6 +34,7 @@
 #include "safekeeper/server/metrics.h"
 #include "safekeeper/wal/offloader.h"
 #include "safekeeper/wal/wal_backup.h"
+#include "safekeeper/timeline/activity_table.h"
 #include "safekeeper/timeline/timeline.h"
 
 namespace helium::safekeeper {
@@ -84,6 +85,12 @@ class Safekeeper {
   // Returns false if a timeline was left out because it still needs crash recovery.
   bool observe_timelines();
 
+  // The background threads make the next two calls once a second. A test may make them instead of calling start().
+  // Saves positions, starts due uploads and finds the idle timelines. Returns the number of timelines that it visited.
+  size_t run_housekeeping();
+  // Returns the timelines that are published in this round even if they have not changed.
+  std::set<TenantTimelineId> timelines_to_republish(uint64_t round);
+
  private:
   explicit Safekeeper(Options options);
   Status recover() EXCLUDES(mutex_);
@@ -97,6 +104,9 @@ class Safekeeper {
   Status remove_creation_marker(const TenantTimelineId& id);
   void remove_files(const TenantTimelineId& id);
   void register_timeline(const std::shared_ptr<Timeline>& timeline) REQUIRES(mutex_);
+  TimeSource::TimePoint now() const { return options_.environment.time->now(); }
+  std::vector<std::shared_ptr<Timeline>> timelines_to_visit() const;  // All that are neither dormant nor broken.
+  void on_timeline_changed(const TenantTimelineId& id);
   void schedule_publish(const TenantTimelineId& id);
   std::shared_ptr<Timeline> find(const TenantTimelineId& id) const;  // Null if missing or broken.
   void on_broker_message(const broker::TimelineProgress& progress);
@@ -113,6 +123,7 @@ class Safekeeper {
   const Options options_;
   std::shared_ptr<void> datadir_lock_;  // Lock on safekeeper.id, which allows only one process per data directory.
   Metrics metrics_;
+  ActivityTable activity_;  // Has the same ids as timelines_.
   std::unique_ptr<WalBackup> backup_;
   HostPort wal_address_, http_address_;
 

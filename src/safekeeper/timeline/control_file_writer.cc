@@ -28,13 +28,13 @@ Status ControlFileWriter::save(const AcceptorState& acceptor, Lsn flushed_lsn, L
   return {};
 }
 
-void ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
-  if (context_.now() - saved_at_ < kSavePositionsInterval) return;
+bool ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
+  if (context_.now() - saved_at_ < kSavePositionsInterval) return false;
   TimelineState::Snapshot current = state_.snapshot_with_trimmed_history();
   const bool changed = current.flush_lsn != saved_.flushed_lsn || current.acceptor != saved_.acceptor ||
                        current.location.backup_lsn != saved_.backup_lsn ||
                        current.location.remote_consistent_lsn != saved_.remote_consistent_lsn;
-  if (!changed) return;
+  if (!changed) return true;
   // verify_lsn, the LSN at which crash recovery starts reading, must not exceed the flush_lsn saved with it. More WAL
   // may have been written since flush_lsn was read above, so cap verify_lsn. A timeline whose WAL files are closed
   // keeps the verify_lsn that is already in the control file.
@@ -44,9 +44,10 @@ void ControlFileWriter::save_positions_if_due(const WalStorage* storage) {
     log::warn("could not save WAL positions in the control file",
               {{"timeline", to_string(context_.id())}, {"error", written.error()}});
     saved_at_ = context_.now();
-    return;
+    return false;
   }
   state_.install(std::move(current.acceptor));  // Only commit_lsn can have changed meanwhile.
+  return false;
 }
 
 }  // namespace helium::safekeeper

@@ -33,7 +33,8 @@ class ControlFileWriter {
 
   // Saves the current WAL positions and trims the term history, if anything changed and the last write is a few seconds
   // old. `storage` is null for a closed timeline. Errors are logged.
-  void save_positions_if_due(const WalStorage* storage) REQUIRES(mutex);
+  // Returns true if a save was due and there was nothing to save.
+  bool save_positions_if_due(const WalStorage* storage) REQUIRES(mutex);
 
  private:
   const TimelineContext& context_;

@@ -3,7 +3,7 @@
 // A change is normally published at once. But if a timeline changes in every round, a compute is writing to it. The
 // pageserver is then already streaming its WAL, and the safekeepers get updates from the compute, so nobody is waiting
 // for the broker. The changes of such a timeline are therefore held back until it stays unchanged for one round.
-// Meanwhile it is still published once per second, like every open timeline.
+// Meanwhile it is still published once per second, like every timeline that is in use.
 
 #pragma once
 

@@ -56,7 +56,7 @@ Timeline::Timeline(const Environment& environment, std::filesystem::path dir, co
                .metrics = metrics},
       state_(context_, control),
       control_file_(context_, state_, control),
-      wal_(context_, state_, control_file_),
+      wal_(context_, state_, control_file_, listeners_),
       evictor_(context_, state_, control_file_, wal_),
       acceptor_(context_, state_, control_file_, wal_, evictor_, listeners_) {}
 

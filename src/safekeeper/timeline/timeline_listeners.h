@@ -25,7 +25,8 @@ struct ReaderStatus {
 // Callbacks into the Safekeeper. Writers call them, so they must be quick.
 struct TimelineHooks {
   std::function<void()> on_housekeeping_needed;  // Called when the next WAL segment should be prepared.
-  std::function<void()> on_progress;             // Called when a value that is published to the broker changes.
+  // Called when a value that is published to the broker changes, and when the timeline stops being evicted.
+  std::function<void()> on_progress;
 };
 
 class TimelineListeners {

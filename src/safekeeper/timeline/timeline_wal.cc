@@ -13,10 +13,12 @@ namespace helium::safekeeper {
 
 Lsn last_segment_start(Lsn flush_lsn, Lsn start_lsn) { return std::max(start_lsn, segment_begin(flush_lsn)); }
 
-TimelineWal::TimelineWal(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file)
+TimelineWal::TimelineWal(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file,
+                         const TimelineListeners& listeners)
     : context_(context),
       state_(state),
       control_file_(control_file),
+      listeners_(listeners),
       recovered_(state.wal_location().residency != Residency::kRecovering),
       last_used_(context.now()) {}
 
@@ -66,8 +68,8 @@ void TimelineWal::run_sync(WalStorage& storage, const WalStorage::PendingSync& p
   context_.metrics.observe_fsync(context_.now() - start_time);
 }
 
-void TimelineWal::run_housekeeping() {
-  if (!recovered_) return;
+bool TimelineWal::run_housekeeping() {
+  if (!recovered_) return false;
   std::shared_ptr<WalStorage> storage;
   uint64_t open_count = 0;
   {
@@ -84,8 +86,8 @@ void TimelineWal::run_housekeeping() {
     }
   }
   const MutexLock control_lock(control_file_.mutex);
-  if (open_count_ != open_count) return;  // The files were reopened, so `storage` is outdated.
-  control_file_.save_positions_if_due(storage.get());
+  if (open_count_ != open_count) return false;  // The files were reopened, so `storage` is outdated.
+  return control_file_.save_positions_if_due(storage.get());
 }
 
 // -- opening ----------------------------------------------------------------------------------------------------------
@@ -123,6 +125,7 @@ Status TimelineWal::open_locked() {
     if (opened.error().code == ErrorCode::kCorrupt) {  // Stop reporting that this member has the WAL.
       recovered_ = false;
       state_.set_residency(Residency::kRecovering);
+      listeners_.notify_progress();
     }
     return fail(std::move(opened).error());
   }
@@ -134,7 +137,7 @@ Status TimelineWal::open_locked() {
   }
   // Step 2: mark the timeline as open in the control file. This must precede any WAL write, because the file still
   // states that the WAL ends exactly at flushed_lsn, so a restart would miss later WAL.
-  const MutexLock control_lock(control_file_.mutex);
+  MutexLock control_lock(control_file_.mutex);
   const AcceptorState acceptor =
       recovered_ ? state_.acceptor_state() : state_.on_recovered(control_file_.saved().acceptor, storage->record_end());
   // A failed write may have left a complete record after the end of WAL that the control file records. That record is
@@ -159,6 +162,8 @@ Status TimelineWal::open_locked() {
     context_.metrics.count_restore();
     log::info("evicted timeline restored", {{"timeline", to_string(context_.id())}, {"flush_lsn", flush_lsn}});
   }
+  control_lock.unlock();
+  if (control.evicted) listeners_.notify_progress();
   return {};
 }
 

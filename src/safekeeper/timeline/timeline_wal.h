@@ -15,6 +15,7 @@
 
 #include "common/base/threads/mutex.h"
 #include "safekeeper/timeline/control_file_writer.h"
+#include "safekeeper/timeline/timeline_listeners.h"
 #include "safekeeper/timeline/timeline_state.h"
 #include "safekeeper/wal/wal_storage.h"
 
@@ -22,7 +23,8 @@ namespace helium::safekeeper {
 
 class TimelineWal {
  public:
-  TimelineWal(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file);
+  TimelineWal(const TimelineContext& context, TimelineState& state, ControlFileWriter& control_file,
+              const TimelineListeners& listeners);
   // Closes the files, which saves the current positions in the control file.
   ~TimelineWal();
 
@@ -45,8 +47,8 @@ class TimelineWal {
   // Syncs all WAL that was written before the call, and updates the state. Other threads can write during the fsync.
   TimelineState::FlushResult flush() EXCLUDES(write_mutex);
   // Prepares the next segment if needed, and periodically saves changed positions in the control file. Only one
-  // thread may call it.
-  void run_housekeeping() EXCLUDES(write_mutex);
+  // thread may call it. Returns true if it found that the control file has the current positions.
+  bool run_housekeeping() EXCLUDES(write_mutex);
   // If the timeline is evicted and its last segment contains `lsn`, returns that segment up to flush_lsn without
   // restoring it. Otherwise returns no bytes.
   Result<Bytes> read_evicted_segment(Lsn lsn);
@@ -105,6 +107,7 @@ class TimelineWal {
   const TimelineContext& context_;
   TimelineState& state_;
   ControlFileWriter& control_file_;
+  const TimelineListeners& listeners_;
 
   std::shared_ptr<WalStorage> storage_ GUARDED_BY(write_mutex);
   std::atomic<bool> recovered_;

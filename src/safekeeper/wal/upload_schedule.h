@@ -7,6 +7,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <optional>
 #include <vector>
 
@@ -28,6 +29,8 @@ class UploadSchedule {
 
   // Records the current commit_lsn. WAL that is new counts as committed at the time of the previous call.
   void on_commit(Lsn commit_lsn, TimePoint now);
+  // Records that commit_lsn still had its last recorded value at `time`.
+  void on_unchanged_until(TimePoint time) { observed_at_ = std::max(observed_at_, time); }
   // Records that the store has all WAL up to `lsn`.
   void on_uploaded(Lsn lsn);
   // Makes the WAL that is committed now due within seconds, for example because the compute has stopped.

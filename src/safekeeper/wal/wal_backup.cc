@@ -57,6 +57,7 @@ void WalBackup::observe(const std::shared_ptr<Timeline>& timeline, const Retenti
   Entry& entry = entry_of(timeline);
   // A timeline without WAL cannot be missing any in the store.
   if (inputs.commit_lsn == inputs.start_lsn) entry.is_compared = true;
+  entry.schedule.on_unchanged_until(all_observed_at_);
   entry.schedule.on_commit(inputs.commit_lsn, now);
   if (entry.is_compared) entry.schedule.on_uploaded(inputs.backup_lsn);
   if (!entry.schedule.has_backlog()) return;
@@ -67,6 +68,22 @@ void WalBackup::observe(const std::shared_ptr<Timeline>& timeline, const Retenti
   if (entry.schedule.is_due(rank, now)) queue_upload(entry);
 }
 
+void WalBackup::on_all_observed(TimePoint time) {
+  const MutexLock lock(mutex_);
+  all_observed_at_ = time;
+}
+
+bool WalBackup::has_backlog(const TenantTimelineId& id) const {
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(id);
+  return found != entries_.end() && found->second.schedule.has_backlog();
+}
+
+bool WalBackup::take_store_loss() {
+  const MutexLock lock(mutex_);
+  return std::exchange(has_new_store_loss_, false);
+}
+
 // The safekeeper does not know the branch's parent, so this selects every timeline that could be an ancestor.
 void WalBackup::on_branch_created(const TenantId& tenant, Lsn lsn) {
   const MutexLock lock(mutex_);
@@ -74,6 +91,7 @@ void WalBackup::on_branch_created(const TenantId& tenant, Lsn lsn) {
     Entry& entry = at->second;
     const std::shared_ptr<Timeline> timeline = entry.timeline.lock();
     if (!timeline || entry.schedule.uploaded_lsn() >= lsn) continue;
+    entry.schedule.on_unchanged_until(all_observed_at_);
     entry.schedule.on_commit(timeline->view().commit_lsn, time_.now());
     entry.schedule.make_urgent(time_.now());
   }
@@ -208,6 +226,7 @@ void WalBackup::renew_marker() {
   const MutexLock lock(mutex_);
   if (record && store_id_ && record->store_id != *store_id_) {
     ++store_losses_;
+    has_new_store_loss_ = true;
     for (auto& [id, entry] : entries_) {
       const std::shared_ptr<Timeline> timeline = entry.timeline.lock();
       if (!timeline) continue;

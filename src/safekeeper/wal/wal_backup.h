@@ -46,9 +46,18 @@ class WalBackup {
 
   // Starts the thread that renews the marker.
   void start();
+  // Runs one round of that thread. A test may call it instead of start().
+  void renew_marker();
   // Takes note of a timeline's positions, and starts an upload in the background if one is due. Call it once a second
-  // for each recovered timeline. It does no I/O.
+  // for each recovered timeline that has changed or has a backlog. It does no I/O.
   void observe(const std::shared_ptr<Timeline>& timeline, const RetentionInputs& inputs);
+  // Records that observe() has seen all commits before `time`. The next commit on a timeline that was not observed for
+  // a long time then does not count as old.
+  void on_all_observed(TimeSource::TimePoint time);
+  // Returns true if the store may lack WAL of the timeline that observe() has seen.
+  bool has_backlog(const TenantTimelineId& id) const;
+  // Returns true if the store has lost objects since the last call. Any timeline may then have a backlog.
+  bool take_store_loss();
   // Hurries the upload of the WAL that a new branch of `tenant` at `lsn` may depend on.
   void on_branch_created(const TenantId& tenant, Lsn lsn);
   // Forgets a stopped timeline. Waits for its running upload, so that no object appears after its deletion.
@@ -84,7 +93,6 @@ class WalBackup {
   void queue_upload(Entry& entry) REQUIRES(mutex_);
   Result<Lsn> upload_to_store(Timeline& timeline, bool must_compare);
   void on_upload_failed(const TenantTimelineId& id, Entry& entry, const Error& error) REQUIRES(mutex_);
-  void renew_marker();
 
   const Options options_;
   const TimeSource& time_;
@@ -96,6 +104,8 @@ class WalBackup {
   size_t queued_uploads_ GUARDED_BY(mutex_) = 0;
   std::optional<uint64_t> store_id_ GUARDED_BY(mutex_);  // MarkerRecord::store_id, once it is known.
   uint64_t store_losses_ GUARDED_BY(mutex_) = 0;         // How often store_id_ has changed.
+  bool has_new_store_loss_ GUARDED_BY(mutex_) = false;
+  TimePoint all_observed_at_ GUARDED_BY(mutex_){};
   std::string fence_reason_ GUARDED_BY(mutex_);
   bool is_finishing_ GUARDED_BY(mutex_) = false;
   TimePoint renew_at_{};  // Used only by the marker's thread.
