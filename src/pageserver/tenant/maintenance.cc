@@ -28,6 +28,12 @@ Status confirm_unreported_uploads(const Tenant& tenant) {
 
 }  // namespace
 
+void maintain_timeline(const TimelineEntry& entry, Clock::time_point now) {
+  entry.timeline->run_maintenance(now);
+  entry.receiver->poll();
+  if (entry.timeline->needs_maintenance() || entry.receiver->needs_polling(now)) entry.timeline->request_maintenance();
+}
+
 Maintenance::Maintenance(Tenants& tenants)
     : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
   using enum PeriodicTask::FirstRun;
@@ -39,14 +45,13 @@ Maintenance::Maintenance(Tenants& tenants)
 
 void Maintenance::maintain_timelines() {
   const auto now = Clock::now();
-  const std::vector<TimelineEntry> entries = tenants_.all_timelines();
-  std::vector<std::pair<uint64_t, Timeline*>> by_memory;
-  for (const TimelineEntry& entry : entries) {
-    if (!entry.timeline) continue;
-    entry.timeline->run_maintenance(now);
-    entry.receiver->poll();
-    if (const uint64_t bytes = entry.timeline->store()->writer().memory_bytes(); bytes > 0)
-      by_memory.emplace_back(bytes, entry.timeline.get());
+  std::vector<std::pair<uint64_t, std::shared_ptr<Timeline>>> by_memory;
+  for (const TenantTimelineId& id : tenants_.options().timeline.maintenance_set->take()) {
+    const Result<TimelineEntry> entry = tenants_.find_entry(id);
+    if (!entry || !entry->timeline) continue;
+    maintain_timeline(*entry, now);
+    if (const uint64_t bytes = entry->timeline->store()->writer().memory_bytes(); bytes > 0)
+      by_memory.emplace_back(bytes, entry->timeline);
   }
   // Over the memory budget, flush the timelines that use the most memory, so that a bulk load in one tenant does not
   // stall small tenants.

@@ -1,7 +1,8 @@
 // Maintenance runs the periodic background work of all tenants on two threads.
 //
 // - The first thread runs five times a second and never blocks. It expires LSN waiters, freezes old in-memory layers,
-//   lets WAL receivers check their sources, and enforces the memory budget.
+//   lets WAL receivers check their sources, and enforces the memory budget. It visits only the timelines in the
+//   MaintenanceSet.
 // - The second thread runs once a second and may block. It discovers and attaches tenants and completes deletions. Once
 //   per gc_period it advances the GC cutoffs, and once a minute it uploads the heat maps.
 //
@@ -16,6 +17,9 @@
 #include "pageserver/tenant/tenants.h"
 
 namespace helium::pageserver {
+
+// Runs the first thread's work for one loaded timeline, and requests another visit unless the timeline is idle.
+void maintain_timeline(const TimelineEntry& entry, Clock::time_point now);
 
 class Maintenance {
  public:

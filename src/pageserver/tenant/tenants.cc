@@ -28,6 +28,7 @@ Tenants::Tenants(TenantsOptions options)
       has_discovered_(!options_.object_store) {}
 
 Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
+  options.timeline.maintenance_set = std::make_shared<MaintenanceSet>();
   std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
   HELIUM_TRY(tenants->load());
   tenants->secondaries_->start();
@@ -85,9 +86,16 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
     log::warn("could not take over the files of the secondary", {{"tenant", id}, {"error", moved.error()}});
   auto added = std::make_shared<Tenant>(id, options_, attach_mode, assignment,
                                         [this](const TimelineEntry& entry) { replay_broker_updates(entry); });
-  const MutexLock lock(mutex_);
-  being_added_.erase(id);
-  return tenants_[id] = std::move(added);
+  {
+    const MutexLock lock(mutex_);
+    being_added_.erase(id);
+    tenants_[id] = added;
+  }
+  // Broker updates and rounds of maintenance could not find the tenant until now, and are not repeated for an idle
+  // timeline. Replaying the updates also requests maintenance again.
+  for (const TimelineEntry& entry : added->timelines())
+    if (entry.receiver) replay_broker_updates(entry);
+  return added;
 }
 
 Status Tenants::remove(const TenantId& id) {

@@ -103,10 +103,17 @@ bool Timeline::has_inherited_data() const {
   return true;
 }
 
+void Timeline::add_waiter(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback) {
+  if (lsn <= last_record_lsn()) return waiters_.add(lsn, deadline, std::move(callback));
+  const auto self = shared_from_this();  // The callback may release the caller's reference.
+  waiters_.add(lsn, deadline, std::move(callback));
+  request_maintenance();
+}
+
 void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback) {
   lsn = normalized(lsn);
   if (has_inherited_data()) {
-    waiters_.add(lsn, deadline, std::move(callback));
+    add_waiter(lsn, deadline, std::move(callback));
     return;
   }
   ancestor_->when_readable(std::min(lsn, ancestor_lsn()), deadline,
@@ -114,7 +121,7 @@ void Timeline::when_readable(Lsn lsn, Clock::time_point deadline, LsnWaiters::Ca
                              if (!status)
                                callback(std::move(status));
                              else
-                               self->waiters_.add(lsn, deadline, callback);
+                               self->add_waiter(lsn, deadline, callback);
                            });
 }
 
@@ -318,6 +325,8 @@ Result<Lsn> Timeline::start_ingest() {
     }
   }
   HELIUM_ASSIGN(ingest_, Ingest::start(store_, reader_, std::move(state), options_.clock));
+  last_freeze_ = Clock::now();  // The time for which the timeline was idle does not count as the open layer's age.
+  request_maintenance();
   return ingest_->state().last_record_lsn;
 }
 
@@ -536,6 +545,16 @@ Status Timeline::checkpoint() {
         store_->writer().flush_and_wait());  // Flush instead of polling, so that a full disk is reported as an error.
   }
   return store_->writer().flush_and_wait();
+}
+
+void Timeline::request_maintenance() const {
+  if (options_.maintenance_set) options_.maintenance_set->add(id_);
+}
+
+bool Timeline::needs_maintenance() const {
+  if (max_awaited_lsn().is_valid() || flush_requested_) return true;
+  MutexLock lock(ingest_mutex_, std::try_to_lock);
+  return !lock.owns_lock() || ingest_ || store_->writer().memory_bytes() > 0;
 }
 
 void Timeline::run_maintenance(Clock::time_point now) {

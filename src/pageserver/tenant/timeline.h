@@ -31,6 +31,7 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/store.h"
 #include "pageserver/tenant/fence.h"
+#include "pageserver/tenant/maintenance_set.h"
 #include "pageserver/ingest/ingest.h"
 #include "pageserver/read/lsn_waiters.h"
 #include "pageserver/read/oracle.h"
@@ -52,6 +53,7 @@ struct TimelineOptions {
   std::function<Timestamp()> clock = [] {
     return std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now());
   };
+  std::shared_ptr<MaintenanceSet> maintenance_set{};  // Tenants sets it. It may be null in tests.
 };
 
 class Timeline : public std::enable_shared_from_this<Timeline> {
@@ -200,6 +202,11 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
 
   // Expires LSN waiters and freezes the open layer if that is due. Call it periodically.
   void run_maintenance(Clock::time_point now);
+  // Returns false if run_maintenance() has no work until the timeline next calls request_maintenance(). It does not
+  // block.
+  bool needs_maintenance() const;
+  // Adds the timeline to the next round of maintenance. Call it after the change that needs the visit.
+  void request_maintenance() const;
   // Cancels the waiters with kCanceled and stops flushing. Reads keep working until the last reference is dropped.
   void close();
   void cancel_waiters();  // Cancels the waiters like close(), but checkpoint() still works.
@@ -210,6 +217,7 @@ class Timeline : public std::enable_shared_from_this<Timeline> {
            TimelineMetadata metadata, TimelineOptions options);
 
   Error history_conflict_error(const std::string& conflict) const;
+  void add_waiter(Lsn lsn, Clock::time_point deadline, LsnWaiters::Callback callback);
   Lsn normalized(Lsn lsn) const;
   Result<bool> is_last_inherited_commit(Lsn lsn) const;
   Result<pg::Checkpoint> checkpoint_at(Lsn lsn, const WalPosition& position) const;

@@ -25,12 +25,14 @@ void WalReceiver::on_progress(const HostPort& safekeeper, Lsn commit_lsn, Lsn ac
   MutexLock lock(mutex_);
   sources_.on_progress(safekeeper, commit_lsn, acknowledged_lsn);
   wake_locked();
+  timeline_->request_maintenance();
 }
 
 void WalReceiver::on_hint(const HostPort& safekeeper, Lsn upto) {
   MutexLock lock(mutex_);
   sources_.on_hint(safekeeper, upto, Clock::now());
   wake_locked();
+  timeline_->request_maintenance();
 }
 
 void WalReceiver::poll() {
@@ -38,6 +40,13 @@ void WalReceiver::poll() {
   if (running_) return;
   if (thread_.joinable()) thread_.join();  // This frees the thread's stack.
   wake_locked();
+}
+
+bool WalReceiver::needs_polling(Clock::time_point now) const {
+  MutexLock lock(mutex_);
+  const Lsn ingested_lsn = timeline_->last_record_lsn();
+  return thread_.joinable() || sources_.has_wal_after(ingested_lsn, now) ||
+         (ingested_lsn > timeline_->start_lsn() && sources_.is_unacknowledged(ingested_lsn));
 }
 
 void WalReceiver::set_unattended_locked(bool is_unattended) {

@@ -52,6 +52,9 @@ class WalReceiver {
   // Starts the thread if it is needed. Call it periodically, because there is no notification when a reader starts to
   // wait or a source's backoff ends.
   void poll();
+  // Returns false if poll() has no work until the next update, hint or waiting reader. Each of these calls
+  // Timeline::request_maintenance().
+  bool needs_polling(Clock::time_point now) const;
   void stop();
   // Ends the current stream, and calls `ingest` while no stream runs, so that it can ingest WAL from another source.
   // Returns its result, or kUnavailable if another such call is running.

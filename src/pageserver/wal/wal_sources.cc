@@ -87,6 +87,18 @@ bool WalSources::abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, C
   return true;
 }
 
+bool WalSources::has_wal_after(Lsn ingested_lsn, Clock::time_point now) const {
+  return std::ranges::any_of(sources_, [&](const auto& entry) {
+    const Source& source = entry.second;
+    return source.commit_lsn > ingested_lsn || (source.hint_expires_at > now && source.hinted_lsn > ingested_lsn);
+  });
+}
+
+bool WalSources::is_unacknowledged(Lsn lsn) const {
+  return !sources_.empty() &&
+         std::ranges::all_of(sources_, [&](const auto& entry) { return entry.second.acknowledged_lsn < lsn; });
+}
+
 std::optional<Clock::time_point> WalSources::next_change(Clock::time_point now) const {
   std::optional<Clock::time_point> next;
   for (const auto& [address, source] : sources_)

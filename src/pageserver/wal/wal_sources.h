@@ -48,6 +48,10 @@ class WalSources {
   // Handles a stream from `current` that has stalled at `ingested_lsn`. Returns true if other sources may have more. In
   // that case the LSNs reported for `current` are lowered to `ingested_lsn`, and choose() picks another source.
   bool abandon_if_stalled(const HostPort& current, Lsn ingested_lsn, Clock::time_point now, Lsn awaited_lsn = Lsn());
+  // Returns true if a source has WAL after `ingested_lsn`, even if it is in a backoff.
+  bool has_wal_after(Lsn ingested_lsn, Clock::time_point now) const;
+  // Returns true if there are sources, and none of them knows that WAL up to `lsn` is no longer needed.
+  bool is_unacknowledged(Lsn lsn) const;
   // Returns when the next backoff ends, which may change the result of choose() without any update.
   std::optional<Clock::time_point> next_change(Clock::time_point now) const;
 
