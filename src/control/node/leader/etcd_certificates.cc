@@ -18,7 +18,7 @@ std::shared_ptr<BIO> pem_reader(const std::string& text) {
   return {BIO_new_mem_buf(text.data(), static_cast<int>(text.size())), BIO_free};
 }
 
-std::string written_pem(BIO* memory) {
+std::string written_bytes(BIO* memory) {
   char* text = nullptr;
   const long size = BIO_get_mem_data(memory, &text);
   return {text, static_cast<size_t>(size)};
@@ -54,7 +54,7 @@ Result<PemIdentity> issue_identity(const std::string& name, const PemIdentity* c
   if (!is_ok || X509_sign(x509, issuer_key.get(), EVP_sha256()) <= 0 || !PEM_write_bio_X509(text.get(), x509) ||
       !PEM_write_bio_PrivateKey(key_text.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr))
     return auth::openssl_failed("create a certificate for etcd");
-  return PemIdentity{written_pem(key_text.get()), written_pem(text.get())};
+  return PemIdentity{written_bytes(key_text.get()), written_bytes(text.get())};
 }
 
 }  // namespace
@@ -93,10 +93,9 @@ Result<std::string> make_revocation_list(const PemIdentity& signer, const std::v
     if (!is_ok) X509_REVOKED_free(entry);
   }
   const std::shared_ptr<BIO> text(BIO_new(BIO_s_mem()), BIO_free);
-  if (!is_ok || X509_CRL_sign(list.get(), key.get(), EVP_sha256()) <= 0 ||
-      !PEM_write_bio_X509_CRL(text.get(), list.get()))
+  if (!is_ok || X509_CRL_sign(list.get(), key.get(), EVP_sha256()) <= 0 || !i2d_X509_CRL_bio(text.get(), list.get()))
     return auth::openssl_failed("create the revocation list for etcd");
-  return written_pem(text.get());
+  return written_bytes(text.get());
 }
 
 }  // namespace helium::node

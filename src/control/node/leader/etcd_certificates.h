@@ -18,7 +18,7 @@ struct PemIdentity {
 Result<PemIdentity> create_etcd_ca();
 // Returns a new key, and a certificate for a server and client at `host`, which is a name or an IP address.
 Result<PemIdentity> issue_etcd_certificate(const PemIdentity& ca, const std::string& host, uint64_t serial_number);
-// Returns a certificate revocation list (RFC 5280, section 5) as PEM. etcd reads only its serial numbers, so `signer`
+// Returns a certificate revocation list (RFC 5280, section 5) as DER. etcd reads only its serial numbers, so `signer`
 // need not be the CA.
 Result<std::string> make_revocation_list(const PemIdentity& signer, const std::vector<uint64_t>& serial_numbers);
 

@@ -141,8 +141,9 @@ Status install_etcd_member(const state::Cluster& cluster, const EtcdFiles& files
   if (::chmod(dir.c_str(), 0700) != 0) return fail_errno("set the permissions of etcd's directory", errno);
   if (const auto external = files.find(state::etcd::kExternalFile); external != files.end())
     return write_durable(dir / external->first, as_bytes(external->second));
-  for (const char* name : {"ca.crt", "member.crt", "member.key", kRevocationListFile, kEtcdOptionsFile}) {
+  for (const char* name : {"ca.crt", "member.crt", "member.key", kEtcdOptionsFile}) {
     if (!files.contains(name)) return fail(ErrorCode::kInvalid, fmt::format("etcd's file '{}' is missing", name));
+    if (std::string_view(name) == kEtcdOptionsFile) HELIUM_TRY(update_revocation_list(cluster.config, dir));
     HELIUM_TRY(write_durable(dir / name, as_bytes(files.at(name))));
   }
   return {};

@@ -23,23 +23,24 @@ Result<state::WorkLock> lock_etcd_ca(const state::Cluster& cluster) {
   return state::WorkLock::acquire(cluster, "the CA of etcd");
 }
 
+}  // namespace
+
 // A member's serial number is its node's id, and ids are never used again. etcd reads the file for each connection.
 Status update_revocation_list(const state::ClusterConfig& config, const std::filesystem::path& dir) {
   std::vector<uint64_t> removed;
   for (state::NodeId id = 1; id <= config.last_node_id; ++id) {
     if (config.find_node(id) == nullptr) removed.push_back(id);
   }
-  // Each signature differs, so a last line after the PEM block shows whether the file is current.
-  const std::string summary = fmt::format("Removed nodes: {}\n", fmt::join(removed, " "));
-  if (removed.empty() || read_text_file(dir / kRevocationListFile).value_or("").ends_with(summary)) return {};
+  // Each signature differs, so a second file shows whether the list is current.
+  const std::string summary = fmt::format("{}\n", fmt::join(removed, " "));
+  if (read_text_file(dir / "revoked_nodes") == summary) return {};
   PemIdentity member;
   HELIUM_ASSIGN(member.key, read_text_file(dir / "member.key"));
   HELIUM_ASSIGN(member.certificate, read_text_file(dir / "member.crt"));
   HELIUM_ASSIGN(const std::string list, make_revocation_list(member, removed));
-  return write_durable(dir / kRevocationListFile, as_bytes(list + summary));
+  HELIUM_TRY(write_durable(dir / kRevocationListFile, as_bytes(list)));
+  return write_durable(dir / "revoked_nodes", as_bytes(summary));
 }
-
-}  // namespace
 
 Status store_first_etcd_ca(const state::Cluster& cluster) {
   HELIUM_ASSIGN(const PemIdentity ca, create_etcd_ca());
@@ -56,11 +57,7 @@ Result<EtcdFiles> issue_member_credentials(const state::Cluster& cluster, const 
   // After a repeated join, the node may have any of the certificates that were issued for it.
   const std::string id = member_document_id(node);
   HELIUM_TRY(cluster.state().put({{kEtcdKind, id, "", stored[id] + member.certificate}}));
-  HELIUM_ASSIGN(const std::string empty_list, make_revocation_list(member, {}));
-  return EtcdFiles{{"ca.crt", stored["ca.crt"]},
-                   {"member.crt", member.certificate},
-                   {"member.key", member.key},
-                   {kRevocationListFile, empty_list}};
+  return EtcdFiles{{"ca.crt", stored["ca.crt"]}, {"member.crt", member.certificate}, {"member.key", member.key}};
 }
 
 Result<bool> replace_exposed_etcd_ca(state::Cluster& cluster) {

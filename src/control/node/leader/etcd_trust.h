@@ -20,6 +20,9 @@ Result<EtcdFiles> issue_member_credentials(const state::Cluster& cluster, const 
 // certificates. All control nodes should be up, because one that misses the change refuses members that join later.
 Result<bool> replace_exposed_etcd_ca(state::Cluster& cluster);
 
+// Writes the list of removed nodes into a member's directory, which must have its key. etcd refuses all peers without
+// it.
+Status update_revocation_list(const state::ClusterConfig& config, const std::filesystem::path& dir);
 // Makes this node's member refuse removed nodes and a replaced CA. etcd reads the CA only at its start, so this
 // function stops the member if the CA has changed, and the caller must start it again.
 Status update_etcd_trust(const state::Cluster& cluster, const Daemon& member);
