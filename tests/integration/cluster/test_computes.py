@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from harness.cluster import BIN, PG_BIN, wait_until
-from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
 from test_proxies import add_standby, connect_at, https_at, value_at, wait_for_feedback
@@ -25,7 +25,7 @@ def cluster():
         os.chmod(path, 0o755)
         with virtual_hosts.Network(path, BIN) as network, S3Server(host=network.address) as s3_server:
             result = NodeCluster(network, s3_server)
-            result.expect_log(*STORAGE_UNAVAILABLE)
+            result.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
             result.enable()
             result.helium("cluster", "placement", "--return-delay", "0s")
             result.join("b", "compute,proxy")

@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.control_nodes import send_eventually
-from harness.expected_logs import STORAGE_UNAVAILABLE
+from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from test_proxies import connect_at, value_at
 
 
@@ -18,7 +18,7 @@ def relay_status(host):
 
 def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine):
     cluster = one_machine
-    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     main = cluster.api.project()
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.enable()
@@ -58,7 +58,7 @@ def test_an_endpoint_serves_without_a_leader_but_not_without_a_lease(one_machine
 @pytest.mark.long
 def test_a_waiting_client_gets_through_after_the_loss_of_the_node_with_the_leader_and_the_endpoint(one_machine):
     cluster = one_machine
-    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     cluster.enable()
     cluster.helium("cluster", "placement", "--return-delay", "0s")
     for name in "bc":
