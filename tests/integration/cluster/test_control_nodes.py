@@ -235,7 +235,8 @@ def test_a_removed_control_node_cannot_use_etcd(cluster):
     files = removed.disk / ".helium/etcd"
     with contextlib.closing(sqlite3.connect(removed.disk / ".helium/control.db")) as state:
         (files / "ca.key").write_text(state.execute("SELECT body FROM documents WHERE kind = 'etcd' AND id = 'ca.key'").fetchone()[0])
-    subprocess.run("openssl x509 -in member.crt -CA ca.crt -CAkey ca.key -set_serial 999 -out forged.crt".split(), cwd=files, check=True)
+    subprocess.run("openssl req -x509 -config /dev/null -key member.key -subj /CN=forged -CA ca.crt -CAkey ca.key -out forged.crt".split(),
+                   cwd=files, check=True)
 
     def accept(certificate, directory=files):
         return [etcd_accepts(each, directory / certificate, directory / "member.key") for each in others]

@@ -120,7 +120,7 @@ def test_a_client_of_a_full_machine_gets_the_missing_resource(api):
 
 def hold_memory(session, megabytes):
     """Makes the session keep about this much private memory, in the buffers of a temporary table."""
-    session.execute("SET temp_buffers = '8GB'")
+    session.execute(f"SET temp_buffers = '{megabytes}MB'")
     session.execute("CREATE TEMP TABLE held (x text) WITH (fillfactor = 10)")
     session.execute("INSERT INTO held SELECT repeat('x', 900) FROM generate_series(1, %s)", [megabytes * 128])
 
