@@ -12,7 +12,7 @@ import threading
 
 import pytest
 
-from harness.cluster import PG_DISTRIB_DIR, wait_until
+from harness.cluster import PG_DISTRIB_DIR, freeze, wait_until
 
 MEGABYTE = 1 << 20
 BUDGET = 4 * MEGABYTE
@@ -185,7 +185,7 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(make_small_cache_endpoint
         vacuum.start()
         [(pid,)] = wait_until(lambda: endpoint.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'BufferPin'"), what="VACUUM")
         session.execute("INSERT INTO t SELECT 10 * i + 1 FROM generate_series(15001, 19000) i")
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
         try:
             pin.rollback()  # now only VACUUM keeps the leaves from being settled
             cycle_shared_buffers(endpoint)

@@ -13,7 +13,7 @@ import time
 import psycopg
 import pytest
 
-from harness.cluster import parse_lsn, pid_alive, wait_until
+from harness.cluster import freeze, parse_lsn, pid_alive, wait_until
 from test_cache import BUDGET, wide_table
 from test_versions import INSTALLED, each_version, make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
@@ -65,7 +65,7 @@ def expire_history(cluster, primary):
 
 @contextlib.contextmanager
 def frozen(pid):
-    os.kill(pid, signal.SIGSTOP)
+    freeze(pid)
     try:
         yield
     finally:

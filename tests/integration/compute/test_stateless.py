@@ -14,7 +14,7 @@ import threading
 
 import psycopg
 
-from harness.cluster import pid_alive, wait_until
+from harness.cluster import freeze, pid_alive, wait_until
 
 
 class Writers:
@@ -117,7 +117,7 @@ def test_postgres_loads_during_the_election_and_its_first_catalogs_are_prefetche
     endpoint = cluster.endpoint()
     first = endpoint.status()["postgres_pid"]
     for daemon in ("sk1", "sk2"):
-        os.kill(cluster.pid(daemon), signal.SIGSTOP)
+        freeze(cluster.pid(daemon))
     try:
         old = set(endpoint.postgres_pids())
         os.kill(first, signal.SIGKILL)

@@ -13,6 +13,7 @@ import threading
 import psycopg
 import pytest
 
+from harness.cluster import freeze
 from harness.expected_logs import SAFEKEEPER_DISK_FULL
 from test_vanilla_wal import wal_dir
 
@@ -86,7 +87,7 @@ def test_a_waiting_command_reports_what_it_waits_for(cluster):
     for daemons, command, words in [(["pageserver"], ["timeline", "size"], "the pageserver to respond"),
                                     (["sk1", "sk2"], ["timeline", "branch", "--branch-name", "b"], "the safekeepers to agree")]:
         for daemon in daemons:
-            os.kill(cluster.pid(daemon), signal.SIGSTOP)
+            freeze(cluster.pid(daemon))
         with subprocess.Popen([cluster.bin / "helium", *command], cwd=cluster.dir, text=True, stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE) as waiting:
             matching_line = next((line for line in waiting.stderr if words in line), "")

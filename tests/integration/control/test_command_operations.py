@@ -12,7 +12,7 @@ import threading
 import psycopg
 import pytest
 
-from harness.cluster import pid_alive, wait_until
+from harness.cluster import freeze, pid_alive, wait_until
 
 
 @pytest.fixture
@@ -112,7 +112,7 @@ def test_the_daemon_leaves_an_operation_to_the_command_that_runs_it(api, main):
     cluster = api.cluster
     cluster.kill("control")
     # The command stops after it has stored the operation, because its request to the pageserver gets no response.
-    os.kill(cluster.pid("pageserver"), signal.SIGSTOP)
+    freeze(cluster.pid("pageserver"))
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(os.kill, cluster.pid("pageserver"), signal.SIGCONT)
         command = cleanup.enter_context(subprocess.Popen([cluster.bin / "helium", "tenant", "attach", main.project_id],

@@ -12,7 +12,7 @@ import psycopg
 import pytest
 
 from harness.control_plane import Branch, ControlPlaneCluster
-from harness.cluster import pid_alive, wait_until
+from harness.cluster import freeze, pid_alive, wait_until
 
 WHEN = pytest.mark.parametrize("when", ["before", "after"])
 
@@ -144,7 +144,7 @@ def test_control_dies_during_the_other_operations(api, main, dev, when):
 
 @pytest.mark.long
 def test_a_suspension_ends_an_agent_that_does_not_stop(api, dev):
-    os.kill(pid := dev.agent_pid(), signal.SIGSTOP)
+    freeze(pid := dev.agent_pid())
     api("POST", f"{dev.endpoint}/suspend")
     assert not pid_alive(pid) and dev.state() == "idle" and dev.sql("TABLE t") == 2
 
@@ -216,7 +216,7 @@ def test_the_proxy_dies(api, dev):
 
 def test_the_agent_dies(api, dev):
     def killed_during(*request):
-        os.kill(pid := dev.agent_pid(), signal.SIGSTOP)
+        freeze(pid := dev.agent_pid())
         with concurrent.futures.ThreadPoolExecutor() as pool:
             response = pool.submit(api, *request)
             wait_until(lambda: api("GET", f"{dev.project}/operations?limit=1")["operations"][0]["status"] == "running", 60)

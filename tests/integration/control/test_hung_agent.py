@@ -15,7 +15,7 @@ import struct
 
 import pytest
 
-from harness.cluster import pid_alive, wait_until
+from harness.cluster import freeze, pid_alive, wait_until
 
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
@@ -103,10 +103,10 @@ def test_hung_agents_are_replaced_unless_their_branch_was_taken_over(cluster, mo
     frozen, replaced, healthy = (cluster.endpoint(name) for name in ("frozen", "replaced", "healthy"))
     frozen.sql("CREATE TABLE t AS SELECT 1")
     pids = {each: each.agent_pid for each in (deadlocked, frozen, replaced, healthy)}
-    os.kill(pids[replaced], signal.SIGSTOP)
+    freeze(pids[replaced])
     successor = cluster.endpoint("successor", branch="replaced")
     postmaster = successor.status()["postgres_pid"]
-    os.kill(pids[frozen], signal.SIGSTOP)
+    freeze(pids[frozen])
     with backend_inside_the_lock(deadlocked):
         with monkeypatch.context() as environment:
             environment.setenv("HELIUM_AGENT_TIMEOUT_SECONDS", "8")
@@ -125,7 +125,7 @@ def test_commands_do_not_hang_on_a_hung_agent(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1")
     for command in (["restart", "main"], ["stop", "main", "-m", "immediate"]):
-        os.kill(agent := endpoint.agent_pid, signal.SIGSTOP)
+        freeze(agent := endpoint.agent_pid)
         assert "not answering" in cluster.helium("endpoint", "list")
         result = cluster.run("endpoint", *command, env={"HELIUM_AGENT_TIMEOUT_SECONDS": "3"}, check=False)
         assert "does not respond and is killed" in result.stderr and not pid_alive(agent), result
@@ -138,7 +138,7 @@ def test_killing_a_hung_agent_is_reported_as_an_unclean_stop(cluster):
     endpoint = cluster.endpoint()
     short_timeout = {"HELIUM_AGENT_TIMEOUT_SECONDS": "3"}
     for command in (["endpoint", "restart", "main"], ["endpoint", "stop", "main"]):
-        os.kill(endpoint.agent_pid, signal.SIGSTOP)
+        freeze(endpoint.agent_pid)
         result = cluster.run(*command, env=short_timeout, check=False)
         assert result.returncode == 1 and "did not stop cleanly (its agent did not respond" in result.stderr, result
     endpoint.start()
@@ -167,7 +167,7 @@ def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
     agent = endpoint.agent_pid
     with endpoint.connect() as session:
         session.execute("SELECT FROM big WHERE ctid = '(0,1)'")
-        os.kill(cluster.pid("pageserver"), signal.SIGSTOP)
+        freeze(cluster.pid("pageserver"))
         try:
             session.pgconn.send_query(b"SELECT FROM big WHERE ctid = '(900,1)'")
             wait_until(lambda: any(wait["seconds"] > 20 for wait in endpoint.status()["waits"]), 120, "a long wait", 1)

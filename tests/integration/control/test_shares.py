@@ -12,7 +12,7 @@ import socket
 import psycopg
 import pytest
 
-from harness.cluster import wait_until
+from harness.cluster import freeze, wait_until
 
 REQUESTS_PER_PROJECT = 32
 
@@ -87,7 +87,7 @@ def test_a_project_gets_only_its_share_of_wakes(api, main, monkeypatch):
     monkeypatch.chdir(api.cluster.repo / "run" / "routes")
     with concurrent.futures.ThreadPoolExecutor(70) as pool:
         # No endpoint can start while the pageserver is frozen, but one that runs needs no storage to be woken.
-        os.kill(api.cluster.pid("pageserver"), signal.SIGSTOP)
+        freeze(api.cluster.pid("pageserver"))
         try:
             requests = [pool.submit(wake, main.endpoint_id) for _ in range(70)]
             assert next(concurrent.futures.as_completed(requests)).result() == 429

@@ -12,7 +12,7 @@ import urllib.error
 
 import pytest
 
-from harness.cluster import parse_lsn, wait_until
+from harness.cluster import freeze, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
 
@@ -113,7 +113,7 @@ def test_a_branch_that_is_broken_everywhere_does_not_block_a_move(two):
 @pytest.mark.long
 def test_a_concurrently_deleted_branch_does_not_block_a_move(two):
     two.branch("kid")
-    os.kill(two.pid("ps1"), signal.SIGSTOP)  # the move waits for it before it lists the branches
+    freeze(two.pid("ps1"))  # the move waits for it before it lists the branches
     with concurrent.futures.ThreadPoolExecutor() as pool:
         move = pool.submit(two.migrate, 2)
         wait_until(lambda: two.states(2), what="the attach")
@@ -124,7 +124,7 @@ def test_a_concurrently_deleted_branch_does_not_block_a_move(two):
 @pytest.mark.long
 def test_an_attach_that_arrives_after_its_move_was_canceled_is_undone(two):
     two.interrupt_move(2, once=lambda: "is moving" in two.helium("tenant", "list"))
-    os.kill(two.pid("ps2"), signal.SIGSTOP)
+    freeze(two.pid("ps2"))
     two.migrate(1)
     os.kill(two.pid("ps2"), signal.SIGCONT)
     two.request(2, "POST", f"/v1/tenant/{two.tenant_id}/attach")
@@ -252,7 +252,7 @@ def test_a_tenant_moves_back_and_forth_under_pgbench_and_off_a_hung_pageserver(m
     for to in (2, 1) * 5:
         two.migrate(to)
         two.helium("tenant", "gc")
-    os.kill(two.pid("ps1"), signal.SIGSTOP)
+    freeze(two.pid("ps1"))
     two.helium("pageserver", "drain", "1")
     two.helium("tenant", "compact", "--images")
     os.kill(two.pid("ps1"), signal.SIGCONT)
