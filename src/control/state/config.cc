@@ -22,7 +22,8 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
                                                 https_port, load_balancers, local_networks, public_address)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PostgresDefaults, settings, extensions, superuser)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max,
+                                                frozen_seconds)
 
 namespace {
 

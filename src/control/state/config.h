@@ -199,6 +199,8 @@ struct ComputeLimitsConfig {
   std::string cgroup = "/";   // Helium creates its cgroups below this one.
   uint64_t memory_bytes = 0;  // The memory for all endpoints of each machine. 0 derives it from the machine.
   uint32_t units_max = 2;     // The largest size in compute units that the API accepts for an endpoint.
+  // How long an idle endpoint stays frozen before it is stopped. With 0, idle endpoints are stopped at once.
+  uint32_t frozen_seconds = 3600;
   friend bool operator==(const ComputeLimitsConfig&, const ComputeLimitsConfig&) = default;
 };
 
