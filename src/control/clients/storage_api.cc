@@ -283,6 +283,9 @@ Result<PageserverTimeline> create_root_timeline(const state::ClusterConfig& conf
                                                 const state::InitdbOptions& options) {
   json request{{"new_timeline_id", to_string(id.timeline)}, {"pg_version", options.pg_version}};
   if (options.data_checksums) request["data_checksums"] = *options.data_checksums;
+  // Only a project of the API starts with a database and its owner.
+  if (const state::TimelineConfig* root = config.find_timeline(id); root != nullptr && root->awaits_catalog)
+    request["from_template"] = true;
   return create_timeline(config, id, request);
 }
 

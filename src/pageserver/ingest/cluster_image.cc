@@ -165,27 +165,40 @@ Status ClusterImage::import_transactions(layer::ImageImport& import) const {
   return {};
 }
 
-Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& progress) const {
-  progress.total_bytes = files_.block_bytes();
-  HELIUM_ASSIGN(const auto import, store.writer().begin_import());
-  HELIUM_TRY(import_relations(*import, progress));
-  HELIUM_TRY(import_slrus(*import, progress));
-  HELIUM_TRY(import_dirs(*import));
-  HELIUM_TRY(import_transactions(*import));
-
-  const Lsn record_start = control_.checkpoint_lsn();
+pg::Checkpoint ClusterImage::first_checkpoint() const {
   pg::Checkpoint checkpoint = control_.checkpoint();
   checkpoint.this_tli = checkpoint.prev_tli = 1;
+  return checkpoint;
+}
+
+Status ClusterImage::import_content(layer::ImageImport& import, ImageProgress& progress) const {
+  progress.total_bytes = files_.block_bytes();
+  HELIUM_TRY(import_relations(import, progress));
+  HELIUM_TRY(import_slrus(import, progress));
+  HELIUM_TRY(import_dirs(import));
+  HELIUM_TRY(import_transactions(import));
+  const pg::Checkpoint checkpoint = first_checkpoint();
+  HELIUM_TRY(import.add(Key::checkpoint(), ValueKind::kData, pg::encode_checkpoint(checkpoint, pg_version_)));
+  const WalPosition position{control_.checkpoint_lsn(), checkpoint.next_full_xid, checkpoint.next_multi,
+                             checkpoint.next_multi_offset, 0};
+  return import.add(Key::wal_position(), ValueKind::kData, encode(position));
+}
+
+Status ClusterImage::finish_with_new_identity(layer::ImageImport& import) const {
+  const Lsn record_start = control_.checkpoint_lsn();
+  const pg::Checkpoint checkpoint = first_checkpoint();
   pg::ControlFile control = control_;
   control.set_shutdown_checkpoint(record_start, checkpoint, checkpoint.time);
   pg::assign_new_identity(control);
-  HELIUM_TRY(import->add(Key::control_file(), ValueKind::kData, control.encode()));
-  HELIUM_TRY(import->add(Key::checkpoint(), ValueKind::kData, pg::encode_checkpoint(checkpoint, pg_version_)));
-  const WalPosition position{record_start, checkpoint.next_full_xid, checkpoint.next_multi,
-                             checkpoint.next_multi_offset, 0};
-  HELIUM_TRY(import->add(Key::wal_position(), ValueKind::kData, encode(position)));
-  return import->finish(encode(
+  HELIUM_TRY(import.add(Key::control_file(), ValueKind::kData, control.encode()));
+  return import.finish(encode(
       TimelineMetadata{pg_version_, control.system_identifier(), IngestState{record_start, end_lsn_, checkpoint, {}}}));
+}
+
+Status ClusterImage::import_into(layer::TimelineStore& store, ImageProgress& progress) const {
+  HELIUM_ASSIGN(const auto import, store.writer().begin_import());
+  HELIUM_TRY(import_content(*import, progress));
+  return finish_with_new_identity(*import);
 }
 
 }  // namespace helium::pageserver

@@ -41,11 +41,18 @@ class ClusterImage {
   // Imports the cluster into a store that was created with start_lsn == end_lsn(). The data is durable on return.
   Status import_into(layer::TimelineStore& store, ImageProgress& progress) const;
 
+  // The next two functions are the steps of import_into(). import_content() adds what timelines can have in common.
+  Status import_content(layer::ImageImport& import, ImageProgress& progress) const;
+  // Adds the control file, with a new system identifier and authentication nonce, and finishes the import. It does not
+  // read the data directory.
+  Status finish_with_new_identity(layer::ImageImport& import) const;
+
  private:
   ClusterImage(std::filesystem::path data_dir, int pg_version, pg::ControlFile control)
       : data_dir_(std::move(data_dir)), pg_version_(pg_version), control_(std::move(control)) {}
 
   Status find_end_lsn();
+  pg::Checkpoint first_checkpoint() const;
   Status check_page(const pg::RelTag& rel, uint32_t blkno, MutableByteView page) const;
   Status import_relations(layer::ImageImport& import, ImageProgress& progress) const;
   Status import_slrus(layer::ImageImport& import, ImageProgress& progress) const;

@@ -1,7 +1,9 @@
 #include "pageserver/ingest/initdb_run.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,6 +20,7 @@
 #include "common/io/fd.h"
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
+#include "common/base/project_template.h"
 
 namespace helium::pageserver {
 namespace {
@@ -25,7 +28,8 @@ namespace {
 namespace fs = std::filesystem;
 
 // Runs a program, as `user` if one is given, and returns what it printed.
-Result<std::string> run_program(const std::vector<std::string>& arguments, const std::optional<RunAs>& user) {
+Result<std::string> run_program(const std::vector<std::string>& arguments, const std::optional<RunAs>& user,
+                                int stdin_fd = process::SpawnOptions().stdin_fd) {
   int pipe_fds[2];
   if (pipe2(pipe_fds, O_CLOEXEC) != 0) return fail_errno("pipe", errno);
   Fd read_end(pipe_fds[0]), write_end(pipe_fds[1]);
@@ -34,6 +38,7 @@ Result<std::string> run_program(const std::vector<std::string>& arguments, const
       // The pageserver's locale and PG* variables must not affect the cluster.
       .environment = std::vector<std::string>{"PATH=/usr/bin:/bin", "LC_ALL=C", "TZ=UTC"},
       .working_dir = "/",
+      .stdin_fd = stdin_fd,
       .stdout_fd = write_end.get(),
       .stderr_fd = write_end.get(),
       .unblock_signals = true,
@@ -82,13 +87,38 @@ class TemporaryDir {
   fs::path path_;
 };
 
-Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs::path& target) {
+// The suffix of the cache key for a cluster with project_statements(). Change it whenever they change.
+constexpr const char* kProjectKeySuffix = "-project1";
+
+// Returns one statement per line. A single-user server continues with initdb's OIDs, which mark built-in objects, so
+// the first statement uses those up. FILE_COPY keeps the new database's pages equal to those of template1.
+std::string project_statements(int pg_version) {
+  return fmt::format(
+      "SELECT FROM generate_series(1, {0}) WHERE pg_nextoid('pg_am', 'oid', 'pg_am_oid_index') >= {0} LIMIT 1\n"
+      "CREATE ROLE {1} LOGIN CREATEDB\n"
+      "CREATE DATABASE {2} OWNER {1}{3}\n"
+      "ALTER ROLE cloud_admin SET helium.last_first_start = '{4}'\n",
+      pg::kFirstNormalObjectId - 1, kTemplateOwner, kTemplateDatabase, pg_version >= 15 ? " STRATEGY FILE_COPY" : "",
+      kTemplateFirstStart);
+}
+
+Status add_project_database(const InitdbSpec& spec, const fs::path& cluster, const std::optional<RunAs>& user) {
+  const Fd input(memfd_create("statements", MFD_CLOEXEC));
+  if (input.get() < 0) return fail_errno("memfd_create", errno);
+  HELIUM_TRY(pwrite_all(input, as_bytes(project_statements(spec.pg_version)), 0));
+  HELIUM_TRY(run_program({(spec.bin_dir / "postgres").string(), "--single", "-F", "-D", cluster.string(), "-c",
+                          "exit_on_error=on", "template1"},
+                         user, input.get()));
+  return {};
+}
+
+Status run_initdb(const InitdbSpec& spec, const char* checksum_option, const fs::path& target) {
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_ASSIGN(const TemporaryDir dir, TemporaryDir::create());
   if (user && chown(dir.path().c_str(), user->uid, user->gid) != 0)
     return fail_errno("change the owner of " + dir.path().string() + " to " + user->name, errno);
   const fs::path cluster = dir.path() / "cluster";
-  std::vector<std::string> arguments{(bin_dir / "initdb").string(),
+  std::vector<std::string> arguments{(spec.bin_dir / "initdb").string(),
                                      "-D",
                                      cluster.string(),
                                      "-U",
@@ -101,16 +131,15 @@ Status run_initdb(const fs::path& bin_dir, const char* checksum_option, const fs
                                      "--no-instructions"};
   if (checksum_option) arguments.push_back(checksum_option);
   HELIUM_TRY(run_program(arguments, user));
+  if (spec.has_project_database) HELIUM_TRY(add_project_database(spec, cluster, user));
   std::error_code error;
   fs::copy(cluster, target, fs::copy_options::recursive, error);
   if (error) return fail(ErrorCode::kIo, "copy the new cluster to " + target.string() + ": " + error.message());
   return {};
 }
 
-}  // namespace
-
-Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_dir, int pg_version,
-                               bool data_checksums) {
+Result<fs::path> cached_data_dir(const fs::path& cache_dir, const InitdbSpec& spec) {
+  const auto& [bin_dir, pg_version, data_checksums, has_project_database] = spec;
   // Serializes the runs of initdb, which share the cache directory.
   static Mutex initdb_mutex;
   MutexLock lock(initdb_mutex);
@@ -136,6 +165,7 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
   if (data_checksums != has_checksums_by_default(pg_version))
     checksum_option = data_checksums ? "--data-checksums" : "--no-data-checksums";
   if (data_checksums) cache_key += "-checksums";
+  if (has_project_database) cache_key += kProjectKeySuffix;
 
   const fs::path cached_dir = cache_dir / cache_key;
   if (fs::exists(cached_dir / "global" / "pg_control", error)) return cached_dir;
@@ -144,7 +174,7 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
   const fs::path partial = cache_dir / (cache_key + ".partial");
   fs::remove_all(partial, error);  // Left over from an interrupted attempt.
   const auto started = std::chrono::steady_clock::now();
-  HELIUM_TRY(run_initdb(bin_dir, checksum_option, partial));
+  HELIUM_TRY(run_initdb(spec, checksum_option, partial));
   {
     HELIUM_ASSIGN(const Fd dir, open_file(cache_dir, O_RDONLY | O_DIRECTORY));
     if (syncfs(dir.get()) != 0) return fail_errno("sync " + partial.string(), errno);
@@ -158,6 +188,20 @@ Result<fs::path> cached_initdb(const fs::path& cache_dir, const fs::path& bin_di
        {"ms",
         std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::steady_clock::now() - started).count()}});
   return cached_dir;
+}
+
+}  // namespace
+
+Result<ClusterImage> cached_initdb(const fs::path& cache_dir, const InitdbSpec& spec) {
+  HELIUM_ASSIGN(const fs::path cluster, cached_data_dir(cache_dir, spec));
+  HELIUM_ASSIGN(ClusterImage image, ClusterImage::open(cluster));
+  if (image.pg_version() != spec.pg_version)
+    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} belongs to PostgreSQL {}, not {}",
+                                                 spec.bin_dir.string(), image.pg_version(), spec.pg_version));
+  if (image.data_checksums() != spec.data_checksums)
+    return fail(ErrorCode::kCorrupt, "the cached result of initdb has the wrong data checksum setting",
+                "Remove " + cluster.string() + " and try again.");
+  return image;
 }
 
 }  // namespace helium::pageserver

@@ -5,8 +5,8 @@
 // have no access to the pageserver's data directory.
 //
 // The result is copied to <cache_dir>/<key>/, synced, and published by a rename, so a crash never leaves a partial
-// cluster there. The key consists of initdb's full version, the superuser, the encoding, the locale and the checksum
-// setting.
+// cluster there. The key consists of initdb's full version, the superuser, the encoding, the locale, the checksum
+// setting and the content.
 //
 // Returns kNotFound if `bin_dir` has no initdb, and kIo with initdb's last output if it fails. Thread safe. Only one
 // initdb runs at a time.
@@ -17,15 +17,21 @@
 #include <string>
 
 #include "common/base/result.h"
+#include "pageserver/ingest/cluster_image.h"
 
 namespace helium::pageserver {
 
 // Returns whether this version's initdb enables data checksums by default.
 constexpr bool has_checksums_by_default(int pg_version) { return pg_version >= 18; }
 
-// Returns the data directory of a fresh cluster with superuser cloud_admin, encoding UTF8 and locale C.UTF-8. The
-// cluster has never been started, and the caller must not modify it.
-Result<std::filesystem::path> cached_initdb(const std::filesystem::path& cache_dir,
-                                            const std::filesystem::path& bin_dir, int pg_version, bool data_checksums);
+struct InitdbSpec {
+  std::filesystem::path bin_dir;
+  int pg_version = 0;
+  bool data_checksums = false;
+  bool has_project_database = false;  // Adds the database and the role of common/base/project_template.h.
+};
+
+// Returns a fresh cluster with superuser cloud_admin, encoding UTF8 and locale C.UTF-8. No role has a password.
+Result<ClusterImage> cached_initdb(const std::filesystem::path& cache_dir, const InitdbSpec& spec);
 
 }  // namespace helium::pageserver

@@ -1,11 +1,23 @@
 #include "pageserver/layer/image_import.h"
 
 #include "common/base/threads/mutex.h"
+#include "pageserver/layer/layer_template.h"
 #include "pageserver/layer/store_writer.h"
 
 namespace helium::layer {
 
 ImageImport::ImageImport(StoreWriter& writer) : writer_(writer), start_lsn_(writer.state_.map()->index.start_lsn) {}
+
+Status ImageImport::start_from(const LayerTemplate& base) {
+  CHECK(base.lsn() == start_lsn_ && images_.empty() && !has_template_);
+  has_template_ = true;
+  layout_ = base.layout();
+  for (KeyPartition& partition : layout_.partitions)
+    if (!partition.keys.start.is_block() && !partition.stack.at(0).layer) partition.stack.clear();
+  const LayerContext& context = *writer_.state_.layer_context();
+  HELIUM_TRY(base.link_into(context.dir));
+  return context.disk->sync_dir(context.dir);
+}
 
 Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
   HELIUM_TRY(check_put({key, kind, true, bytes}));
@@ -13,6 +25,8 @@ Status ImageImport::add(const Key& key, ValueKind kind, ByteView bytes) {
     return fail(ErrorCode::kInvalid,
                 "could not import " + to_string(key) + ": a " + to_string(kind) + " is not an image");
   }
+  if (has_template_ && !layout_.partitions[layout_.partition_of(key)].stack.empty())
+    return fail(ErrorCode::kInvalid, "could not import " + to_string(key) + ": its partition comes from the template");
   if (key.is_block()) HELIUM_TRY(spill_if_full(key));
   images_[key] = {start_lsn_, kind, true, SharedBytes::copy_of(bytes)};
   return {};
@@ -22,6 +36,7 @@ Status ImageImport::finish(Bytes metadata) {
   const MutexLock lock(writer_.write_mutex_);
   HELIUM_TRY(writer_.check_importable());
   for (const KeyPartition& partition : layout_.partitions) {
+    if (!partition.stack.empty()) continue;  // The partition comes from a template.
     const Key& start = partition.keys.start;
     if (!start.is_block() || start == blocks_of_kind(start).first_unwritten)
       HELIUM_TRY(write(unspilled_, partition.keys));
@@ -64,11 +79,16 @@ Status ImageImport::spill_if_full(const Key& key) {
   return {};
 }
 
+uint64_t ImageImport::share_id_of(const Version& image) {
+  if (!share_ids_ || image.kind != ValueKind::kImage) return 0;
+  return share_ids_->try_emplace(Sha256().add(image.bytes).finish(), share_ids_->size() + 1).first->second;
+}
+
 Status ImageImport::write(LayerOutput& output, const KeyRange& keys) {
   output.begin(image_range(keys));
   for (auto image = images_.lower_bound(keys.start); image != images_.end() && image->first < keys.end;
        image = images_.erase(image)) {
-    HELIUM_TRY(output.add(image->first, image->second));
+    HELIUM_TRY(output.add(image->first, image->second, share_id_of(image->second)));
   }
   return output.end();
 }

@@ -12,14 +12,22 @@
 
 #include <map>
 
+#include "common/base/sha256.h"
 #include "pageserver/layer/files/layer_output.h"
 
 namespace helium::layer {
 
-class StoreWriter;  // pageserver/layer/store_writer.h
+class LayerTemplate;  // pageserver/layer/layer_template.h
+class StoreWriter;    // pageserver/layer/store_writer.h
 
 class ImageImport {
  public:
+  // Starts with the images of `base`, whose LSN must be start_lsn. Call it before add(). add() then accepts only keys
+  // that are not blocks, in partitions (Layout::initial_partitions()) in which `base` has no key.
+  Status start_from(const LayerTemplate& base);
+  // Makes equal pages in a file share their bytes. That costs a digest and about 100 bytes of memory for each page.
+  void store_equal_pages_once() { share_ids_.emplace(); }
+
   // Adds a value of kind kImage, kZeroPage or kData. Copies the bytes.
   Status add(const Key& key, ValueKind kind, ByteView bytes);
   // Atomically makes the images and `metadata` durable, with disk_consistent_lsn() == start_lsn.
@@ -40,6 +48,7 @@ class ImageImport {
   Blocks& blocks_of_kind(const Key& key) { return key.kind() == KeyKind::kRelBlock ? rel_blocks_ : slru_blocks_; }
   Status spill_if_full(const Key& key);
   Status write(LayerOutput& output, const KeyRange& keys);
+  uint64_t share_id_of(const Version& image);
 
   StoreWriter& writer_;
   const Lsn start_lsn_;
@@ -48,6 +57,8 @@ class ImageImport {
   LayerOutput unspilled_ = new_output();  // Writes the keys that are still in memory when finish() is called.
   Layout layout_;
   std::map<Key, Version> images_;
+  bool has_template_ = false;
+  std::optional<std::map<Sha256::Digest, uint64_t>> share_ids_;
 };
 
 }  // namespace helium::layer

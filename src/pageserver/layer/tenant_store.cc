@@ -5,6 +5,7 @@
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/store_state.h"
 #include "pageserver/layer/partial_dir.h"
+#include "pageserver/layer/layer_template.h"
 
 namespace helium::layer {
 namespace {
@@ -150,7 +151,7 @@ Status TenantStore::reopen(const TimelineId& id, std::optional<Bytes> metadata) 
 
 Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
                                                            const std::function<Status(TimelineStore&)>& fill,
-                                                           const ShouldRetry& should_retry) {
+                                                           const ShouldRetry& should_retry, const LayerTemplate* base) {
   HELIUM_TRY(check_attached());
   HELIUM_TRY(check_no_promotion());
   HELIUM_TRY(retry_while_allowed(should_retry, [&] { return upload_ancestors(create); }));
@@ -177,7 +178,13 @@ Result<std::shared_ptr<TimelineStore>> TenantStore::create(CreateOptions create,
     HELIUM_ASSIGN(auto store,
                   TimelineStore::open(dir_of(id), [&](const TimelineId&) { return create.ancestor; }, options_));
     dir.keep();
-    if (options_.remote) store->remote().begin_uploads({}, 0);
+    if (options_.remote) {
+      const Result<RemoteObjects> copies = base != nullptr ? base->copy_to(*options_.remote, id) : RemoteObjects();
+      if (!copies)
+        log::info("could not copy the template's layers, uploading them",
+                  {{"timeline", id}, {"error", copies.error()}});
+      store->remote().begin_uploads(copies.value_or(RemoteObjects()), 0);
+    }
     put({id, create.ancestor ? std::optional(create.ancestor->timeline_id()) : std::nullopt, store, "",
          store->index()->version});
     return store;

@@ -80,12 +80,14 @@ class TenantStore {
 
   // create() creates a timeline, which is durable when the call returns, also in the object store. `fill` may import
   // data into it. After an error the timeline is deleted. `should_retry` decides whether to retry each time the object
-  // store fails, and may sleep first.
+  // store fails, and may sleep first. If `fill` starts from the template `base`, the object store copies its layers
+  // instead of receiving them again.
   // Errors: kExists, and kInvalid if a timeline with this id was deleted.
   using ShouldRetry = std::function<bool(const Error&)>;
   Result<std::shared_ptr<TimelineStore>> create(CreateOptions create,
                                                 const std::function<Status(TimelineStore&)>& fill = {},
-                                                const ShouldRetry& should_retry = {});
+                                                const ShouldRetry& should_retry = {},
+                                                const LayerTemplate* base = nullptr);
   // Stops the timeline's store and makes the deletion durable on the local disk. May be repeated.
   // Errors: kNotFound, and kExists if the timeline has branches.
   Status remove(const TimelineId& id);

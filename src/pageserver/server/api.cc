@@ -100,6 +100,10 @@ Result<NewTimeline> parse_new_timeline(const json& body) {
     if (!body["data_checksums"].is_boolean()) return fail(ErrorCode::kInvalid, "data_checksums must be true or false");
     parsed.data_checksums = body["data_checksums"].get<bool>();
   }
+  if (has_field("from_template")) {
+    if (!body["from_template"].is_boolean()) return fail(ErrorCode::kInvalid, "from_template must be true or false");
+    parsed.from_template = body["from_template"].get<bool>();
+  }
   if (has_field("ancestor_timeline_id")) {
     HELIUM_ASSIGN(const std::string ancestor, string_field(body, "ancestor_timeline_id"));
     HELIUM_ASSIGN(parsed.ancestor_id, parse_timeline_id(ancestor));

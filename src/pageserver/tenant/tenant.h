@@ -28,6 +28,8 @@
 
 namespace helium::pageserver {
 
+class ProjectTemplates;  // pageserver/ingest/project_templates.h
+
 struct TenantsOptions {
   std::filesystem::path data_dir;
   std::filesystem::path pg_distrib_dir, pg_records_dir;  // The arguments of find_pg_bin_dir(). Both may be empty.
@@ -41,6 +43,7 @@ struct TenantsOptions {
   // If set, it must succeed before a tenant is claimed without an explicit order. It returns kFenced if this is an old
   // image or a copy of the cluster (common/object_store/marker.h).
   std::function<Status()> check_marker = nullptr;
+  std::shared_ptr<ProjectTemplates> templates = nullptr;  // Tenants::open() sets it.
 };
 
 // A timeline, or the reason why it could not be loaded.
@@ -73,6 +76,7 @@ struct NewTimeline {
   // If set, a root is created from this cleanly stopped cluster instead of by initdb.
   std::filesystem::path import_from = {};
   ImageProgress* progress = nullptr;  // Optional. Receives the progress of creating a root.
+  bool from_template = false;         // If true, a root starts from the project template.
 };
 
 class Tenant {

@@ -6,6 +6,7 @@
 #include "pageserver/tenant/maintenance.h"
 #include "pageserver/tenant/secondaries.h"
 #include "pageserver/format.h"
+#include "pageserver/ingest/project_templates.h"
 
 namespace helium::pageserver {
 namespace {
@@ -28,6 +29,7 @@ Tenants::Tenants(TenantsOptions options)
       has_discovered_(!options_.object_store) {}
 
 Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
+  options.templates = std::make_shared<ProjectTemplates>(options.data_dir, options.store);
   options.timeline.maintenance_set = std::make_shared<MaintenanceSet>();
   std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
   HELIUM_TRY(tenants->load());

@@ -1,4 +1,4 @@
-// Implements Tenant::create_timeline(), which creates a root from initdb or an import, or a branch.
+// Implements Tenant::create_timeline(), which creates a root from a template, initdb or an import, or a branch.
 
 #include <thread>
 
@@ -7,7 +7,7 @@
 #include "common/io/pg_distribution.h"
 #include "pageserver/ingest/cluster_image.h"
 #include "pageserver/format.h"
-#include "pageserver/ingest/initdb_run.h"
+#include "pageserver/ingest/project_templates.h"
 #include "pageserver/ingest/record_end.h"
 #include "pageserver/tenant/tenant.h"
 
@@ -29,22 +29,19 @@ Status check_matches_ancestor(const NewTimeline& request, const Timeline& ancest
                                                *request.ancestor_id, data_checksums ? "on" : "off"));
 }
 
-Result<ClusterImage> initdb_image(const NewTimeline& request, const TenantsOptions& options) {
+Result<InitdbSpec> initdb_spec(const NewTimeline& request, const TenantsOptions& options) {
   HELIUM_ASSIGN(const int pg_version,
                 request.pg_version ? *request.pg_version : newest_pg_version(options.pg_distrib_dir));
   HELIUM_ASSIGN(const std::filesystem::path bin_dir,
                 find_pg_bin_dir(options.pg_distrib_dir, pg_version, options.pg_records_dir));
   const bool data_checksums = request.data_checksums.value_or(has_checksums_by_default(pg_version));
-  HELIUM_ASSIGN(const std::filesystem::path cluster,
-                cached_initdb(options.data_dir / "initdb_cache", bin_dir, pg_version, data_checksums));
-  HELIUM_ASSIGN(ClusterImage image, ClusterImage::open(cluster));
-  if (image.pg_version() != pg_version)
-    return fail(ErrorCode::kInvalid, fmt::format("the initdb in {} belongs to PostgreSQL {}, not {}", bin_dir.string(),
-                                                 image.pg_version(), pg_version));
-  if (image.data_checksums() != data_checksums)
-    return fail(ErrorCode::kCorrupt, "the cached result of initdb has the wrong data checksum setting",
-                "Remove " + cluster.string() + " and try again.");
-  return image;
+  return InitdbSpec{bin_dir, pg_version, data_checksums, request.from_template};
+}
+
+Result<ClusterImage> image_to_import(const NewTimeline& request, const TenantsOptions& options) {
+  if (!request.import_from.empty()) return ClusterImage::open(request.import_from);
+  HELIUM_ASSIGN(const InitdbSpec spec, initdb_spec(request, options));
+  return cached_initdb(options.data_dir / "initdb_cache", spec);
 }
 
 // Returns the retry policy for uploads. Only imports retry, so that a short outage of the object store does not waste
@@ -111,14 +108,22 @@ Result<std::shared_ptr<Timeline>> Tenant::create_timeline(const NewTimeline& req
 }
 
 Result<std::shared_ptr<layer::TimelineStore>> Tenant::create_root(const NewTimeline& request) {
-  HELIUM_ASSIGN(const ClusterImage image, request.import_from.empty() ? initdb_image(request, options_)
-                                                                      : ClusterImage::open(request.import_from));
+  std::shared_ptr<const ProjectTemplate> project;
+  std::optional<ClusterImage> own_image;
+  if (request.from_template) {
+    HELIUM_ASSIGN(const InitdbSpec spec, initdb_spec(request, options_));
+    HELIUM_ASSIGN(project, options_.templates->get(spec));
+  } else {
+    HELIUM_ASSIGN(own_image, image_to_import(request, options_));
+  }
+  const ClusterImage& image = project ? project->image : *own_image;
   ImageProgress unused_progress;
   const auto fill = [&](layer::TimelineStore& store) {
+    if (project) return project->import_into(store);
     return image.import_into(store, request.progress ? *request.progress : unused_progress);
   };
   HELIUM_ASSIGN(auto store, stores_.create({.timeline_id = request.id, .start_lsn = image.end_lsn()}, fill,
-                                           upload_retry_policy(request)));
+                                           upload_retry_policy(request), project ? project->layers.get() : nullptr));
   log::info("timeline created", {{"timeline", to_string(TenantTimelineId{id_, request.id})},
                                  {"pg_version", image.pg_version()},
                                  {"data_checksums", image.data_checksums()},

@@ -5,6 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "common/auth/scram.h"
+#include "common/base/project_template.h"
 #include "compute/agent/postgres/drop_in_use.h"
 #include "compute/agent/postgres/owner_role.h"
 #include "compute/agent/server/token_functions.h"
@@ -95,8 +96,32 @@ class CatalogChange {
     return fail(ErrorCode::kInvalid, fmt::format("unknown catalog operation '{}'", op));
   }
 
+  // Gives the template's database and role the names in this "put_database", which is one of `changes`. Each keeps its
+  // name if one of `changes` puts that name. The call may be repeated.
+  Status rename_template_objects(const nlohmann::json& changes) {
+    const auto puts = [&](const char* op, const char* name) {
+      return std::any_of(changes.begin(), changes.end(), [&](const nlohmann::json& each) {
+        return each.value("op", "") == op && each.value("name", "") == name;
+      });
+    };
+    if (!puts("put_role", kTemplateOwner)) {
+      HELIUM_ASSIGN(const SqlName owner, role_name("owner"));
+      HELIUM_TRY(rename_if_possible("ROLE", "pg_authid WHERE rolname = ", {kTemplateOwner}, owner));
+    }
+    if (puts("put_database", kTemplateDatabase)) return {};
+    HELIUM_ASSIGN(const SqlName database, database_name("name"));
+    return rename_if_possible("DATABASE", "pg_database WHERE datname = ", {kTemplateDatabase}, database);
+  }
+
  private:
   enum class RoleKind { kOwner, kEditor, kToken };
+
+  Status rename_if_possible(const char* kind, const char* rows_named, const SqlName& from, const SqlName& to) {
+    HELIUM_ASSIGN(const bool exists, has_rows(rows_named + from.literal()));
+    HELIUM_ASSIGN(const bool is_taken, has_rows(rows_named + to.literal()));
+    if (!exists || is_taken) return {};
+    return run(fmt::format("ALTER {} {} RENAME TO {}", kind, from.identifier(), to.identifier()));
+  }
 
   Status put_role(RoleKind kind) {
     HELIUM_ASSIGN(const SqlName role, role_name("name"));
@@ -291,6 +316,15 @@ class CatalogChange {
   const nlohmann::json& change_;
 };
 
+// Prepares a project that is still as the template made it, so that `changes` find their first database and its owner.
+Status adopt_template(const EndpointSpec& spec, PgConnection& connection, const nlohmann::json& changes) {
+  HELIUM_TRY(apply_owner_rights(connection, spec));  // Makes the template's role a member of helium_owner.
+  for (const nlohmann::json& change : changes)
+    if (change.value("op", "") == "put_database")
+      return CatalogChange(spec, connection, change).rename_template_objects(changes);
+  return {};
+}
+
 }  // namespace
 
 Result<PgConnection> connect_without_logging(const HostPort& postgres) {
@@ -322,10 +356,14 @@ Status change_catalog(const EndpointSpec& spec, PgConnection& connection, std::s
     const std::string id = body.value("id", "");
     const char* setting = body.value("is_first_start", false) ? "helium.last_first_start" : "helium.last_change";
     if (!id.empty()) {
-      HELIUM_ASSIGN(const auto done,
-                    connection.query("SELECT FROM pg_db_role_setting WHERE setrole = 'cloud_admin'::regrole AND " +
-                                     sql_quoted(fmt::format("{}={}", setting, id), '\'') + " = ANY (setconfig)"));
-      if (!done.empty()) return {};
+      HELIUM_ASSIGN(const auto settings,
+                    connection.query("SELECT s FROM pg_db_role_setting, unnest(setconfig) s "
+                                     "WHERE setrole = 'cloud_admin'::regrole AND starts_with(s, 'helium.')"));
+      const auto is_set_to = [&](std::string_view value) {
+        return std::ranges::count(settings, std::vector{fmt::format("{}={}", setting, value)}) > 0;
+      };
+      if (is_set_to(id)) return {};
+      if (is_set_to(kTemplateFirstStart)) HELIUM_TRY(adopt_template(spec, connection, body.at("changes")));
     }
     for (const nlohmann::json& change : body.at("changes")) HELIUM_TRY(CatalogChange(spec, connection, change).apply());
     if (!id.empty())
