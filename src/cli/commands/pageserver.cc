@@ -169,7 +169,7 @@ Status remove_pageserver(uint64_t id) {
   HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kImmediate));
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_TRY(check_may_remove_pageserver(config, id));  // It may have been given a tenant before it stopped.
-    for (state::TenantConfig& tenant : config.tenants) tenant.left_at.erase(id);
+    for (state::TenantConfig& tenant : config.tenants.change_all()) tenant.left_at.erase(id);
     std::erase(config.pageservers, pageserver);
     return {};
   }));
@@ -190,7 +190,7 @@ Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
   else
     HELIUM_TRY(clients::choose_pageserver(cluster.config, id));
   Status first_error;
-  for (const state::TenantConfig& tenant : std::vector(cluster.config.tenants)) {
+  for (const state::TenantConfig& tenant : state::SharedList(cluster.config.tenants)) {
     if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
   }
   if (first_error)

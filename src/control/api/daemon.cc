@@ -207,7 +207,8 @@ void repair_restored_branches(state::Cluster& cluster) {
   };
   if (std::ranges::none_of(cluster.config.tenants, needs_repair)) return;
   (void)cluster.update([](state::ClusterConfig& config) {
-    for (state::TenantConfig& tenant : config.tenants) control::repair_parents_of_restored_branches(tenant);
+    for (state::TenantConfig& tenant : config.tenants.change_all())
+      control::repair_parents_of_restored_branches(tenant);
     return Status();
   });
 }

@@ -44,7 +44,7 @@ Status retire_unused_safekeeper(state::ClusterConfig& config, uint64_t id) {
 Status remove_unused_pageserver(state::ClusterConfig& config, uint64_t id) {
   const auto needs_it = [&](const state::TenantConfig& each) { return each.pageserver == id || each.moving_to == id; };
   if (config.pageservers.size() == 1 || std::ranges::any_of(config.tenants, needs_it)) return outdated_move();
-  for (state::TenantConfig& tenant : config.tenants) tenant.left_at.erase(id);
+  for (state::TenantConfig& tenant : config.tenants.change_all()) tenant.left_at.erase(id);
   std::erase_if(config.pageservers, [&](const state::PageserverConfig& each) { return each.id == id; });
   return {};
 }

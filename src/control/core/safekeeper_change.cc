@@ -151,7 +151,7 @@ Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptio
 
 ReplacementOutcome replace_on_all_timelines(state::Cluster& cluster, const SafekeeperReplaceOptions& options) {
   ReplacementOutcome outcome{.all_rejected = true};
-  const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
+  const state::SharedList<state::TenantConfig> tenants = cluster.config.tenants;
   for (const state::TenantConfig& tenant : tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
       if (timeline.members.empty()) continue;  // The members are chosen at the branch's first start.

@@ -304,7 +304,7 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
     HELIUM_TRY(mark_started_purges(config, operations));
     if (const auto warning = drop_missing_certificate(config.proxy)) print_progress("warning: {}", *warning);
     // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
-    for (state::TenantConfig& tenant : config.tenants)
+    for (state::TenantConfig& tenant : config.tenants.change_all())
       tenant.assignment = std::max(tenant.assignment, uint64_t{record.incarnation} << 32);
     record.step = RestoreStep::kConfigured;
     cluster.stage(backup::restore_document(record));
@@ -348,7 +348,7 @@ Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, 
     HELIUM_ASSIGN(const std::optional<MarkerRecord> claim, marker.newest_local());
     HELIUM_TRY(adopt_nodes(cluster, claim.value_or(MarkerRecord())));
   }
-  const std::vector<state::TenantConfig> tenants = cluster.config.tenants;
+  const state::SharedList<state::TenantConfig> tenants = cluster.config.tenants;
   std::vector<std::vector<Recovery>> recoveries(tenants.size());
   HELIUM_TRY(for_each_project("Recovering", tenants.size(), [&](size_t index) -> Status {
     HELIUM_ASSIGN(recoveries[index], attach_and_recover(cluster, tenants[index], options));

@@ -114,7 +114,7 @@ void remove_lost_pageservers(state::ClusterConfig& config) {
     return each.node != 0 && config.find_node(each.node) == nullptr;
   };
   if (std::erase_if(config.pageservers, is_lost) == 0) return;
-  for (state::TenantConfig& tenant : config.tenants) {
+  for (state::TenantConfig& tenant : config.tenants.change_all()) {
     if (tenant.moving_to && !config.find_pageserver(*tenant.moving_to)) tenant.moving_to.reset();
     if (!config.find_pageserver(tenant.pageserver)) tenant.pageserver = config.pageservers.back().id;
   }

@@ -61,7 +61,7 @@ Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine,
   config.object_store = machine.store.text == (dir / "object_store").string() ? "" : machine.store.text;
   config.s3 = machine.store.s3;
   config.pg_distrib_dir = machine.pg_distrib_dir.value_or(config.pg_distrib_dir);
-  for (state::TenantConfig& tenant : config.tenants) {
+  for (state::TenantConfig& tenant : config.tenants.change_all()) {
     tenant.pageserver = tenant.moving_to.value_or(tenant.pageserver);
     tenant.moving_to.reset();
     tenant.left_at.clear();

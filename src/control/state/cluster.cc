@@ -36,7 +36,16 @@ void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope = std:
       if (timeline.branch.created_at == 0) timeline.branch.created_at = timeline.branch.updated_at = now;
     }
   };
-  if (!scope) return void(std::ranges::for_each(config.tenants, assign));
+  if (!scope) {
+    const auto is_new = [](const TimelineConfig& each) {
+      return each.branch.id.empty() || each.branch.created_at == 0;
+    };
+    for (size_t i = 0; i < config.tenants.size(); ++i) {
+      const TenantConfig& tenant = config.tenants.at(i);  // Unlike operator[], this leaves the tenant shared.
+      if (tenant.project.created_at == 0 || std::ranges::any_of(tenant.timelines, is_new)) assign(config.tenants[i]);
+    }
+    return;
+  }
   for (const TenantId& id : *scope) {
     if (TenantConfig* tenant = config.find_tenant(id)) assign(*tenant);
   }
@@ -166,6 +175,19 @@ void Cluster::will_change(const TenantId& tenant) {
 
 Status Cluster::refresh() { return read(is_unmodified_ ? writable_ : std::nullopt, std::set<TenantId>()); }
 
+Status Cluster::share_tenants_of(Cluster& source) {
+  HELIUM_TRY(source.refresh());
+  if (source.needs_upgrade_) return {};
+  HELIUM_TRY(open_state(false));
+  state_->share_cache_of(*source.state_);
+  for (Cluster* each : {this, &source}) {
+    each->config.tenants = SharedList(state_->cached_tenants());
+    each->writable_.emplace();
+    each->is_unmodified_ = true;
+  }
+  return {};
+}
+
 Status Cluster::read_config_file(bool is_first_read) {
   const auto decode = [&](const std::string& text) -> Status {
     if (text == file_text_ && !text.empty()) return {};
@@ -219,8 +241,8 @@ Status Cluster::read(const TenantScope& modified, TenantScope writable) {
   is_store_limited_ = false;
   HELIUM_TRY(read_config_file(is_first_read));
   staged_.clear();
-  // Reuse the vector, so that reloading rarely allocates.
-  std::vector<TenantConfig> tenants_buffer = std::move(config.tenants);
+  // Reuse the list, so that reloading rarely allocates.
+  SharedList<TenantConfig> tenants_buffer = std::move(config.tenants);
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
   HELIUM_TRY(identify_own_node());

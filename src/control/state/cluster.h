@@ -68,6 +68,9 @@ class Cluster {
   // its cost does not grow with the number of branches. This is correct because callers modify the tenants in `config`
   // only while they hold the cluster lock.
   Status refresh();
+  // Refreshes `source` and takes its tenants, so that both objects keep each unchanged tenant in the same memory. That
+  // is much faster than loading them. It invalidates all references to the tenants of both. Call refresh() afterwards.
+  Status share_tenants_of(Cluster& source);
   // True if config.json still holds the tenants. The next store() moves them to control.db.
   bool has_legacy_format() const { return file_text_.contains("\"tenants\":"); }
   // True if an earlier release wrote the cluster, and control.db does not hold all of its state yet. The next store()

@@ -181,6 +181,8 @@ ClusterConfig decode_or_throw(const json& in) {
   if (in.contains("wal_upload_interval")) config.wal_upload_interval = in["wal_upload_interval"].get<uint64_t>();
   if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
   if (in.contains("disk_reserve_bytes")) config.disk_reserve_bytes = in["disk_reserve_bytes"].get<uint64_t>();
+  if (in.contains("saved_cache_budget_bytes"))
+    config.saved_cache_budget_bytes = in["saved_cache_budget_bytes"].get<uint64_t>();
   if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
   config.control = in.value("control", config.control);
   config.postgres = in.value("postgres", config.postgres);
@@ -200,25 +202,33 @@ ClusterConfig decode_or_throw(const json& in) {
   return config;
 }
 
-// Returns the element with this id, or null. A hash table that all lists share remembers where each id was last found.
-// An entry is verified before it is used, so the lists remain plain values that callers can change freely.
-template <typename T, typename IdType>
-const T* find_by_id(const std::vector<T>& list, const IdType& id) {
-  static std::array<std::atomic<uint32_t>, 1 << 16> positions;
+// Returns the index of the element with this id. A hash table that all lists share remembers where each id was last
+// found. An entry is verified before it is used, so the lists remain plain values that callers can change freely.
+template <typename List, typename IdType>
+std::optional<size_t> position_of(const List& list, const IdType& id) {
+  static std::array<std::atomic<uint32_t>, 1 << 18> positions;
   std::atomic<uint32_t>& position = positions[std::hash<IdType>()(id) % positions.size()];
-  if (const size_t at = position.load(std::memory_order_relaxed); at < list.size() && list[at].id == id)
-    return &list[at];
-  const auto found = std::ranges::find(list, id, &T::id);
-  if (found == list.end()) return nullptr;
-  position.store(static_cast<uint32_t>(found - list.begin()), std::memory_order_relaxed);
-  return &*found;
+  if (const size_t at = position.load(std::memory_order_relaxed); at < list.size() && list[at].id == id) return at;
+  // The search begins at the end, because an id that is not in the table was usually just appended.
+  for (size_t at = list.size(); at-- > 0;) {
+    if (list[at].id != id) continue;
+    position.store(static_cast<uint32_t>(at), std::memory_order_relaxed);
+    return at;
+  }
+  return std::nullopt;
+}
+
+// Returns the element with this id, or null.
+auto* find_by_id(auto& list, const auto& id) {
+  const std::optional<size_t> at = position_of(list, id);
+  return at ? &list[*at] : nullptr;
 }
 
 }  // namespace
 
 void ClusterConfig::remove_tenant(TenantId id) {
   if (default_tenant == id) default_tenant.reset();
-  std::erase_if(tenants, [&](const TenantConfig& each) { return each.id == id; });
+  if (const std::optional<size_t> at = position_of(tenants, id)) tenants.erase(*at);
 }
 
 void TenantConfig::begin_move(uint64_t to) {
@@ -348,9 +358,7 @@ std::vector<HostPort> ClusterConfig::control_addresses() const {
 
 const TenantConfig* ClusterConfig::find_tenant(const TenantId& id) const { return find_by_id(tenants, id); }
 
-TenantConfig* ClusterConfig::find_tenant(const TenantId& id) {
-  return const_cast<TenantConfig*>(std::as_const(*this).find_tenant(id));
-}
+TenantConfig* ClusterConfig::find_tenant(const TenantId& id) { return find_by_id(tenants, id); }
 
 const TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) const {
   const TenantConfig* tenant = find_tenant(id.tenant);
@@ -358,7 +366,8 @@ const TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) c
 }
 
 TimelineConfig* ClusterConfig::find_timeline(const TenantTimelineId& id) {
-  return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
+  TenantConfig* tenant = find_tenant(id.tenant);
+  return tenant == nullptr ? nullptr : tenant->find_timeline(id.timeline);
 }
 
 std::string new_cluster_id() { return to_string(random_id<TenantId>()); }
@@ -453,6 +462,7 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.compute_limits != ComputeLimitsConfig()) out["compute_limits"] = config.compute_limits;
   if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
+  if (config.saved_cache_budget_bytes) out["saved_cache_budget_bytes"] = *config.saved_cache_budget_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
   if (!config.nodes.empty() && !config.unknown_fields.empty())
     add_unknown_fields(out, json::parse(config.unknown_fields, nullptr, false));

@@ -23,6 +23,7 @@
 #include "common/base/result.h"
 #include "control/state/nodes.h"
 #include "control/state/project.h"
+#include "control/state/tenants/shared_list.h"
 #include "common/io/net.h"
 #include "common/object_store/location.h"
 
@@ -238,6 +239,8 @@ struct ClusterConfig {
   // The limit on temporary files for endpoints that have no limit of their own. If unset, it is derived from the disk
   // space.
   std::optional<uint64_t> temp_limit_bytes;
+  // The limit for the saved caches of all stopped endpoints of a machine. If unset, it is derived from the disk's size.
+  std::optional<uint64_t> saved_cache_budget_bytes{};
   ControlConfig control;
   ProxyConfig proxy;
   PostgresDefaults postgres;
@@ -246,7 +249,7 @@ struct ClusterConfig {
   NodeId last_node_id = 0;          // The highest node id assigned so far.
   NodeId own_node = 0;              // This machine. It is not stored: Cluster sets it from keys/node.
   std::optional<TenantId> default_tenant;
-  std::vector<TenantConfig> tenants;
+  SharedList<TenantConfig> tenants;
   std::vector<TenantTimelineId> deletions;  // Deleted timelines that not all safekeepers have been notified of.
   // With nodes, the version of the formats and protocols that all of them can use (release.h). Otherwise it is 0.
   uint32_t cluster_version = 0;

@@ -33,7 +33,9 @@ Status apply_document(const Document& document, ClusterConfig& config, bool is_n
       const auto timeline = parse_timeline_id(document.id.substr(document.id.find('/') + 1));
       std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return timeline == each.id; });
     } else {
-      config.tenants.erase(config.tenants.begin() + (tenant - config.tenants.data()));
+      const std::optional<TenantId> default_tenant = config.default_tenant;  // It has a document of its own.
+      config.remove_tenant(*id);
+      config.default_tenant = default_tenant;
     }
   } else if (document.kind == kTenantKind) {
     HELIUM_ASSIGN(TenantConfig decoded, decode_columns<TenantConfig>(document.body));
@@ -51,17 +53,18 @@ Status apply_document(const Document& document, ClusterConfig& config, bool is_n
 
 // Calls action(before, after) for each element of either list, with null for a missing side. New elements come last. An
 // element that has moved in the list counts as removed and then as new.
-template <typename T, typename Act>
-void for_each_pair(const std::vector<T>& before, const std::vector<T>& after, Act action) {
+template <typename List, typename Act>
+void for_each_pair(const List& before, const List& after, Act action) {
   size_t next = 0;
-  for (const T& old : before) action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr);
+  for (const auto& old : before)
+    action(&old, next < after.size() && after[next].id == old.id ? &after[next++] : nullptr);
   while (next < after.size()) action(nullptr, &after[next++]);
 }
 
 // Appends the writes that turn `old_tenant` into `new_tenant`. One of the two may be null.
 void diff_tenant(const ClusterConfig& config, const TenantConfig* old_tenant, const TenantConfig* new_tenant,
                  std::vector<Document>& writes, StateChanges& changes) {
-  if (old_tenant && new_tenant && *old_tenant == *new_tenant) return;
+  if (old_tenant == new_tenant || (old_tenant && new_tenant && *old_tenant == *new_tenant)) return;
   const TenantId id = (new_tenant ? new_tenant : old_tenant)->id;
   const std::string owner = to_string(id), body = new_tenant ? encode_columns(*new_tenant) : "";
   const bool is_removed = config.find_tenant(id) == nullptr;
@@ -144,6 +147,13 @@ std::vector<uint64_t> StateStore::used_pageservers() const {
   return ids;
 }
 
+void StateStore::share_cache_of(StateStore& source) {
+  source.stored_.tenants.share();
+  stored_ = ClusterConfig(source.stored_);
+  revision_ = source.revision_;
+  pageserver_uses_ = source.pageserver_uses_;
+}
+
 Status StateStore::load(ClusterConfig& config, const TenantScope& modified) {
   HELIUM_ASSIGN(const RecordChanges changes, records().changes_since(revision_, kCachedKinds));
   const bool is_incremental = !changes.is_complete && modified && reset_tenants(stored_, *modified, config);
@@ -180,7 +190,7 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
     // The tests set this variable, because a change to another tenant would be lost silently.
     static const bool checks_scope = std::getenv("HELIUM_CHECK_STATE") != nullptr;
     for (size_t i = 0; checks_scope && i < config.tenants.size(); ++i)
-      CHECK(modified->contains(config.tenants[i].id) || config.tenants[i] == stored_.tenants[i]);
+      CHECK(modified->contains(config.tenants[i].id) || config.tenants[i] == stored_.tenants.at(i));
   } else {
     for_each_pair(stored_.tenants, config.tenants, diff);
   }

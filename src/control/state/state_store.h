@@ -57,6 +57,11 @@ class StateStore {
   Result<StateChanges> store(const ClusterConfig& config, std::vector<Document> documents,
                              const TenantScope& modified = std::nullopt,
                              const std::function<std::vector<Document>(const StateChanges&)>& derive = {});
+  // Returns the revision that the last load() or store() has reached, or 0 if it failed.
+  Revision loaded_revision() const { return revision_; }
+  const SharedList<TenantConfig>& cached_tenants() const { return stored_.tenants; }
+  // Replaces the cache with that of another store on the same file. Both then share the memory of the tenants.
+  void share_cache_of(StateStore& source);
   // Returns the current timeline of the branch with this Branch::id, or kNotFound.
   Result<TenantTimelineId> find_branch(const std::string& branch_id);
   // Returns the pageservers that the loaded tenants are on or are moving to.

@@ -18,7 +18,6 @@ namespace helium::control {
 namespace {
 
 constexpr const char* kClockKind = "clock";
-constexpr size_t kIdleClustersMax = 32;
 constexpr Timeout kAttemptPollInterval{20};
 
 // Ends an operation whose record was removed together with its tenant. Only the tenant's deletion has then succeeded.
@@ -44,24 +43,6 @@ Result<state::Instant> read_clocks(const state::Cluster& cluster) {
 Status advance_running_time(const state::Cluster& cluster, Timeout elapsed) {
   HELIUM_ASSIGN(const state::Instant now, read_clocks(cluster));
   return cluster.state().put({{kClockKind, "ran_ms", "", std::to_string(now.uptime_ms + elapsed.count())}});
-}
-
-Result<std::shared_ptr<state::Cluster>> Engine::borrow_cluster() {
-  std::unique_ptr<state::Cluster> cluster;
-  if (const MutexLock lock(mutex_); !idle_clusters_.empty()) {
-    cluster = std::move(idle_clusters_.back());
-    idle_clusters_.pop_back();
-  }
-  if (!cluster) {
-    HELIUM_ASSIGN(state::Cluster created, state::Cluster::locate());
-    cluster = std::make_unique<state::Cluster>(std::move(created));
-  }
-  HELIUM_TRY(cluster->refresh());
-  return std::shared_ptr<state::Cluster>(cluster.release(), [this](state::Cluster* used) {
-    std::unique_ptr<state::Cluster> returned(used);
-    if (const MutexLock lock(mutex_); idle_clusters_.size() < kIdleClustersMax)
-      idle_clusters_.push_back(std::move(returned));
-  });
 }
 
 Result<Operation> Engine::submit(state::Cluster& cluster, Operation operation, const Planner& plan) {

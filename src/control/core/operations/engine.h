@@ -11,6 +11,7 @@
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/shares/shared_pool.h"
+#include "control/state/tenants/cluster_pool.h"
 
 namespace helium::control {
 
@@ -33,7 +34,7 @@ class Engine {
 
   // Returns an up-to-date Cluster for the calling thread's exclusive use. Cluster objects are reused from a pool, so
   // bringing one up to date reads only what has changed in control.db since its last use.
-  Result<std::shared_ptr<state::Cluster>> borrow_cluster();
+  Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
 
   // submit() calls `plan` under the cluster lock to modify the loaded cluster and fill in the operation. It then
   // stores both and starts the steps. If an operation with the same id already exists, submit() returns that one
@@ -85,11 +86,11 @@ class Engine {
   void store_step_results(state::Cluster& cluster);
 
   const Mode mode_;
+  state::ClusterPool clusters_;
   Mutex mutex_;
   CondVar commit_ended_;
   std::vector<StepResult*> unstored_ GUARDED_BY(mutex_);
   bool is_storing_ GUARDED_BY(mutex_) = false;  // True while one thread commits the outcomes of all waiting threads.
-  std::vector<std::unique_ptr<state::Cluster>> idle_clusters_ GUARDED_BY(mutex_);
   std::map<std::string, Job> jobs_ GUARDED_BY(mutex_);  // The open operations, by id.
   // The operations that wait for a retry, by the end of their backoff.
   std::multimap<std::chrono::steady_clock::time_point, Operation> retry_queue_ GUARDED_BY(mutex_);

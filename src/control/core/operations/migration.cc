@@ -303,7 +303,7 @@ Status finish_migrations(state::Cluster& cluster) {
   Status first_error;
   // Iterate by index, because each migration reloads the tenants.
   for (size_t i = 0; i < cluster.config.tenants.size(); ++i) {
-    const state::TenantConfig& tenant = cluster.config.tenants[i];
+    const state::TenantConfig& tenant = cluster.config.tenants.at(i);
     if (!tenant.moving_to) continue;
     print_line("Finishing the interrupted migration of tenant {} ...", to_string(tenant.id));
     keep_first_error(first_error, migrate_tenant(cluster, tenant.id, *tenant.moving_to));
