@@ -15,6 +15,7 @@
 #include "control/clients/timelines.h"
 #include "cli/commands/changes.h"
 #include "control/core/admin_socket.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::cli {
 namespace {
@@ -27,6 +28,7 @@ Result<std::vector<control::Endpoint>> stopped_endpoints(const state::Cluster& c
       control::endpoints_on(cluster, {tenant, branch != nullptr ? branch->id : TimelineId()});
   if (!include_static)
     std::erase_if(endpoints, [](const control::Endpoint& each) { return each.mode == EndpointMode::kStatic; });
+  HELIUM_TRY(control::stop_frozen(cluster, endpoints));
   for (const control::Endpoint& endpoint : endpoints) {
     if (!control::find_compute(cluster, endpoint)) continue;
     return fail(ErrorCode::kInvalid,

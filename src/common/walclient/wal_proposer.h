@@ -116,6 +116,10 @@ class WalProposer {
   Lsn commit_lsn() const;
   // Waits until commit_lsn() >= lsn. Fails with kTimeout, kFenced or kCanceled.
   Status wait_commit(Lsn lsn, Timeout timeout);
+  // Waits until a quorum has responded, to requests sent after this call began, that it has promised no later term. No
+  // other compute had then committed anything when the call began. Call it after elect(), one call at a time, and not
+  // on the thread of a Loop. Fails with kFenced if a later term prevents the quorum, and with kTimeout or kCanceled.
+  Status confirm_term(Timeout timeout);
 
   struct SafekeeperState {
     uint64_t id = 0;

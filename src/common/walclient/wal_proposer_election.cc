@@ -170,20 +170,21 @@ std::string WalProposer::Impl::peer_error_text(const Peer& peer) const {
 
 // -- the election messages exchanged with one safekeeper -------------------------------------------------------------
 
+wire::Greeting WalProposer::Impl::make_greeting() const {
+  return {.version = wire::kWalCommitVersion,
+          .generation = core.newest() ? core.newest()->generation : 0,
+          .proposer = id,
+          .timeline = options.timeline,
+          .pg_version = static_cast<uint32_t>(options.pg_version),
+          .system_id = system_id};
+}
+
 Result<wire::GreetingReply> WalProposer::Impl::greet(Peer& peer, PgSocket& socket) {
-  uint64_t known_system_id;
-  uint32_t known_generation;
+  wire::ProposerMessage greeting;
   {
     const MutexLock lock(mutex_);
-    known_system_id = system_id;
-    known_generation = core.newest() ? core.newest()->generation : 0;
+    greeting = make_greeting();
   }
-  const wire::ProposerMessage greeting = wire::Greeting{.version = wire::kWalCommitVersion,
-                                                        .generation = known_generation,
-                                                        .proposer = id,
-                                                        .timeline = options.timeline,
-                                                        .pg_version = static_cast<uint32_t>(options.pg_version),
-                                                        .system_id = known_system_id};
   HELIUM_TRY(socket.send_copy_data({wire::encode(greeting)}));
   return receive<wire::GreetingReply>(peer, socket, kConnectTimeout);
 }

@@ -6,6 +6,7 @@
 //   wal_proposer_membership.cc  adding and removing connections when the membership changes
 //   wal_proposer_loop.cc        the event loop and acknowledgements
 //   wal_proposer_send.cc        sending WAL to one safekeeper, from the buffer or from a donor
+//   wal_proposer_term_check.cc  confirming that the term is still the latest one
 //
 // mutex_ guards all mutable state. Each safekeeper has a Peer, whose thread connects, greets and requests the vote.
 // That thread then sleeps while the event loop uses the socket, unless WAL must be fetched from a donor. The event loop
@@ -72,7 +73,9 @@ struct WalProposer::Impl {
     bool promised_later_term =
         // True if the safekeeper responded on the last connection, but has promised a later term than this proposer's.
         false;
-    uint64_t warned_term = 0;  // The promised term that a warning was last logged for.
+    uint64_t warned_term = 0;          // The promised term that a warning was last logged for.
+    uint64_t pending_term_check = 0;   // The number of the term check whose response is outstanding, or 0.
+    uint64_t finished_term_check = 0;  // The number of the last term check that got a response on this connection.
   };
 
   explicit Impl(Options o)
@@ -100,6 +103,7 @@ struct WalProposer::Impl {
   Error timeout_error() const REQUIRES(mutex_);
   std::string peer_error_text(const Peer& peer) const REQUIRES(mutex_);  // Empty if there is no error.
   Error fenced_error() const REQUIRES(mutex_);                           // core.fenced_by() must have a value.
+  wire::Greeting make_greeting() const REQUIRES(mutex_);
   Result<wire::GreetingReply> greet(Peer& peer, PgSocket& socket);
   Status probe_log_term(Peer& peer, PgSocket& socket);
   Status vote(Peer& peer, PgSocket& socket);
@@ -142,6 +146,12 @@ struct WalProposer::Impl {
   const Safekeeper* choose_donor(const Peer& peer, Lsn upto) REQUIRES(mutex_);
   Result<Lsn> relay(Peer& peer, PgSocket& socket, Lsn from, MutexLock& lock) REQUIRES(mutex_);
 
+  // -- term checks ---------------------------------------------------------------------------------------------------
+  Status confirm_term(Timeout timeout);
+  void send_term_checks(Clock::time_point now) REQUIRES(mutex_);
+  // Returns false, and does nothing, if the message is not the response to a term check.
+  bool take_term_reply(Peer& peer, const PgSocket::Message& message) REQUIRES(mutex_);
+
   // -- notifications -------------------------------------------------------------------------------------------------
   void check_fenced() REQUIRES(mutex_);
   void wake_all() REQUIRES(mutex_) {
@@ -173,6 +183,9 @@ struct WalProposer::Impl {
   uint32_t dropped_generation GUARDED_BY(mutex_) = 0;
   uint64_t system_id GUARDED_BY(mutex_) = 0;
   Lsn timeline_start GUARDED_BY(mutex_);
+  uint64_t term_check GUARDED_BY(mutex_) = 0;  // The number of calls of confirm_term() so far.
+  // While confirm_term() waits, this has the safekeepers that have confirmed the term, by membership generation.
+  std::optional<std::map<uint32_t, std::set<uint64_t>>> term_confirmations GUARDED_BY(mutex_);
   std::thread fence_thread;
 
   Fd epoll, wakeup_fd;  // start_loop() sets them before any thread uses them.

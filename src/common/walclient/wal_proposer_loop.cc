@@ -81,6 +81,7 @@ void WalProposer::Impl::wait_for_commits(MutexLock& lock, Timeout max_wait) {
 // this function releases during epoll_wait().
 void WalProposer::Impl::run_once(MutexLock& lock, Timeout max_wait) NO_THREAD_SAFETY_ANALYSIS {
   const auto now = Clock::now();
+  if (term_confirmations) send_term_checks(now);
   const auto due = std::clamp(send_due(now), now, now + max_wait);
   epoll_event events[kEventsPerIteration];
   loop_sleeps = true;
@@ -108,6 +109,7 @@ void WalProposer::Impl::receive_acks(Peer& peer) {
     do {
       HELIUM_ASSIGN(const auto message, peer.socket->receive(Timeout(0)));
       if (!message) break;
+      if (take_term_reply(peer, *message)) continue;
       HELIUM_ASSIGN(const auto ack, decode_reply<wire::AppendReply>(peer, *message));
       HELIUM_TRY(on_ack(peer, ack));
     } while (!peer.socket->was_drained());
@@ -137,6 +139,7 @@ Status WalProposer::Impl::on_ack(Peer& peer, const wire::AppendReply& ack) {
 
 void WalProposer::Impl::enter_loop(Peer& peer) {
   peer.in_loop = true;
+  peer.pending_term_check = peer.finished_term_check = 0;
   peer.requested_at.reset();
   epoll_control(epoll, EPOLL_CTL_ADD, peer.socket->fd().get(), EPOLLIN, &peer);
   receive_acks(peer);  // epoll does not report messages that are already in our buffer.

@@ -370,5 +370,17 @@ TEST(WalProposer, WhatIsAppendedArrivesOnceAndInOrderEverywhere) {
   }
 }
 
+TEST(WalProposer, OnlyNewResponsesOfAMajorityConfirmTheTerm) {
+  ThreeSafekeepers safekeepers;
+  WalProposer proposer(safekeepers.options());
+  const uint64_t term = proposer.elect(30s).value().term;
+  EXPECT_TRUE(proposer.confirm_term(30s));
+  safekeepers.one.promise(term + 1);
+  safekeepers.two.drop_connections();
+  EXPECT_TRUE(proposer.confirm_term(30s));
+  safekeepers.two.promise(term + 1);
+  EXPECT_FALSE(proposer.confirm_term(200ms));
+}
+
 }  // namespace
 }  // namespace helium::walclient

@@ -7,6 +7,9 @@ namespace helium::wire {
 
 // The agent's HTTP API, relative to the endpoint's directory.
 inline constexpr const char* kAgentHttpSocket = "sock/http.sock";
+// The name in sock/ that the agent's socket for proxies has while the endpoint is paused. It asks the node to freeze
+// the endpoint (docs/protocols/freezing.md).
+inline constexpr const char* kPausedAgentSocket = "agent.paused";
 // PostgreSQL's `port` setting. It only determines the name of its socket, sock/.s.PGSQL.5432.
 inline constexpr uint16_t kSocketOnlyPort = 5432;
 

@@ -205,6 +205,7 @@ void rotate_postgres_log(const std::stop_token& stop, Compute& compute) {
 struct SizeOptions {
   wire::ComputeUnits units;
   std::string memory_limit_file;  // If it is empty, the endpoint has no limits and `units` has no effect.
+  std::string spec_digest;        // If it is empty, the node cannot freeze the endpoint.
 };
 
 // Fills in the settings and the cache size that the user has not chosen.
@@ -256,7 +257,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
 
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});
   const Heartbeat heartbeat(compute);
-  SuspendController suspend_controller(compute);
+  SuspendController suspend_controller(compute, size.spec_digest);
   HELIUM_TRY(suspend_controller.start());
   http::Server server(make_metrics(compute));
   add_routes(server, compute, suspend_controller);
@@ -324,6 +325,9 @@ int main(int argc, char** argv) {
   CLI::Option* limit_file = app.add_option(
       "--memory-limit-file", size.memory_limit_file,
       "File with the endpoint's memory limit in bytes. Each PostgreSQL process may allocate half of it.");
+  app.add_option(
+      "--spec-digest", size.spec_digest,
+      "Pause instead of stopping when idle, so that the node can freeze the endpoint. A request to resume must have this text.");
   app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.")->needs(limit_file);
   app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.")->needs(limit_file);
   try {

@@ -49,6 +49,7 @@
 #include "control/state/etcd/replica.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/units/unit_meter.h"
+#include "control/core/frozen/freezer.h"
 
 namespace helium::api {
 namespace {
@@ -174,16 +175,19 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
              [&engine, jobs = std::make_shared<control::BackgroundWork>(engine)](control::RunningEndpoints& running) {
                if (const auto cluster = engine.borrow_cluster()) sample_running_endpoints(**cluster, running, *jobs);
              }));
-  tasks.push_back(
-      repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
-        const auto cluster = engine.borrow_cluster();
-        if (!cluster) return;
-        // With nodes, each helium_node updates the limits on its machine.
-        if (const state::ClusterConfig& config = (*cluster)->config;
-            config.compute_limits.enabled && config.nodes.empty())
-          control::update_limits(**cluster, running.list(**cluster));
-        control::unit_meter().measure(**cluster);
-      }));
+  tasks.push_back(repeat(1s, std::make_shared<control::RunningEndpoints>(),
+                         [&engine, freezer = control::Freezer()](control::RunningEndpoints& running) mutable {
+                           const auto cluster = engine.borrow_cluster();
+                           if (!cluster) return;
+                           // With nodes, each helium_node updates the limits on its machine.
+                           if (const state::ClusterConfig& config = (*cluster)->config; config.nodes.empty()) {
+                             const auto limited = config.compute_limits.enabled ? running.list(**cluster)
+                                                                                : std::vector<control::Endpoint>();
+                             control::update_limits(**cluster, limited);
+                             freezer.tick(**cluster, limited);
+                           }
+                           control::unit_meter().measure(**cluster);
+                         }));
   tasks.emplace_back(60s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) upload_audit_log(**cluster);
   });

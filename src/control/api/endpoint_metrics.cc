@@ -7,6 +7,7 @@
 #include "common/http/client.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/running_endpoints.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::api {
 namespace {
@@ -39,7 +40,7 @@ Result<http::Response> relay_agent_metrics(control::Engine& engine, const std::s
   HELIUM_ASSIGN(const control::Endpoint endpoint, control::find_endpoint_by_id(*cluster, id));
   // A suspension is no failure of the scrape.
   std::string text = "helium_compute_up 0\n";
-  if (control::find_compute(*cluster, endpoint)) {
+  if (control::find_compute(*cluster, endpoint) && !control::is_frozen_on_its_node(*cluster, endpoint)) {
     HELIUM_ASSIGN(
         text, http::expect_ok(control::call_agent(*cluster, endpoint, "GET", "/metrics", "", std::chrono::seconds(5))));
   }

@@ -19,6 +19,7 @@
 #include "control/core/safekeeper_change.h"
 #include "control/state/keys.h"
 #include "control/state/work_lock.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::controller {
 namespace {
@@ -88,6 +89,8 @@ Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move
   while (move.reason >= Move::Reason::kDraining && !move.is_abort && !backup::upload_state(cluster)) {
     if (!sleep_unless_stopped(stop, std::chrono::seconds(5))) break;
   }
+  // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
+  (void)control::stop_frozen(cluster, control::endpoints_on(cluster, key_of(move)));
   const state::TimelineConfig* stored = cluster.config.find_timeline(key_of(move));
   if (stored == nullptr) return fail(ErrorCode::kNotFound, "the timeline has been deleted");
   const state::TimelineConfig timeline = *stored;

@@ -11,6 +11,7 @@
 #include "control/clients/membership_host.h"
 #include "control/clients/timelines.h"
 #include "control/state/work_lock.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -135,6 +136,8 @@ struct ReplacementOutcome {
 
 Status replace_on_timeline(state::Cluster& cluster, const SafekeeperReplaceOptions& options, const TenantId& tenant,
                            const state::TimelineConfig& timeline, const std::string& name) {
+  // A frozen primary would not learn of the new members. If it cannot be stopped now, its next wake restarts it.
+  (void)stop_frozen(cluster, endpoints_on(cluster, {tenant, timeline.id}));
   MembershipChange::Config request;
   request.id = random_id<ChangerId>();
   request.abort = options.abort;

@@ -2,7 +2,9 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -73,6 +75,7 @@ Result<Cgroup> Cgroup::root() {
     // A later mount may hide the directory.
     if ((!is_v2 && type != "cgroup") || ::access((dir + "/cgroup.procs").c_str(), F_OK) != 0) continue;
     const std::string controllers = is_v2 ? read_text_file(dir + "/cgroup.controllers").value_or("") : options;
+    if (!is_v2 && has_word(controllers, "freezer") && ::access(dir.c_str(), W_OK) == 0) group.v1_freezer_ = dir;
     for (size_t i = 0; i < kControllerCount; ++i) {
       if (group.mounts_[i].dir.empty() && has_word(controllers, is_v2 ? kV2Names[i] : kV1Names[i]))
         group.mounts_[i] = {dir, is_v2};
@@ -100,6 +103,7 @@ fs::path Cgroup::file(Controller controller, const char* v2_name, const char* v1
 std::set<fs::path> Cgroup::dirs() const {
   std::set<fs::path> result;
   for (const Mount& mount : mounts_) result.insert(mount.dir / path_);
+  if (!v1_freezer_.empty()) result.insert(v1_freezer_ / path_);
   return result;
 }
 
@@ -128,7 +132,9 @@ Status Cgroup::create() const {
         return fail_errno(fmt::format("could not create cgroup '{}'", dir.string()), error);
     }
   }
-  return {};
+  std::error_code error;
+  if (!v1_freezer_.empty()) fs::create_directories(v1_freezer_ / path_, error);
+  return error ? fail_errno("could not create the cgroup of the freezer", error.value()) : Status();
 }
 
 bool Cgroup::remove() const {
@@ -170,8 +176,25 @@ Status Cgroup::set_memory(uint64_t guaranteed_bytes, uint64_t limit_bytes) const
   // A kernel without support for swap lacks the file.
   if (const fs::path swap = file(kMemory, "memory.swap.max", "memory.swappiness"); ::access(swap.c_str(), F_OK) == 0)
     HELIUM_TRY(write_value(swap, "0"));
-  if (is_v2(kMemory)) HELIUM_TRY(write_value(file(kMemory, "memory.low", ""), std::to_string(guaranteed_bytes)));
+  HELIUM_TRY(protect_memory(guaranteed_bytes));
   return write_value(memory_limit_file(), std::to_string(limit_bytes));
+}
+
+Status Cgroup::protect_memory(uint64_t bytes) const {
+  return is_v2(kMemory) ? write_value(file(kMemory, "memory.low", ""), std::to_string(bytes)) : Status();
+}
+
+fs::path Cgroup::freezer_file() const {
+  if (is_v2(kMemory)) return file(kMemory, "cgroup.freeze", "");
+  return v1_freezer_.empty() ? fs::path() : v1_freezer_ / path_ / "freezer.state";
+}
+
+Status Cgroup::set_frozen(const fs::path& file, bool is_frozen) {
+  struct statfs system{};
+  if (::statfs(file.c_str(), &system) != 0) return fail_errno("could not find the freezer of a cgroup", errno);
+  if (system.f_type == CGROUP2_SUPER_MAGIC) return write_value(file, is_frozen ? "1" : "0");
+  if (system.f_type == CGROUP_SUPER_MAGIC) return write_value(file, is_frozen ? "FROZEN" : "THAWED");
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' does not belong to a cgroup", file.string()));
 }
 
 Status Cgroup::set_limits(const GroupLimits& limits) const {
@@ -218,6 +241,7 @@ Result<std::vector<Fd>> Cgroup::open_for_join() const {
   std::set<fs::path> paths;
   for (const Controller each : {kCpu, kCpuAccounting, kMemory, kPids})
     paths.insert(file(each, "cgroup.procs", "tasks"));
+  if (!v1_freezer_.empty()) paths.insert(v1_freezer_ / path_ / "tasks");
   std::vector<Fd> files;
   for (const fs::path& path : paths) {
     HELIUM_ASSIGN(files.emplace_back(), open_file(path, O_WRONLY));

@@ -43,6 +43,15 @@ class Cgroup {
   // Returns the file that contains the memory limit in bytes.
   std::filesystem::path memory_limit_file() const;
 
+  // Changes only the memory that the kernel does not reclaim for other groups. It has no effect with v1.
+  Status protect_memory(uint64_t bytes) const;
+
+  // Returns the file for set_frozen(), or an empty path if this machine has no usable freezer.
+  std::filesystem::path freezer_file() const;
+  // Freezes or thaws all processes of a group. `file` may be a symbolic link. The kernel completes a freeze in the
+  // background. With v1, even SIGKILL has no effect until the thaw.
+  static Status set_frozen(const std::filesystem::path& file, bool is_frozen);
+
   // Opens the files for join().
   Result<std::vector<Fd>> open_for_join() const;
   // Moves the calling process, which must have only one thread, into the group. Returns false with errno set if that
@@ -61,7 +70,8 @@ class Cgroup {
   std::set<std::filesystem::path> dirs() const;
 
   std::array<Mount, kControllerCount> mounts_;
-  std::filesystem::path path_;  // Relative to the mounts.
+  std::filesystem::path v1_freezer_;  // The mount of the v1 freezer, or empty. With v2, each group has a freezer.
+  std::filesystem::path path_;        // Relative to the mounts.
 };
 
 }  // namespace helium::limits

@@ -19,6 +19,12 @@ Cgroup EndpointGroups::group_of(const std::string& endpoint, wire::ComputeUnits 
   return parent_.child(fmt::format("{}@{}@{}", endpoint, at_start.min, at_start.max));
 }
 
+std::map<std::string, Cgroup> EndpointGroups::by_endpoint() const {
+  std::map<std::string, Cgroup> groups;
+  for (const std::string& name : parent_.child_names()) groups[name.substr(0, name.find('@'))] = parent_.child(name);
+  return groups;
+}
+
 MachineLoad EndpointGroups::measure() const {
   MachineLoad load{capacity_, {}};
   for (std::string name : parent_.child_names()) {
@@ -26,7 +32,7 @@ MachineLoad EndpointGroups::measure() const {
     std::ranges::replace(name, '@', ' ');
     RunningGroup group;
     if (!(std::istringstream(name) >> group.endpoint >> group.at_start.min >> group.at_start.max)) continue;
-    if (!cgroup.has_processes()) continue;
+    if (frozen_.contains(group.endpoint) || !cgroup.has_processes()) continue;
     const Result<GroupUsage> usage = cgroup.usage();
     if (!usage) continue;  // The group has just been removed.
     group.usage = *usage;

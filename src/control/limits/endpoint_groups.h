@@ -1,7 +1,7 @@
 // EndpointGroups manages the cgroups of the endpoints that one cluster runs on this machine.
 //
 // The groups share a parent, which limits their memory together. Each is named "ENDPOINT@MIN@MAX" after the units with
-// which the endpoint started. The object holds no other state. The caller must serialize admit(), resize() and
+// which the endpoint started. The caller must serialize admit(), resize() and
 // remove_unused() among all processes, and the other functions may run at any time.
 
 #pragma once
@@ -36,6 +36,11 @@ class EndpointGroups {
  public:
   EndpointGroups(Cgroup parent, Capacity capacity) : parent_(std::move(parent)), capacity_(capacity) {}
 
+  // Makes the other functions treat these endpoints as stopped, so that their guarantees are available to others.
+  void set_frozen_endpoints(std::set<std::string> names) { frozen_ = std::move(names); }
+  // Returns the groups by endpoint, including those of frozen endpoints.
+  std::map<std::string, Cgroup> by_endpoint() const;
+
   // Measures the groups that have processes.
   MachineLoad measure() const;
   // Creates the endpoint's group. A process must join it before the next call of a serialized function. Returns
@@ -54,6 +59,7 @@ class EndpointGroups {
 
   Cgroup parent_;
   Capacity capacity_;
+  std::set<std::string> frozen_;
 };
 
 }  // namespace helium::limits

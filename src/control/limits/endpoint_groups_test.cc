@@ -91,6 +91,22 @@ class EndpointGroupsTest : public testing::Test {
   std::map<std::string, pid_t> children_;
 };
 
+TEST_F(EndpointGroupsTest, AFrozenEndpointDoesNotRunAndHasNoGuarantee) {
+  ASSERT_TRUE(start("a", size(8, 8)));
+  const std::filesystem::path freezer = groups_->by_endpoint().at("a").freezer_file();
+  if (freezer.empty()) GTEST_SKIP() << "the freezer is not mounted";
+  ASSERT_TRUE(Cgroup::set_frozen(freezer, true));
+  const pid_t pid = children_.extract("a").mapped();
+  ::kill(pid, SIGCONT);  // The process exits as soon as it runs.
+  EXPECT_FALSE(groups_->admit("b", size(8, 8)));
+  groups_->set_frozen_endpoints({"a"});
+  EXPECT_TRUE(groups_->admit("b", size(8, 8)));
+  ::usleep(100'000);
+  EXPECT_EQ(::waitpid(pid, nullptr, WNOHANG), 0);
+  ASSERT_TRUE(Cgroup::set_frozen(freezer, false));
+  EXPECT_EQ(::waitpid(pid, nullptr, 0), pid);
+}
+
 TEST_F(EndpointGroupsTest, AFullMachineAdmitsAnEndpointOnlyAfterAnotherHasStopped) {
   ASSERT_TRUE(groups_->admit("never-started", size(8, 8)));
   ASSERT_TRUE(start("a", size(4, 8)) && start("b", size(4, 8)));

@@ -1,6 +1,7 @@
 #include "control/limits/sizing.h"
 
 #include <gtest/gtest.h>
+#include "control/limits/frozen_memory.h"
 
 namespace helium::limits {
 namespace {
@@ -50,6 +51,15 @@ TEST(Sizing, TheCurrentSizeIsTheLargerOfCoresAndMemory) {
   usage.used_bytes = 4 * kGigabyte + 1;
   EXPECT_EQ(current_units(0.6, usage, 2), 1.25);
   EXPECT_EQ(current_units(0, usage, 0.25), 1.25) << "memory that is held above a lowered maximum is charged";
+}
+
+TEST(Sizing, TheOldestFrozenEndpointsStopWhenTheirMemoryIsNeeded) {
+  const Capacity capacity{4, uint64_t{40} << 30};
+  EXPECT_EQ(frozen_budget_bytes(capacity, 1), uint64_t{4} << 30);
+  EXPECT_EQ(frozen_budget_bytes(capacity, 9.75), uint64_t{1} << 30);
+  EXPECT_EQ(frozen_budget_bytes(capacity, 11), 0u);
+  const uint64_t newest_first[] = {500, 40, 60, 40};
+  EXPECT_EQ(frozen_over_budget(newest_first, 100), (std::vector<size_t>{0, 3}));
 }
 
 }  // namespace

@@ -27,7 +27,8 @@ class ComputeService {
       listed_at_ = Clock::now();
     }
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
-    if (order.action != control::ComputeAction::kStart) return control::execute_compute_order(*cluster, order);
+    if (order.action != control::ComputeAction::kStart && order.action != control::ComputeAction::kThaw)
+      return control::execute_compute_order(*cluster, order);
     HELIUM_TRY(check_may_launch(*cluster));
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(*cluster, state::WorkLock::Mode::kShared));
     return control::execute_compute_order(*cluster, order);

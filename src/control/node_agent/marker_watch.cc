@@ -9,6 +9,7 @@
 #include "control/node/node_marker.h"
 #include "control/node/node_orders.h"
 #include "control/state/work_lock.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::node_agent {
 namespace {
@@ -23,7 +24,7 @@ Status stop_fenced_node(const state::Cluster& cluster) {
   std::error_code error;
   for (std::filesystem::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
        entry.increment(error))
-    process::signal_daemon(cluster.endpoint_files(entry->path().filename()).pid_file, SIGINT);
+    control::signal_agent(cluster, entry->path().filename(), SIGINT);
   return stopped;
 }
 

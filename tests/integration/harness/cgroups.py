@@ -16,16 +16,33 @@ def directories(cgroup):
     return [path for base in (MOUNT, *MOUNT.iterdir()) if (path := base / cgroup.lstrip("/")).is_dir()]
 
 
-@pytest.fixture
-def cgroup():
-    """Yields the name of a cgroup that does not exist yet, and removes it afterwards. Skips the test without cgroups."""
+def unused_name():
+    """Returns the name of a cgroup that does not exist yet, or None if this process cannot create one."""
     # With v1, the endpoints stay below the test's own memory group. With v2, a group with processes cannot have children.
     v1_group = re.search(r":memory:(.*)", pathlib.Path("/proc/self/cgroup").read_text())
     if not os.access(MOUNT / ("memory" if v1_group else "") / "cgroup.procs", os.W_OK):
-        pytest.skip("the test needs root and writable cgroups")
-    name = os.path.join(v1_group[1] if v1_group else "/", f"helium-test-{uuid.uuid4().hex}")
-    yield name
-    for top in directories(name):
+        return None
+    return os.path.join(v1_group[1] if v1_group else "/", f"helium-test-{uuid.uuid4().hex}")
+
+
+def remove(cgroup):
+    for top in directories(cgroup):
         for directory, _, _ in os.walk(top, topdown=False):
             with contextlib.suppress(OSError):  # A failed test may leave a process behind.
                 os.rmdir(directory)
+
+
+def is_frozen(endpoint_dir):
+    """Returns true if the kernel has frozen the endpoint with this directory."""
+    with contextlib.suppress(OSError):
+        return (endpoint_dir.parent.parent / "frozen" / endpoint_dir.name).read_text() in ("FROZEN\n", "1\n")
+    return False
+
+
+@pytest.fixture
+def cgroup():
+    """Yields the name of a cgroup that does not exist yet, and removes it afterwards. Skips the test without cgroups."""
+    if not (name := unused_name()):
+        pytest.skip("the test needs root and writable cgroups")
+    yield name
+    remove(name)

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.skipif(platform.machine() != "x86_64
 
 MOUNTS = {
     "v2": "mount -t cgroup2 none /cgroup",
-    "v1": "for each in cpu,cpuacct memory pids; do mkdir /cgroup/$each; mount -t cgroup -o $each none /cgroup/$each; done",
+    "v1": "for each in cpu,cpuacct memory pids freezer; do mkdir /cgroup/$each; mount -t cgroup -o $each none /cgroup/$each; done",
 }
 
 

@@ -420,6 +420,10 @@ void add_suspend_routes(http::Server& server, SuspendController& suspend_control
     suspend_controller.try_suspend_now();
     return http::Response{200, "{}"};
   });
+  server.route("POST", "/v1/resume/:digest", [&suspend_controller](const http::Request& request) {
+    const Status resumed = suspend_controller.resume(request.params.at("digest"));
+    return resumed ? http::Response{200, "{}"} : http::error_response(resumed.error());
+  });
   server.route("GET", "/v1/activity", [&suspend_controller](const http::Request&) {
     const IdleTracker activity = suspend_controller.activity();
     const double seconds = std::chrono::duration<double>(activity.idle()).count();

@@ -25,6 +25,9 @@ constexpr std::chrono::milliseconds kVoteTimeout{2000};
 // The agent closes its own PostgreSQL session after this time. An open session blocks CREATE DATABASE or DROP DATABASE
 // from copying or dropping the session's database, and those statements wait only five seconds.
 constexpr std::chrono::milliseconds kSessionMaxAge{2000};
+// A paused endpoint stops if its node has not frozen it after this many poll intervals. They are counted, because the
+// clock also advances while the endpoint is frozen.
+constexpr int kPausedPollsMax = 30;
 
 }  // namespace
 
@@ -62,11 +65,18 @@ IdleTracker SuspendController::activity() const {
 }
 
 void SuspendController::try_suspend_now() {
-  if (compute_.state().status != ComputeStatus::kRunning) return;
+  if (compute_.state().status != ComputeStatus::kRunning || pause_.is_paused()) return;
   MutexLock lock(mutex_);
   suspend_requested_ = true;
   wake();
   suspend_attempted_.wait_for(lock, 2 * kVoteTimeout, [this] { return !suspend_requested_; });
+}
+
+Status SuspendController::resume(const std::string& spec_digest) {
+  paused_polls_ = 0;
+  HELIUM_TRY(pause_.resume(spec_digest));
+  wake();
+  return {};
 }
 
 // ---- The controller's own thread
@@ -82,15 +92,16 @@ void SuspendController::run(const std::stop_token& stop) {
     }
     if (status != ComputeStatus::kRunning) break;
     open_links();
-    if (std::exchange(removed_copy_, false)) (void)sync_dir(".");
-    session_.close_if_older(kSessionMaxAge);
+    // The client that has woken the endpoint needs this thread and the session, so it waits for neither.
+    if (std::exchange(removed_copy_, false)) dir_sync_ = std::jthread([] { (void)sync_dir("."); });
+    if (Clock::now() - resumed_at_ >= kSessionMaxAge) session_.close_if_older(kSessionMaxAge);
     if (suspend_requested_) {
       // Retry, because a client that has just disconnected may still show up as activity.
       for (int tries = 0; tries < 3 && !is_suspending; ++tries) {
         std::this_thread::sleep_for(std::chrono::milliseconds(20) * tries);
         open_links();
         poll_activity();
-        is_suspending = try_suspend();
+        is_suspending = try_suspend() != Suspension::kNone;
       }
       const MutexLock lock(mutex_);
       suspend_requested_ = false;
@@ -99,12 +110,40 @@ void SuspendController::run(const std::stop_token& stop) {
       serve(std::min<Clock::duration>(delay, kMaxPollInterval));
     } else if (const std::chrono::duration<double> timeout(timeout_seconds_.load());
                !poll_activity() && timeout.count() > 0) {
-      is_suspending = activity().idle() >= timeout && try_suspend();
+      const Suspension suspension = activity().idle() >= timeout ? try_suspend() : Suspension::kNone;
+      is_suspending = suspension == Suspension::kPaused ? !wait_while_paused(stop) : suspension != Suspension::kNone;
     }
   }
+  pause_.abandon();
   ::unlinkat(dir_.get(), wire::kAgentSocket, 0);
   listener_.reset();
   links_.clear();
+}
+
+// Returns true when the endpoint has been resumed. Otherwise it requests a stop.
+bool SuspendController::wait_while_paused(const std::stop_token& stop) {
+  const pid_t postgres = compute_.state().postgres_pid;
+  links_.clear();
+  {
+    const MutexLock lock(mutex_);
+    suspend_requested_ = false;
+    suspend_attempted_.notify_all();
+  }
+  for (paused_polls_ = 0; pause_.is_paused(); serve(kMaxPollInterval)) {
+    links_.clear();  // A proxy may have connected just before the pause.
+    const Compute::State state = compute_.state();
+    if (stop.stop_requested() || state.status != ComputeStatus::kRunning || state.postgres_pid != postgres ||
+        ++paused_polls_ > kPausedPollsMax) {
+      compute_.request_stop(StopMode::kFast);
+      return false;
+    }
+  }
+  log::info("resumed the endpoint");
+  removed_copy_ = true;
+  polled_at_ = resumed_at_ = Clock::now();
+  const MutexLock lock(mutex_);
+  idle_.observe(polled_at_, {});
+  return true;
 }
 
 // Waits up to the timeout for events, then handles incoming messages and connections.
@@ -194,35 +233,43 @@ bool SuspendController::quiesce_proxies() {
   return quiesce_.state() == wire::Quiesce::State::kAgreed;
 }
 
-// Tries to suspend the endpoint, and returns true if it requested PostgreSQL to stop. It reads the roles to save for
-// the proxy first, and checks for activity afterwards. If there was no activity, the roles that it read are still
-// current, even if some clients connect directly and not through a proxy.
-bool SuspendController::try_suspend() {
-  bool is_suspending = quiesce_proxies();
-  if (is_suspending) {
-    const auto roles = session_.run([&](PgConnection& connection) { return read_roles(compute_.spec(), connection); });
-    const bool is_primary = compute_.spec().mode == EndpointMode::kPrimary;
-    const std::string catalog = is_primary ? session_.run(catalog_json).value_or("") : "";
-    is_suspending = !poll_activity();
-    serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
-    is_suspending = is_suspending && quiesce_.state() == wire::Quiesce::State::kAgreed;
-    if (is_suspending) {
-      log::info("suspending the endpoint",
-                {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
-      session_.close_if_older({});
-      compute_.request_stop(StopMode::kFast);
-      if (roles) save_roles(*roles);
-      // Save the roles and databases, so that the API can list them while the endpoint is suspended. If this fails, the
-      // control plane uses the list that it last read.
-      const std::string catalog_copy = to_string(compute_.spec().timeline.timeline) + "\n" + catalog;
-      if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
-    }
-  } else {
+// Tries to suspend the endpoint. It reads the roles to save for the proxy first, and checks for activity afterwards. If
+// there was no activity, the roles that it read are still current, even if some clients connect directly and not
+// through a proxy.
+SuspendController::Suspension SuspendController::try_suspend() {
+  if (!quiesce_proxies()) {
+    quiesce_.end();
     const MutexLock lock(mutex_);
     idle_.observe(Clock::now(), {{"client of the proxy"}});
+    return Suspension::kNone;
   }
+  const auto roles = session_.run([&](PgConnection& connection) { return read_roles(compute_.spec(), connection); });
+  const bool is_primary = compute_.spec().mode == EndpointMode::kPrimary;
+  const std::string catalog = is_primary ? session_.run(catalog_json).value_or("") : "";
+  const bool is_idle = !poll_activity();
+  serve(Clock::duration::zero());  // A client may have connected to a proxy in the meantime.
+  const bool is_agreed = quiesce_.state() == wire::Quiesce::State::kAgreed;
   quiesce_.end();
-  return is_suspending;
+  if (!is_idle || !is_agreed) return Suspension::kNone;
+
+  log::info("suspending the endpoint", {{"idle_seconds", std::chrono::duration<double>(activity().idle()).count()}});
+  const auto succeeds = [](const Status& step) {
+    if (!step) log::info("could not pause the endpoint, so it stops", {{"error", step.error()}});
+    return step.has_value();
+  };
+  const bool pauses = !suspend_requested_ && pause_.is_possible() && succeeds(pause_.prepare(session_));
+  if (!pauses) {
+    session_.close_if_older({});
+    compute_.request_stop(StopMode::kFast);
+  }
+  if (roles) save_roles(*roles);
+  // Save the roles and databases, so that the API can list them while the endpoint is suspended. If this fails, the
+  // control plane uses the list that it last read.
+  const std::string catalog_copy = to_string(compute_.spec().timeline.timeline) + "\n" + catalog;
+  if (!catalog.empty()) (void)write_durable(wire::kCatalogCopy, as_bytes(catalog_copy));
+  if (pauses && succeeds(pause_.begin())) return Suspension::kPaused;
+  compute_.request_stop(StopMode::kFast);
+  return Suspension::kStopping;
 }
 
 void SuspendController::save_roles(const std::vector<wire::LinkRole>& roles) {

@@ -31,6 +31,8 @@
 #include "control/state/postgres_builds.h"
 #include "control/state/work_lock.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/frozen/freezer.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::control {
 
@@ -59,7 +61,7 @@ std::atomic<uint64_t> unordered_kills = 0;
 Status kill_compute(const state::Cluster& cluster, const Endpoint& endpoint) {
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
   if (!find_compute(cluster, endpoint)) return {};
-  process::signal_daemon(pid_file, SIGINT);
+  signal_agent(cluster, endpoint.name, SIGINT);
   if (process::wait_until_stopped(pid_file, kAgentExitTimeout)) return {};
   kill_postgres_of(cluster, endpoint);
   process::signal_daemon(pid_file, SIGKILL);
@@ -127,6 +129,12 @@ bool is_same_endpoint(const Endpoint& earlier, const Endpoint& later) {
          (earlier.branch_id == later.branch_id || earlier.api_settings.created_at != 0);
 }
 
+// Works like resume_or_stop(). The caller holds the lock of the assignment, which has not ended.
+Result<bool> resume_saved(const state::Cluster& cluster, const std::string& name, const SavedAssignment& saved) {
+  HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, saved.registration));
+  return resume_or_stop(cluster, saved_endpoint(cluster, name, saved.registration), adapted);
+}
+
 // Executes the orders that change an existing assignment.
 Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
@@ -139,7 +147,7 @@ Result<ComputeReply> change_assignment(const state::Cluster& cluster, const Comp
   }
   if (order.action == ComputeAction::kStop) {
     const std::optional<pid_t> pid = find_compute(cluster, saved_endpoint(cluster, order.name, saved.registration));
-    process::signal_daemon(cluster.endpoint_files(order.name).pid_file, order.is_immediate ? SIGINT : SIGTERM);
+    signal_agent(cluster, order.name, order.is_immediate ? SIGINT : SIGTERM);
     return ComputeReply{.pid = pid.value_or(0)};
   }
   if (saved.is_ended) return ComputeReply();
@@ -147,6 +155,10 @@ Result<ComputeReply> change_assignment(const state::Cluster& cluster, const Comp
     HELIUM_TRY(save_ordered_credentials(cluster, order));
   if (!order.registration.empty() && std::exchange(saved.registration, order.registration) != order.registration)
     HELIUM_TRY(save_assignment(cluster, order.name, saved));
+  if (order.action == ComputeAction::kThaw) {
+    HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, order.name, saved));
+    return ComputeReply{.state = std::string(to_string(is_resumed ? ComputeState::kRunning : ComputeState::kStopped))};
+  }
   return ComputeReply{.pid =
                           find_compute(cluster, saved_endpoint(cluster, order.name, saved.registration)).value_or(0)};
 }
@@ -157,6 +169,8 @@ Result<ComputeState> wait_until_ready_for(const state::Cluster& cluster, const E
   for (const auto deadline = std::chrono::steady_clock::now() + timeout;; std::this_thread::sleep_for(Timeout(5))) {
     const ComputeState state = compute_state(cluster, endpoint);
     if (state == ComputeState::kRunning) return state;
+    // A leader of an earlier release sends no order to thaw. It starts the endpoint again after this stop.
+    if (is_paused(cluster, endpoint.name)) signal_agent(cluster, endpoint.name, SIGTERM);
     if (state == ComputeState::kFailed || process::has_exited(launched.pid)) {
       HELIUM_TRY(wait_for_compute(cluster, endpoint, launched));
       return ComputeState::kRunning;
@@ -199,7 +213,7 @@ Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool 
   ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
   for (const std::string& name : saved_assignment_names(cluster)) {
     const process::DaemonFiles files = cluster.endpoint_files(name);
-    const bool is_running = process::running_pid(files.pid_file).has_value();
+    const bool is_running = process::running_pid(files.pid_file) && !is_frozen(cluster, name);
     if (!is_running && !is_complete) continue;
     const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
     if (!saved || saved->registration.empty()) continue;
@@ -254,6 +268,7 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
       return ComputeReply{.pid = launched.pid, .log_offset = launched.log_offset};
     }
     case kUpdate:
+    case kThaw:
     case kStop:
     case kEnd: return change_assignment(cluster, order);
     case kWait: {
@@ -294,6 +309,8 @@ Status wake_assigned_compute(const state::Cluster& cluster, const std::string& n
     if (saved.is_ended)
       return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' is not assigned to this node", name));
     endpoint = saved_endpoint(cluster, name, saved.registration);
+    HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, name, saved));
+    if (is_resumed) return {};
     // Two launches with one start number must never run together, because they would share the cache and their terms.
     if (const ComputeState state = compute_state(cluster, endpoint);
         state == ComputeState::kStopping || state == ComputeState::kFailed)

@@ -13,6 +13,7 @@
 #include "control/node/node_orders.h"
 #include "control/node/relay_daemons.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::control {
 namespace {
@@ -48,8 +49,9 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
   for (const std::string& name : saved_assignment_names(cluster)) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
     // The storage nodes refuse the computes of a removed node.
-    if (!node::check_not_removed(cluster)) process::signal_daemon(cluster.endpoint_files(name).pid_file, SIGINT);
+    if (!node::check_not_removed(cluster)) signal_agent(cluster, name, SIGINT);
     (void)update_compute_trust(cluster, name);
+    if (is_frozen(cluster, name)) continue;
     const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
     HeartbeatWatch& watch = watches_[name] = before[name];
     if (!saved) continue;
@@ -61,6 +63,7 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     running.push_back(endpoint);
   }
   update_limits(cluster, running);
+  freezer_.tick(cluster, running);
   // The relay holds back the other clients of a node without a lease. Those of a TCP port could read old rows for ever.
   ticks_without_lease_ = !with_ports.empty() && lacks_lease(cluster) ? ticks_without_lease_ + 1 : 0;
   for (const Endpoint& endpoint : with_ports) {

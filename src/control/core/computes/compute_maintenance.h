@@ -6,18 +6,20 @@
 #include <string>
 
 #include "control/core/endpoints/hung_agents.h"
+#include "control/core/frozen/freezer.h"
 
 namespace helium::control {
 
-// Gives running agents the node's current trusted keys, kills those that hang or must not serve, and deletes the files
-// of ended assignments.
-// Call tick() about once a second, from one thread. The next call repeats whatever has failed.
+// Gives running agents the node's current trusted keys, freezes idle ones, kills those that hang or must not serve, and
+// deletes the files of ended assignments. Call tick() about once a second, from one thread. The next call repeats
+// whatever has failed.
 class ComputeMaintenance {
  public:
   void tick(const state::Cluster& cluster);
 
  private:
   std::map<std::string, HeartbeatWatch> watches_;
+  Freezer freezer_;
   uint64_t ticks_ = 0, ticks_without_lease_ = 0;
 };
 

@@ -28,6 +28,7 @@ enum class ComputeAction {
   kStop,     // Signals the agent. The assignment remains.
   kEnd,      // Ends the assignment, and kills its processes.
   kMeasure,  // Returns the node's capacity, and what its endpoints use.
+  kThaw,     // Makes a frozen endpoint serve again, or else stops it.
 };
 NLOHMANN_JSON_SERIALIZE_ENUM(ComputeAction, {{ComputeAction::kUnknown, nullptr},
                                              {ComputeAction::kList, "list"},
@@ -40,15 +41,16 @@ NLOHMANN_JSON_SERIALIZE_ENUM(ComputeAction, {{ComputeAction::kUnknown, nullptr},
                                              {ComputeAction::kRead, "read"},
                                              {ComputeAction::kStop, "stop"},
                                              {ComputeAction::kEnd, "end"},
-                                             {ComputeAction::kMeasure, "measure"}})
+                                             {ComputeAction::kMeasure, "measure"},
+                                             {ComputeAction::kThaw, "thaw"}})
 
 // The comments name the actions that use each field.
 struct ComputeOrder {
   ComputeAction action = ComputeAction::kUnknown;
   std::string name{};
-  uint64_t start_number = 0;                  // kStart, kUpdate, kStop, kEnd. The node ignores an outdated order.
+  uint64_t start_number = 0;                  // kStart, kUpdate, kStop, kEnd, kThaw. An outdated order is ignored.
   uint64_t first_start = 0;                   // kStart. See Assignment.
-  std::string registration{}, credentials{};  // kStart, kUpdate. The text of endpoint.json and of the credentials file.
+  std::string registration{}, credentials{};  // kStart, kUpdate, kThaw. endpoint.json and the credentials file.
   std::string system_settings{};              // kStart. The stored document with the settings of ALTER SYSTEM.
   std::vector<std::string> flags{};           // kStart. Further arguments of compute_ctl.
   int64_t pid = 0;                            // kWait
@@ -80,7 +82,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ListedCompute, name, start_numbe
 struct ComputeReply {
   int64_t pid = 0;                         // kStart, kUpdate, kFind, kStop. It is 0 if no agent runs.
   uint64_t log_offset = 0;                 // kStart
-  std::string state{};                     // kState, kWait. A ComputeState as text.
+  std::string state{};                     // kState, kWait, kThaw. A ComputeState as text.
   int status = 0;                          // kCall. The agent's HTTP status.
   uint64_t file_bytes = 0;                 // kRead
   int64_t written_ms = 0;                  // kRead. In milliseconds since 1970.

@@ -40,6 +40,8 @@ TEST(ComputeMessages, TheGoldenMessagesAreReadAndWritten) {
     EXPECT_EQ(written.substr(written.find('\n') + 1), data);
     EXPECT_FALSE(decode_compute_reply(line));
   }
+  ASSERT_TRUE(std::getline(golden, line));
+  expect_has_fields_of(node::encode_message(node::decode_message<ComputeOrder>(line).value()), line);
 }
 
 TEST(ComputeMessages, TheGoldenMeasurementsAreReadAndWritten) {

@@ -18,6 +18,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/units/unit_meter.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -234,6 +235,7 @@ Status change_node(state::Cluster& cluster, const placement::ComputeMove& move) 
 
 Status drain_endpoint(state::Cluster& cluster, const Endpoint& endpoint, placement::ComputeMove move) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_move(cluster, endpoint.name, state::kWorkLockTimeout));
+  HELIUM_TRY(stop_frozen(cluster, {endpoint}));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment || assignment->node != move.from || !find_compute(cluster, endpoint))
     return change_node(cluster, move);
@@ -297,7 +299,7 @@ Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment || !assignment->is_running) return {};
   HELIUM_ASSIGN(const pid_t pid, query_remote_pid(cluster, endpoint.name));
-  if (pid != 0) return {};
+  if (pid != 0 && !is_frozen_on_its_node(cluster, endpoint)) return {};
   HELIUM_TRY(import_system_settings(cluster, endpoint));
   return update_assignment(cluster, *assignment, [](Assignment& each) { each.is_running = false; });
 }

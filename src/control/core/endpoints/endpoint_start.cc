@@ -25,6 +25,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/state/history_timelines.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::control {
 namespace {
@@ -209,6 +210,13 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
       endpoint = lock.endpoint;
       HELIUM_TRY(check_may_start(cluster, endpoint));
+      if (cache_options.cold) HELIUM_TRY(stop_frozen(cluster, {endpoint}));
+      if (is_frozen_on_its_node(cluster, endpoint)) {
+        if (condition) HELIUM_TRY(condition(endpoint));
+        HELIUM_ASSIGN(const bool is_thawed, thaw_endpoint(cluster, endpoint));
+        if (is_thawed) print_line("endpoint {} was frozen, and is running again", name);
+        if (is_thawed && endpoint.autostart && !awaits_catalog(cluster, endpoint)) return {};
+      }
       HELIUM_TRY(place_endpoint(cluster, endpoint));
       HELIUM_ASSIGN(const std::optional<pid_t> pid, find_compute_for_launch(cluster, endpoint));
       if (pid) {

@@ -43,6 +43,8 @@
 #include "common/http/socket_address.h"
 #include "common/base/text/percent_encoding.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/frozen/frozen_endpoints.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::control {
 
@@ -403,12 +405,22 @@ std::string_view to_string(ComputeState state) {
 Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint& endpoint, std::string_view method,
                                   const std::string& path, const std::string& body, Timeout timeout) {
   if (!is_local(cluster.config, endpoint)) return call_remote_agent(cluster, endpoint, method, path, body, timeout);
+  std::optional<state::WorkLock> stays_thawed;
+  if (is_frozen(cluster, endpoint.name)) {
+    if (method == "GET") return fail(ErrorCode::kUnavailable, "the endpoint is suspended");
+    // A frozen agent must get changes too, because even its stop needs the pageserver's address.
+    HELIUM_ASSIGN(state::WorkLock lock, lock_freezer(cluster, endpoint.name));
+    stays_thawed.emplace(std::move(lock));
+    thaw_processes(cluster, endpoint.name);
+  }
   HELIUM_ASSIGN(const auth::ClientToken token, agent_credentials(cluster, endpoint.name));
   return http::request(token, agent_address(cluster, endpoint), method, path, body, timeout);
 }
 
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {
   constexpr std::chrono::seconds kTimeout{2};
+  if (is_local(cluster.config, endpoint) && is_frozen(cluster, endpoint.name))
+    return fail(ErrorCode::kUnavailable, "the endpoint is suspended");
   return http::expect_ok(is_local(cluster.config, endpoint)
                              ? http::request(agent_address(cluster, endpoint), "GET", "/v1/status", "", kTimeout)
                              : call_remote_agent(cluster, endpoint, "GET", "/v1/status", "", kTimeout));
@@ -462,7 +474,9 @@ void notify_standbys(const state::Cluster& cluster, const Endpoint& primary) {
 }
 
 void notify_primaries(const state::Cluster& cluster, const Endpoint& standby) {
-  if (standby.mode != EndpointMode::kStandby ||
+  if (standby.mode != EndpointMode::kStandby) return;
+  // With limits, a primary needs to know of every standby, because it is frozen only if it has none.
+  if (!cluster.config.compute_limits.enabled &&
       !effective_pg_settings(cluster.config, standby.tenant, standby.settings).contains("hot_standby_feedback"))
     return;
   for (const Endpoint& primary : endpoints_on(cluster, {standby.tenant, standby.timeline})) {
@@ -479,6 +493,7 @@ ComputeState compute_state(const state::Cluster& cluster, const Endpoint& endpoi
     return assignment && assignment->is_running ? remote_compute_state(cluster, endpoint).first
                                                 : ComputeState::kStopped;
   }
+  if (is_paused(cluster, endpoint.name)) return ComputeState::kStopped;
   if (!find_compute(cluster, endpoint)) {
     std::error_code ignored;
     return fs::exists(cluster.endpoint_files(endpoint.name).dir / kFencedFile, ignored) ? ComputeState::kFenced
@@ -501,6 +516,7 @@ std::string describe_state(const state::Cluster& cluster, const Endpoint& endpoi
     return has_details ? remote_compute_state(cluster, endpoint).second : std::string(to_string(state));
   }
   const fs::path dir = cluster.endpoint_files(endpoint.name).dir;
+  if (state == ComputeState::kStopped && is_paused(cluster, endpoint.name)) return kFrozenState;
   if (state == ComputeState::kStopped && !endpoint.api_settings.is_disabled &&
       wire::find_in_roles_copy(read_endpoint_file(dir / wire::kRolesCopy, wire::kRolesCopyBytes),
                                to_string(endpoint.timeline), ""))
@@ -599,6 +615,7 @@ Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const Endpoin
 
 Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
                                        const std::vector<std::string>& flags) {
+  HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
   drop_stale_role_caches(cluster, endpoint);
   if (!cluster.config.nodes.empty()) return launch_on_node(cluster, endpoint, takes_over, flags);
   HELIUM_TRY(sync_system_settings(cluster, endpoint));
@@ -685,8 +702,7 @@ Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>&
       continue;
     }
     find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
-    const bool signalled = process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file,
-                                                  mode == node::StopMode::kFast ? SIGTERM : SIGINT);
+    const bool signalled = signal_agent(cluster, endpoint.name, mode == node::StopMode::kFast ? SIGTERM : SIGINT);
     if (signalled) stopping.push_back(&endpoint);
   }
   const auto deadline = std::chrono::steady_clock::now() + timeout;

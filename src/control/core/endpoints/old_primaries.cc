@@ -13,15 +13,13 @@
 namespace helium::control {
 namespace {
 
-// Returns true if a test wants endpoints to behave as if each had its own machine. A replaced primary is then not
-// killed locally, so the test can check that the safekeepers' election terms alone stop it from committing.
-bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
-
 std::filesystem::path primary_lock_file(const state::Cluster& cluster, const TimelineId& timeline) {
   return cluster.dir() / "primary_locks" / to_string(timeline);
 }
 
 }  // namespace
+
+bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
 
 void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
   if (!endpoint.is_primary() || simulates_separate_machines()) return;

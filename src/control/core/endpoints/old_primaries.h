@@ -8,6 +8,10 @@
 
 namespace helium::control {
 
+// Returns true if a test wants endpoints to behave as if each had its own machine. A replaced primary is then not
+// killed locally, so the test can check that the safekeepers' election terms alone stop it from committing.
+bool simulates_separate_machines();
+
 // Creates the lock file of the endpoint's timeline and adds it to the agent's arguments. Does nothing for a read-only
 // endpoint. Call it under the timeline's WorkLock.
 void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv);

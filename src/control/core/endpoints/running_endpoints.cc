@@ -3,6 +3,7 @@
 #include "control/core/computes/assignments.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::control {
 
@@ -35,6 +36,8 @@ std::vector<Endpoint> RunningEndpoints::list(const state::Cluster& cluster, std:
   }
   std::vector<Endpoint> running;
   std::erase_if(names_, [&](const std::string& name) {
+    // A thaw is no launch, so the name must stay.
+    if (!remote.contains(name) && is_frozen(cluster, name)) return false;
     Result<Endpoint> endpoint = find_endpoint(cluster, name);
     const bool runs = endpoint && !is_local(cluster.config, *endpoint) ? remote.contains(name) : is_running(name);
     std::vector<Endpoint>* destination = runs ? &running : stopped;

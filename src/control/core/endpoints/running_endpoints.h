@@ -12,8 +12,8 @@ namespace helium::control {
 
 class RunningEndpoints {
  public:
-  // Returns the running endpoints, sorted by name. If `stopped` is given, it receives those that have run since the
-  // previous call and no longer do.
+  // Returns the running endpoints that are not frozen, sorted by name. If `stopped` is given, it receives those that
+  // have run since the previous call and no longer do.
   std::vector<Endpoint> list(const state::Cluster& cluster, std::vector<Endpoint>* stopped = nullptr);
 
  private:

@@ -14,6 +14,8 @@
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
+#include "control/core/frozen/freezer.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::control {
 namespace {
@@ -33,20 +35,6 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::ComputeLimitsCo
   return limits::EndpointGroups(base.child(name), limits::endpoint_capacity(base.available(), memory_bytes));
 }
 
-// Several nodes of a cluster can share a kernel, and so can a cluster and its restored copy.
-Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluster) {
-  std::error_code ignored;
-  const std::string identity = cluster.config.cluster_id + std::filesystem::canonical(cluster.dir(), ignored).string();
-  // A single machine becomes node 1 when the cluster grows.
-  const state::NodeId node = std::max<state::NodeId>(cluster.config.own_node, 1);
-  return open_endpoint_groups(cluster.config.compute_limits,
-                              fmt::format("helium-{:08x}-{}", crc32c(as_bytes(identity)), node));
-}
-
-Result<state::WorkLock> lock_capacity(const state::Cluster& cluster) {
-  return state::WorkLock::acquire(cluster, "the capacity for endpoints");
-}
-
 // A temporary endpoint has no size of its own. It may grow as large as any other endpoint of its project.
 wire::ComputeUnits units_for_launch(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (!is_temporary(endpoint)) return {endpoint.api_settings.min_units, endpoint.api_settings.max_units};
@@ -62,14 +50,30 @@ Status resize_and_clean_up(const state::Cluster& cluster, const std::vector<Endp
   for (const Endpoint& each : endpoints) {
     if (!is_temporary(each)) wanted[each.name] = {each.api_settings.min_units, each.api_settings.max_units};
   }
-  const Result<limits::EndpointGroups> groups = open_endpoint_groups(cluster);
-  if (!groups) return {};  // This machine cannot limit endpoints. A start reports that.
   HELIUM_ASSIGN(const state::WorkLock lock, lock_capacity(cluster));
+  const Result<limits::EndpointGroups> groups = control::open_endpoint_groups(cluster);
+  if (!groups) return {};  // This machine cannot limit endpoints. A start reports that.
   groups->remove_unused();
   return wanted.empty() ? Status() : groups->resize(wanted);
 }
 
 }  // namespace
+
+// Several nodes of a cluster can share a kernel, and so can a cluster and its restored copy.
+Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluster) {
+  std::error_code ignored;
+  const std::string identity = cluster.config.cluster_id + std::filesystem::canonical(cluster.dir(), ignored).string();
+  // A single machine becomes node 1 when the cluster grows.
+  const state::NodeId node = std::max<state::NodeId>(cluster.config.own_node, 1);
+  auto groups = open_endpoint_groups(cluster.config.compute_limits,
+                                     fmt::format("helium-{:08x}-{}", crc32c(as_bytes(identity)), node));
+  if (groups) groups->set_frozen_endpoints(frozen_names(cluster));
+  return groups;
+}
+
+Result<state::WorkLock> lock_capacity(const state::Cluster& cluster) {
+  return state::WorkLock::acquire(cluster, "the capacity for endpoints");
+}
 
 Status check_limits_supported(const state::ClusterConfig& config) {
   if (!config.compute_limits.enabled) return {};
@@ -120,19 +124,26 @@ Error no_capacity_error(std::string_view resource, double units) {
 }
 
 Result<Reservation> reserve_capacity(const state::Cluster& cluster, const Endpoint& endpoint) {
+  {
+    HELIUM_ASSIGN(const state::WorkLock freezer_lock, lock_freezer(cluster, endpoint.name));
+    forget_earlier_pause(cluster, endpoint.name);
+  }
   if (!cluster.config.compute_limits.enabled) return Reservation();
   const wire::ComputeUnits units = units_for_launch(cluster, endpoint);
-  HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   HELIUM_ASSIGN(state::WorkLock lock, lock_capacity(cluster));
+  HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const Result<limits::Cgroup> group = groups.admit(endpoint.name, units);
   if (!group && group.error().code == ErrorCode::kUnavailable)
     return fail(no_capacity_error(group.error().message, units.min));
   if (!group) return fail(cgroup_error(group.error()));
   HELIUM_ASSIGN(std::vector<Fd> files, group->open_for_join());
-  return Reservation{std::move(lock),
-                     std::move(files),
-                     {fmt::format("--min-cu={}", units.min), fmt::format("--max-cu={}", units.max),
-                      "--memory-limit-file=" + group->memory_limit_file().string()}};
+  free_frozen_memory(cluster, groups, units.min);
+  Reservation reservation{std::move(lock),
+                          std::move(files),
+                          {fmt::format("--min-cu={}", units.min), fmt::format("--max-cu={}", units.max),
+                           "--memory-limit-file=" + group->memory_limit_file().string()}};
+  if (const auto flag = pause_flag(cluster, endpoint, *group)) reservation.agent_flags.push_back(*flag);
+  return reservation;
 }
 
 void update_limits(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {

@@ -17,6 +17,11 @@ inline double default_min_units(const state::ClusterConfig& config) {
   return config.compute_limits.enabled ? wire::kUnitsMin : 1;
 }
 
+// Returns the cgroups of this machine's endpoints, even while the setting is off. A caller that changes guarantees must
+// take lock_capacity() first, because the result knows which endpoints were frozen at the time of the call.
+Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluster);
+Result<state::WorkLock> lock_capacity(const state::Cluster& cluster);
+
 // Creates and removes a cgroup as a trial. The error says what this machine lacks.
 Status check_limits_supported(const state::ClusterConfig& config);
 
