@@ -11,7 +11,9 @@
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
+#include "common/base/heap.h"
 #include "common/base/log.h"
+#include "common/base/threads/periodic_task.h"
 #include "common/io/durable_file.h"
 #include "safekeeper/server/http_api.h"
 #include "safekeeper/inspect/inspect.h"
@@ -141,7 +143,7 @@ Status run(const Arguments& arguments) {
   add_routes(http, *safekeeper);
   http.set_status([&] {
     return nlohmann::json{{"id", arguments.id},
-                          {"timelines", safekeeper->timelines().size()},
+                          {"timelines", safekeeper->timeline_count()},
                           {"object_store", environment.store ? environment.store->describe() : ""}}
         .dump();
   });
@@ -151,7 +153,9 @@ Status run(const Arguments& arguments) {
   log::info("safekeeper started", {{"id", arguments.id},
                                    {"listen_pg", to_string(HostPort{arguments.pg.host, pg.port()})},
                                    {"listen_http", to_string(HostPort{arguments.http.host, http.port()})},
-                                   {"timelines", safekeeper->timelines().size()}});
+                                   {"timelines", safekeeper->timeline_count()}});
+  const PeriodicTask heap_task(std::chrono::minutes(1), PeriodicTask::FirstRun::kAfterInterval,
+                               release_free_heap_memory);
   const int signal = wait_for_stop(DirWatch(arguments.datadir));
   log::info("safekeeper is shutting down", {{"signal", signal}});
   const bool has_observed_all = safekeeper->observe_timelines();
@@ -172,6 +176,7 @@ int main(int argc, char** argv) {
   if (const auto inspected = safekeeper::run_inspection(argc, argv)) return *inspected;
   block_stop_signals();
   raise_descriptor_limit();
+  limit_free_heap_memory();
   ::umask(0077);  // Other users must not read the safekeeper's files.
   int help_exit_code = -1;
   const auto arguments = safekeeper::parse_arguments(argc, argv, help_exit_code);

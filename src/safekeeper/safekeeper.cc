@@ -110,7 +110,6 @@ Status Safekeeper::recover() {
 
 Status Safekeeper::recover_tenant(const std::filesystem::path& dir, TenantId tenant) {
   Disk& disk = *options_.environment.disk;
-  HELIUM_TRY(disk.sync_dir(dir));
   HELIUM_TRY(clean_up_creations(dir, tenant));
   HELIUM_ASSIGN(const std::vector<std::string> dirs, disk.list_dirs(dir));
   for (const std::string& name : dirs) {
@@ -147,6 +146,10 @@ Status Safekeeper::recover_tenant(const std::filesystem::path& dir, TenantId ten
 Status Safekeeper::clean_up_creations(const std::filesystem::path& dir, TenantId tenant) {
   Disk& disk = *options_.environment.disk;
   HELIUM_ASSIGN(const std::vector<Disk::Entry> files, disk.list_dir(dir));
+  // A killed process may have left a tombstone, or the directory of an unfinished creation, that is not durable yet.
+  // Other tenants need no sync, which would take seconds for thousands of them.
+  if (std::ranges::any_of(files, [](const Disk::Entry& each) { return each.name.contains('.'); }))
+    HELIUM_TRY(disk.sync_dir(dir));
   for (const Disk::Entry& file : files) {
     if (!file.name.ends_with(kCreationMarkerSuffix)) continue;
     const auto timeline_id = parse_timeline_id(file.name.substr(0, file.name.size() - kCreationMarkerSuffix.size()));
@@ -348,6 +351,18 @@ std::vector<Safekeeper::TimelineListing> Safekeeper::timelines() const {
   std::vector<TimelineListing> listings;
   for (const auto& [id, entry] : timelines_) listings.push_back({id, entry.timeline, entry.load_error.full_text()});
   return listings;
+}
+
+std::optional<Safekeeper::TimelineListing> Safekeeper::find_listing(const TenantTimelineId& id) const {
+  const MutexLock lock(mutex_);
+  const auto found = timelines_.find(id);
+  if (found == timelines_.end()) return std::nullopt;
+  return TimelineListing{id, found->second.timeline, found->second.load_error.full_text()};
+}
+
+size_t Safekeeper::timeline_count() const {
+  const MutexLock lock(mutex_);
+  return timelines_.size();
 }
 
 std::vector<std::shared_ptr<Timeline>> Safekeeper::timelines_to_visit() const {
@@ -555,17 +570,17 @@ size_t Safekeeper::run_housekeeping() {
   metrics_.set_residency_stats(residencies);
   if (backup_) {
     backup_->on_all_observed(began_at);
-    metrics_.set_recovery_point(backup_->max_lag(), !backup_->fence_reason().empty());
+    metrics_.set_recovery_point(backup_->max_lag(&activity.to_visit), !backup_->fence_reason().empty());
   }
   return activity.to_visit.size();
 }
 
 bool Safekeeper::observe_timelines() {
   bool is_complete = true;
-  for (const TimelineListing& listing : timelines()) {
-    if (!backup_ || !listing.timeline) continue;
-    if (listing.timeline->recovered())
-      backup_->observe(listing.timeline, listing.timeline->retention_inputs());
+  if (!backup_) return is_complete;
+  for (const std::shared_ptr<Timeline>& timeline : timelines_to_visit()) {
+    if (timeline->recovered())
+      backup_->observe(timeline, timeline->retention_inputs());
     else
       is_complete = false;
   }

@@ -77,12 +77,15 @@ class Safekeeper {
     std::string error_text;  // Why the timeline could not be loaded.
   };
   std::vector<TimelineListing> timelines() const;
+  std::optional<TimelineListing> find_listing(const TenantTimelineId& id) const;
+  size_t timeline_count() const;
+  const ActivityTable& activity() const { return activity_; }
 
   uint64_t id() const { return options_.id; }
   Metrics& metrics() { return metrics_; }
   WalBackup* backup() const { return backup_.get(); }  // Null without an object store.
-  // Reports the current positions of all timelines to backup(). This also happens once a second in the background.
-  // Returns false if a timeline was left out because it still needs crash recovery.
+  // Reports the current positions of the timelines that are not dormant to backup(). This also happens once a second in
+  // the background. Returns false if a timeline was left out because it still needs crash recovery.
   bool observe_timelines();
 
   // The background threads make the next two calls once a second. A test may make them instead of calling start().

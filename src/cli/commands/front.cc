@@ -282,7 +282,7 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
     HELIUM_TRY(state::sync_state_files(cluster));
     // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss
     // may have left stale ones.
-    if (!state::etcd::is_follower(cluster.dir())) HELIUM_TRY(control::publish_all_routes(cluster));
+    if (!state::etcd::is_follower(cluster.dir())) HELIUM_TRY(control::publish_routes_at_start(cluster));
   }
   Status started;
   do {  // Retry if another cluster took the same ports at the same moment.

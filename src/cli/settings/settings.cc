@@ -210,6 +210,7 @@ std::vector<Setting> make_settings() {
       make_setting("webhook-networks", kImmediate, networks, FIELD(control.webhook_networks)),
       make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port)),
       make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass)),
+      make_setting("saved-cache-budget", kImmediate, size, FIELD(saved_cache_budget_bytes)),
       make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),
       make_setting("extensions", kEndpointRestart, extensions, FIELD(postgres.extensions)),
       make_setting("superuser", kEndpointRestart, flag, FIELD(postgres.superuser)),

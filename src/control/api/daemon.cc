@@ -7,6 +7,7 @@
 #include <sys/file.h>
 
 #include "common/base/daemon.h"
+#include "common/base/heap.h"
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/threads/periodic_task.h"
@@ -16,6 +17,7 @@
 #include "control/core/housekeeper.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/saved_caches/cache_budget.h"
 #include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
 #include "control/api/admission.h"
@@ -146,7 +148,10 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
     }
   });
   tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] { merges::start_waiting_jobs(engine); });
-  tasks.emplace_back(5s, PeriodicTask::FirstRun::kImmediately, [&engine] { merges::clean_up_merge_requests(engine); });
+  tasks.emplace_back(5s, PeriodicTask::FirstRun::kImmediately,
+                     [&engine, tenants = state::TenantFilter(merges::has_hidden_snapshots)]() mutable {
+                       merges::clean_up_merge_requests(engine, tenants);
+                     });
   // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
   tasks.push_back(
       repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
@@ -161,9 +166,7 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
                               repair = std::make_shared<control::SafekeeperRepair>(engine)](HealthMeter& meter) {
     const auto cluster = engine.borrow_cluster();
     if (!cluster) return;
-    const clients::StorageHealth storage = clients::check_storage_health((*cluster)->config);
-    meter.measure(**cluster, storage);
-    repair->observe(**cluster, storage);
+    repair->observe(**cluster, meter.measure(**cluster));
   };
   tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), check_storage));
   tasks.push_back(
@@ -198,6 +201,18 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
       repeat(2s, std::make_shared<control::JwksRefresher>(engine), [](control::JwksRefresher& keys) { keys.tick(); }));
   tasks.push_back(repeat(1s, std::make_shared<control::WebhookDispatcher>(engine),
                          [](control::WebhookDispatcher& webhooks) { webhooks.tick(); }));
+  tasks.push_back(repeat(5s, std::make_shared<control::SavedCacheBudget>(),
+                         [&engine, running = control::RunningEndpoints()](control::SavedCacheBudget& budget) mutable {
+                           const auto cluster = engine.borrow_cluster();
+                           if (!cluster || !(*cluster)->config.nodes.empty())
+                             return;  // With nodes, each helium_node does this.
+                           std::vector<control::Endpoint> stopped;
+                           for (const control::Endpoint& each : running.list(**cluster, &stopped))
+                             budget.on_endpoint_used(each.name);
+                           for (const control::Endpoint& each : stopped) budget.on_endpoint_used(each.name);
+                           budget.enforce(**cluster);
+                         }));
+  tasks.emplace_back(60s, PeriodicTask::FirstRun::kAfterInterval, release_free_heap_memory);
   return tasks;
 }
 
@@ -227,7 +242,7 @@ Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::
     if (!lock) return fail(lock.error());
     HELIUM_TRY(cluster.load());
     HELIUM_TRY(control::sync_derived_files(cluster));
-    HELIUM_TRY(control::publish_all_routes(cluster));
+    HELIUM_TRY(control::publish_routes_at_start(cluster));
   }
   HELIUM_TRY(route_feed.start(cluster));
   repair_restored_branches(cluster);
@@ -252,7 +267,11 @@ void follow_until_elected(state::Cluster& cluster, control::Engine& engine, node
 }
 
 Status serve_cluster() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::Cluster located, state::Cluster::locate());
+  if (!located.exists()) HELIUM_TRY(state::Cluster::open());  // This returns the error for a missing cluster.
+  control::Engine engine;
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> borrowed, engine.borrow_cluster());
+  state::Cluster& cluster = *borrowed;
   const DirWatch dir(cluster.dir());
   const state::FrontPorts ports = cluster.config.control.listen;
   HELIUM_TRY(make_dirs(cluster.dir() / "run"));
@@ -265,7 +284,6 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd console_listener, control::listen_for_proxy(cluster, wire::kConsoleSocket));
   HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
-  control::Engine engine;
   nodes::NodeReports node_reports;
   controller::Controller placement(engine, node_reports, *metrics.registry);
   http::Server status(metrics.registry);
@@ -317,11 +335,16 @@ Status serve_cluster() {
                                          {handler("console", serve_console), make_error, {}, {}, limits}));
   placement.start_detection();
   if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
+  // The first run of several tasks covers all projects. With many of them, it would delay the first clients.
+  const bool delays_tasks =
+      cluster.config.nodes.empty() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
+  if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
   const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
   placement.start();
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
-  while (wait_for_stop(dir, 100ms) == 0 && !nodes::should_hand_over_leadership(engine, node_reports)) {
+  while (wait_for_stop(dir, 100ms) == 0) {
+    if (!cluster.config.nodes.empty() && nodes::should_hand_over_leadership(engine, node_reports)) break;
     if (placement.knows_better_leader()) {
       log::info("another control node reaches a node that this one does not, so this one hands over");
       break;

@@ -30,15 +30,24 @@ HealthMeter::HealthMeter(prometheus::Registry& registry)
                                       "Age of the oldest change of control.db that is not in the object store, or 0")) {
 }
 
-void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageHealth& storage) {
+clients::StorageHealth HealthMeter::measure(const state::Cluster& cluster) {
   using Kind = clients::HealthFinding::Kind;
-  const clients::RecoveryPoint recovery_point = clients::fetch_recovery_point(cluster);
+  const state::TenantScope changed_tenants = tenant_watch_.take_changes(cluster);
+  clients::StorageHealth storage = monitor_.check(cluster.config, changed_tenants);
+  const clients::RecoveryPoint recovery_point = clients::fetch_recovery_point(cluster, /*skips_dormant=*/true);
   const auto seconds = [](std::chrono::duration<double> lag) { return lag.count(); };
-  auto outdated = std::exchange(published_, {});
+  std::map<prometheus::Gauge*, Gauges*> outdated;
+  const auto mark_outdated = [&](Published& gauges) {
+    outdated.insert(gauges.begin(), gauges.end());
+    gauges.clear();
+  };
+  for (auto& [id, gauges] : state::extract_tenants(branch_gauges_, changed_tenants)) mark_outdated(gauges);
+  Published* published = &cluster_gauges_;
+  mark_outdated(*published);
   const auto publish = [&](Gauges& family, const std::map<std::string, std::string>& labels, double value) {
     prometheus::Gauge& gauge = family.Add(labels, value);
     gauge.Set(value);
-    published_[&gauge] = &family;
+    published->emplace_back(&gauge, &family);
     outdated.erase(&gauge);
   };
   for (const auto& [id, is_up] : storage.safekeepers_up)
@@ -49,6 +58,8 @@ void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageH
   if (const auto lag = backup::upload_status(cluster).lag) publish(state_upload_lag_, {}, seconds(*lag));
   publish(recovery_point_late_, {}, recovery_point.is_late);
   for (const clients::BranchHealth& branch : storage.branches) {
+    published = &branch_gauges_[branch.id];
+    mark_outdated(*published);
     if (!branch.has_wal) continue;
     const std::map<std::string, std::string> labels{{"project", to_string(branch.id.tenant)},
                                                     {"branch", branch.branch_id},
@@ -60,8 +71,12 @@ void HealthMeter::measure(const state::Cluster& cluster, const clients::StorageH
     const auto uploads = recovery_point.timelines.find(branch.id);
     if (uploads != recovery_point.timelines.end() && uploads->second.lag)
       publish(branch_upload_lag_, labels, seconds(*uploads->second.lag));
+    // Safekeepers omit a dormant branch, because the object store has all its WAL.
+    if (uploads == recovery_point.timelines.end() && cluster.object_store() && branch.health.wal_copies > 0)
+      publish(branch_upload_lag_, labels, 0);
   }
   for (const auto& [gauge, family] : outdated) family->Remove(gauge);
+  return storage;
 }
 
 }  // namespace helium::api

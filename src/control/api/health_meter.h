@@ -9,6 +9,7 @@
 
 #include "control/clients/health_check.h"
 #include "control/state/cluster.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::api {
 
@@ -18,7 +19,8 @@ class HealthMeter {
   explicit HealthMeter(prometheus::Registry& registry);
 
   // Updates all gauges, and removes those of branches and daemons that no longer exist.
-  void measure(const state::Cluster& cluster, const clients::StorageHealth& storage);
+  // Returns the result of StorageHealthMonitor::check().
+  clients::StorageHealth measure(const state::Cluster& cluster);
 
  private:
   using Gauges = prometheus::Family<prometheus::Gauge>;
@@ -31,7 +33,11 @@ class HealthMeter {
   Gauges& recovery_point_late_;
   Gauges& branch_upload_lag_;
   Gauges& state_upload_lag_;
-  std::map<prometheus::Gauge*, Gauges*> published_;
+  using Published = std::vector<std::pair<prometheus::Gauge*, Gauges*>>;
+  Published cluster_gauges_;
+  std::map<TenantTimelineId, Published> branch_gauges_;
+  state::TenantWatch tenant_watch_;
+  clients::StorageHealthMonitor monitor_;
 };
 
 }  // namespace helium::api

@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "common/base/daemon.h"
+#include "common/base/heap.h"
 #include "control/api/console/site.h"
 #include "control/api/daemon.h"
 
@@ -22,6 +23,7 @@ int main(int argc, char** argv) {
   }
   helium::block_stop_signals();
   helium::raise_descriptor_limit();
+  helium::limit_free_heap_memory();
   ::umask(0077);
   const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);

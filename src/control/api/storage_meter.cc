@@ -25,51 +25,58 @@ StorageMeter::StorageMeter(control::Engine& engine, prometheus::Registry& regist
                  .Register(registry)),
       jobs_(engine) {}
 
-void StorageMeter::remove_deleted_series(const state::ClusterConfig& config) {
-  auto deleted = std::exchange(series_, {});
-  for (const state::TenantConfig& tenant : config.tenants) {
-    for (const state::TimelineConfig& timeline : tenant.timelines)
-      series_.insert(deleted.extract({timeline.branch.id, timeline.id}));
+void StorageMeter::update_series(const state::Cluster& cluster) {
+  const state::TenantScope changed = tenant_watch_.take_changes(cluster);
+  auto deleted = state::extract_tenants(series_, changed);
+  for (const state::TenantConfig* tenant : state::tenants_in(cluster.config, changed)) {
+    for (const state::TimelineConfig& timeline : tenant->timelines) {
+      const TenantTimelineId id{tenant->id, timeline.id};
+      if (const auto old = deleted.find(id); old != deleted.end() && old->second.branch_id == timeline.branch.id) {
+        series_.insert(deleted.extract(old));
+        continue;
+      }
+      series_[id].branch_id = timeline.branch.id;
+      series_[id].info = &infos_.Add(branch_labels(id.tenant, timeline.branch.id, id.timeline), 1.0);
+    }
   }
-  for (const auto& [key, series] : deleted) {
+  for (const auto& [id, series] : deleted) {
     infos_.Remove(series.info);
     sizes_.Remove(series.size);
+    unmeasured_.erase(id);
   }
 }
 
 void StorageMeter::measure(const state::Cluster& cluster) {
-  std::set<TimelineId> written;
-  for (const control::Endpoint& endpoint : running_endpoints_.list(cluster)) {
-    if (endpoint.is_primary()) written.insert(endpoint.timeline);
-  }
+  const std::vector<control::Endpoint> running = running_endpoints_.list(cluster);
   const auto now = std::chrono::steady_clock::now();
   const MutexLock lock(mutex_);
-  remove_deleted_series(cluster.config);
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    std::vector<SeriesKey> due;
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      Series& series = series_[{timeline.branch.id, timeline.id}];
-      if (!series.info) series.info = &infos_.Add(branch_labels(tenant.id, timeline.branch.id, timeline.id), 1.0);
-      series.is_written = written.contains(timeline.id);
-      series.may_have_changed |= series.is_written;
-      if (series.may_have_changed && now >= series.due) due.emplace_back(timeline.branch.id, timeline.id);
-    }
-    if (due.empty()) continue;
-    jobs_.start(to_string(tenant.id), [this, id = tenant.id, due](state::Cluster& own) {
-      for (const SeriesKey& key : due) measure_size(own.config, id, key);
+  update_series(cluster);
+  written_.clear();
+  for (const control::Endpoint& endpoint : running) {
+    const TenantTimelineId id{endpoint.tenant, endpoint.timeline};
+    if (endpoint.is_primary() && series_.contains(id)) written_.insert(id);
+  }
+  unmeasured_.insert(written_.begin(), written_.end());
+  std::map<TenantId, std::vector<TenantTimelineId>> due;
+  for (const TenantTimelineId& id : unmeasured_) {
+    if (now >= series_.at(id).due) due[id.tenant].push_back(id);
+  }
+  for (const auto& [tenant, ids] : due) {
+    jobs_.start(to_string(tenant), [this, ids](state::Cluster& own) {
+      for (const TenantTimelineId& id : ids) measure_size(own.config, id);
     });
   }
 }
 
-void StorageMeter::measure_size(const state::ClusterConfig& config, const TenantId& tenant, const SeriesKey& key) {
-  const std::string path = clients::timeline_path({tenant, key.second}) + "/size";
+void StorageMeter::measure_size(const state::ClusterConfig& config, const TenantTimelineId& id) {
+  const std::string path = clients::timeline_path(id) + "/size";
   const auto size = clients::call_pageserver(config, "GET", path, nullptr, std::chrono::seconds(5));
   const MutexLock lock(mutex_);
-  if (!size || !series_.contains(key)) return;
-  Series& series = series_[key];
-  series.size = &sizes_.Add(branch_labels(tenant, key.first, key.second));
+  if (!size || !series_.contains(id)) return;
+  Series& series = series_[id];
+  series.size = &sizes_.Add(branch_labels(id.tenant, series.branch_id, id.timeline));
   series.size->Set(static_cast<double>(clients::number_field(*size, "logical_bytes")));
-  series.may_have_changed = series.is_written;
+  if (!written_.contains(id)) unmeasured_.erase(id);
   series.due = std::chrono::steady_clock::now() + std::chrono::minutes(1);
 }
 

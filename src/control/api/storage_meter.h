@@ -9,6 +9,7 @@
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
 #include "control/core/endpoints/running_endpoints.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::api {
 
@@ -21,18 +22,19 @@ class StorageMeter {
   struct Series {
     prometheus::Gauge* info = nullptr;
     prometheus::Gauge* size = nullptr;
-    bool is_written = false;  // The branch's primary is running.
-    bool may_have_changed = false;
+    std::string branch_id;
     std::chrono::steady_clock::time_point due;
   };
-  using SeriesKey = std::pair<std::string, TimelineId>;  // The branch id and the timeline.
-  void remove_deleted_series(const state::ClusterConfig& config) REQUIRES(mutex_);
-  void measure_size(const state::ClusterConfig& config, const TenantId& tenant, const SeriesKey& key);
+  void update_series(const state::Cluster& cluster) REQUIRES(mutex_);
+  void measure_size(const state::ClusterConfig& config, const TenantTimelineId& id);
 
   prometheus::Family<prometheus::Gauge>& infos_;
   prometheus::Family<prometheus::Gauge>& sizes_;
   Mutex mutex_;
-  std::map<SeriesKey, Series> series_ GUARDED_BY(mutex_);
+  std::map<TenantTimelineId, Series> series_ GUARDED_BY(mutex_);
+  std::set<TenantTimelineId> written_ GUARDED_BY(mutex_);     // The branches whose primary is running.
+  std::set<TenantTimelineId> unmeasured_ GUARDED_BY(mutex_);  // The branches whose size may have changed.
+  state::TenantWatch tenant_watch_ GUARDED_BY(mutex_);
   control::RunningEndpoints running_endpoints_;  // Only measure() uses it.
   control::BackgroundWork jobs_;
 };

@@ -31,6 +31,15 @@ constexpr const char* kKeyId = "key";
 constexpr auto kUploadLockTimeout = std::chrono::seconds(10);
 constexpr auto kStoreCheckInterval = std::chrono::minutes(1), kWarningDelay = std::chrono::minutes(2);
 
+constexpr int kPauseFactor = 20;
+constexpr std::chrono::seconds kPauseMax{30};
+
+std::chrono::nanoseconds thread_cpu_time() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
+}
+
 // The content of backup/status.json. The file is not synced, because its loss only causes another upload.
 struct UploadProgress {
   state::Revision revision = 0;  // The revision that the store has.
@@ -179,11 +188,16 @@ UploadStatus upload_status(const state::Cluster& cluster) {
 void ContinuousUpload::tick(const state::Cluster& cluster) {
   const auto now = std::chrono::steady_clock::now();
   if (succeeded_at_ && now - *succeeded_at_ < kStoreCheckInterval && upload_status(cluster).is_current) return;
+  if (now < paused_until_) return;
+  const std::chrono::nanoseconds cpu_before = thread_cpu_time();
   const Status uploaded = upload_state(cluster);
   if (uploaded) {
     if (failing_since_) log::info("the control plane's state is uploaded again");
     *this = {};
     succeeded_at_ = now;
+    // Each upload repeats all changes since the last full one. With many projects, that would occupy a whole core.
+    paused_until_ =
+        now + std::min<std::chrono::nanoseconds>(kPauseFactor * (thread_cpu_time() - cpu_before), kPauseMax);
   } else if (!failing_since_) {
     failing_since_ = now;
     log::info("the upload of the state will be retried", {{"error", uploaded.error()}});

@@ -46,6 +46,7 @@ class ContinuousUpload {
 
  private:
   std::optional<std::chrono::steady_clock::time_point> succeeded_at_, failing_since_;
+  std::chrono::steady_clock::time_point paused_until_{};
   bool has_warned_ = false;
 };
 

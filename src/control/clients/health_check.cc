@@ -6,6 +6,7 @@
 
 #include "common/base/threads/backoff.h"
 #include "control/clients/pageserver_call.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::clients {
 namespace {
@@ -14,54 +15,69 @@ namespace {
 constexpr auto kStallTimeout = std::chrono::seconds(5);
 constexpr Timeout kHealthRequestTimeout = std::chrono::seconds(3);
 
-// The entries of one safekeeper's GET /v1/timeline, by tenant id followed by timeline id.
-using TimelineListing = std::map<std::string, nlohmann::json>;
+WalCopy decode_copy(const nlohmann::json& entry) {
+  const std::string state = entry.value("state", "");
+  if (state == "broken") return {.state = WalCopy::State::kDamaged};
+  if (state != "active" || entry.value("filling", false)) return {.state = WalCopy::State::kNotReady};
+  return {WalCopy::State::kPresent, number_field(entry, "log_term"), lsn_field(entry, "flush_lsn").value_or(Lsn()),
+          lsn_field(entry, "commit_lsn").value_or(Lsn())};
+}
 
-std::optional<TimelineListing> list_safekeeper_timelines(const state::ClusterConfig& config, uint64_t safekeeper_id) {
-  // An earlier release ignores the parameter and returns all fields.
-  const Result<std::string> response = get_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=true");
-  auto entries = nlohmann::json::parse(response.value_or(""), nullptr, false);
-  if (!entries.is_array()) return std::nullopt;
-  TimelineListing listing;
-  for (nlohmann::json& entry : entries) {
-    if (!entry.is_object()) continue;
-    const std::string key = entry.value("tenant_id", "") + entry.value("timeline_id", "");
-    listing[key] = std::move(entry);
+// Returns false, and leaves the listing unchanged, if the safekeeper does not respond.
+bool update_listing(const state::ClusterConfig& config, uint64_t safekeeper_id, SafekeeperListing& listing) {
+  Result<nlohmann::json> response =
+      get_json_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=true&cursor=" + listing.cursor);
+  if (!response) return false;
+  // An earlier release ignores the parameters, and returns an array of all timelines.
+  const bool has_cursor = response->is_object() && (*response)["cursor"].is_string();
+  const nlohmann::json& entries = has_cursor ? (*response)["timelines"] : *response;
+  if (!entries.is_array()) return false;
+  if (has_cursor) listing.cursor = (*response)["cursor"].get<std::string>();
+  if (!has_cursor || (*response)["is_complete"] == true) {
+    for (const auto& [id, entry] : std::exchange(listing.timelines, {})) listing.changed.insert(id);
   }
-  return listing;
+  for (const nlohmann::json& entry : entries) {
+    if (!entry.is_object()) continue;
+    const TenantTimelineId id{parse_tenant_id(entry.value("tenant_id", "")).value_or(TenantId()),
+                              parse_timeline_id(entry.value("timeline_id", "")).value_or(TimelineId())};
+    listing.changed.insert(id);
+    if (entry.value("state", "") == "deleted")
+      listing.timelines.erase(id);
+    else
+      listing.timelines[id] = {decode_copy(entry), lsn_field(entry, "remote_consistent_lsn").value_or(Lsn())};
+  }
+  return true;
 }
 
 // One round of requests. It queries each safekeeper once, and a pageserver once for each timeline that it must ingest.
 class HealthSampler {
  public:
-  explicit HealthSampler(const state::ClusterConfig& config) : config_(config) {
-    std::map<uint64_t, std::future<std::optional<TimelineListing>>> requests;
+  HealthSampler(const state::ClusterConfig& config, std::map<uint64_t, SafekeeperListing>& listings)
+      : config_(config), listings_(listings) {
+    std::map<uint64_t, std::future<bool>> requests;
     for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
       if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
-      requests[safekeeper.id] = std::async(list_safekeeper_timelines, std::cref(config), safekeeper.id);
+      requests[safekeeper.id] =
+          std::async(update_listing, std::cref(config), safekeeper.id, std::ref(listings[safekeeper.id]));
     }
     for (const state::PageserverConfig& pageserver : config.pageservers)
       pageservers_up[pageserver.id] = check_pageserver(config, pageserver.id).has_value();
-    for (auto& [id, request] : requests) {
-      std::optional<TimelineListing> listing = request.get();
-      safekeepers_up[id] = listing.has_value();
-      if (listing) listings_[id] = std::move(*listing);
-    }
+    for (auto& [id, request] : requests) safekeepers_up[id] = request.get();
   }
 
   TimelineSample sample(const state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
     TimelineSample sample;
     Lsn uploaded_lsn;
     for (const uint64_t id : timeline.members) {
-      const nlohmann::json* entry = find_entry(id, {tenant.id, timeline.id});
-      if (entry != nullptr) {
-        sample.copies[id] = decode_copy(*entry);
-        uploaded_lsn = std::max(uploaded_lsn, lsn_field(*entry, "remote_consistent_lsn").value_or(Lsn()));
-      } else if (listings_.contains(id)) {
+      const auto& listed = listings_[id].timelines;
+      if (!safekeepers_up.contains(id) || !safekeepers_up[id]) {
+        sample.copies[id].state = WalCopy::State::kUnreachable;
+      } else if (const auto entry = listed.find({tenant.id, timeline.id}); entry != listed.end()) {
+        sample.copies[id] = entry->second.copy;
+        uploaded_lsn = std::max(uploaded_lsn, entry->second.remote_consistent_lsn);
+      } else {
         const bool had_copy = std::ranges::count(timeline.confirmed_by, id) > 0;
         sample.copies[id].state = had_copy ? WalCopy::State::kMissing : WalCopy::State::kNotReady;
-      } else {
-        sample.copies[id].state = WalCopy::State::kUnreachable;
       }
     }
     // Query the pageserver only if the branch has committed WAL that is not in uploaded layer files yet. This avoids a
@@ -75,21 +91,6 @@ class HealthSampler {
   std::map<uint64_t, bool> safekeepers_up, pageservers_up;
 
  private:
-  const nlohmann::json* find_entry(uint64_t safekeeper_id, const TenantTimelineId& id) const {
-    const auto listing = listings_.find(safekeeper_id);
-    if (listing == listings_.end()) return nullptr;
-    const auto entry = listing->second.find(to_string(id.tenant) + to_string(id.timeline));
-    return entry == listing->second.end() ? nullptr : &entry->second;
-  }
-
-  static WalCopy decode_copy(const nlohmann::json& entry) {
-    const std::string state = entry.value("state", "");
-    if (state == "broken") return {.state = WalCopy::State::kDamaged};
-    if (state != "active" || entry.value("filling", false)) return {.state = WalCopy::State::kNotReady};
-    return {WalCopy::State::kPresent, number_field(entry, "log_term"), lsn_field(entry, "flush_lsn").value_or(Lsn()),
-            lsn_field(entry, "commit_lsn").value_or(Lsn())};
-  }
-
   // Returns how far the pageserver has ingested the timeline's WAL. Returns nothing for a detached tenant or an
   // archived timeline, which are not meant to ingest. For a timeline that the pageserver could not load or attach, the
   // result has an error and no LSN.
@@ -109,7 +110,7 @@ class HealthSampler {
   }
 
   const state::ClusterConfig& config_;
-  std::map<uint64_t, TimelineListing> listings_;  // Only for safekeepers that responded.
+  std::map<uint64_t, SafekeeperListing>& listings_;
 };
 
 struct SampledBranch {
@@ -122,14 +123,15 @@ struct SampledBranch {
 
 // Samples the branches that have a lagging daemon again, until all those daemons have made progress or kStallTimeout
 // has passed.
-void wait_for_progress(const state::ClusterConfig& config, std::vector<SampledBranch>& branches) {
+void wait_for_progress(const state::ClusterConfig& config, std::map<uint64_t, SafekeeperListing>& listings,
+                       std::vector<SampledBranch>& branches) {
   const auto deadline = std::chrono::steady_clock::now() + kStallTimeout;
   constexpr Backoff kBackoff{std::chrono::milliseconds(20), std::chrono::milliseconds(1000)};
   for (auto delay = kBackoff.first; std::ranges::any_of(branches, &SampledBranch::is_undecided);
        delay = kBackoff.next(delay)) {
     if (std::chrono::steady_clock::now() >= deadline) return;
     std::this_thread::sleep_for(delay);
-    HealthSampler sampler(config);
+    HealthSampler sampler(config, listings);
     for (SampledBranch& branch : branches) {
       if (branch.is_undecided()) branch.latest = sampler.sample(*branch.tenant, *branch.timeline);
     }
@@ -144,16 +146,33 @@ bool StorageHealth::is_all_down() const {
 }
 
 StorageHealth check_storage_health(const state::ClusterConfig& config) {
-  HealthSampler sampler(config);
+  return StorageHealthMonitor().check(config, std::nullopt);
+}
+
+StorageHealth StorageHealthMonitor::check(const state::ClusterConfig& config,
+                                          const state::TenantScope& changed_tenants) {
+  HealthSampler sampler(config, listings_);
+  const bool have_daemons_changed =
+      safekeepers_up_ != sampler.safekeepers_up || pageservers_up_ != sampler.pageservers_up;
+  safekeepers_up_ = sampler.safekeepers_up;
+  pageservers_up_ = sampler.pageservers_up;
+  std::set<TenantTimelineId> due = std::exchange(unhealthy_, {});
+  for (auto& [id, listing] : listings_) due.merge(std::exchange(listing.changed, {}));
+
   std::vector<SampledBranch> branches;
-  for (const state::TenantConfig& tenant : config.tenants) {
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      if (timeline.creation) continue;
-      const TimelineSample sample = sampler.sample(tenant, timeline);
-      branches.push_back({&tenant, &timeline, sample, sample});
-    }
+  const auto add = [&](const state::TenantConfig* tenant, const state::TimelineConfig* timeline) {
+    if (timeline == nullptr || timeline->creation) return;
+    const TimelineSample sample = sampler.sample(*tenant, *timeline);
+    branches.push_back({tenant, timeline, sample, sample});
+  };
+  const state::TenantScope scope = have_daemons_changed ? std::nullopt : changed_tenants;
+  for (const state::TenantConfig* tenant : state::tenants_in(config, scope)) {
+    for (const state::TimelineConfig& timeline : tenant->timelines) add(tenant, &timeline);
   }
-  wait_for_progress(config, branches);
+  for (const TenantTimelineId& id : due) {
+    if (scope && !scope->contains(id.tenant)) add(config.find_tenant(id.tenant), config.find_timeline(id));
+  }
+  wait_for_progress(config, listings_, branches);
 
   StorageHealth result{sampler.safekeepers_up, sampler.pageservers_up};
   for (const auto& [tenant, timeline, first, latest] : branches) {
@@ -162,6 +181,7 @@ StorageHealth check_storage_health(const state::ClusterConfig& config) {
       std::erase_if(health.findings,
                     [](const auto& each) { return each.kind != HealthFinding::Kind::kPageserverDown; });
     }
+    if (!health.findings.empty()) unhealthy_.insert({tenant->id, timeline->id});
     result.branches.push_back({{tenant->id, timeline->id},
                                timeline->branch.id,
                                timeline->branch_name,

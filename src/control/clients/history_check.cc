@@ -274,8 +274,11 @@ std::vector<std::string> find_unmatched_timelines(const state::ClusterConfig& co
     const auto tenants = call_pageserver(config, pageserver.id, "GET", "/v1/tenant", nullptr, kHistoryRequestTimeout);
     for (const nlohmann::json& info : tenants.value_or(nlohmann::json::array())) {
       const Result<TenantId> id = parse_tenant_id(info.value("id", ""));
-      if (!id || info.value("state", "") != "Active") continue;
+      if (!id) continue;
       const state::TenantConfig* tenant = config.find_tenant(*id);
+      // The comparison would load a tenant that the pageserver has not needed since its start.
+      const std::string state = info.value("state", "");
+      if (state != "Active" && (state != "Unloaded" || tenant != nullptr)) continue;
       if (tenant == nullptr || tenant->pageserver == pageserver.id)
         compare_timeline_lists(config, pageserver.id, *id, messages);
     }

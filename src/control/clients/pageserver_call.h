@@ -35,4 +35,8 @@ inline std::string timeline_path(const TenantTimelineId& id) {
   return tenant_path(id.tenant) + "/timeline/" + to_string(id.timeline);
 }
 
+// Like get_from_safekeeper(), but returns the parsed response.
+Result<nlohmann::json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                                const std::string& path);
+
 }  // namespace helium::clients

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/wire/json_reader.h"
+#include "control/clients/pageserver_call.h"
 #include "control/clients/storage_api.h"
 
 namespace helium::clients {
@@ -15,9 +16,12 @@ namespace {
 // The lag may exceed the interval by this much before it counts as late, which matters for very short intervals.
 constexpr std::chrono::seconds kRecoveryPointGrace{10};
 
-Result<SafekeeperUploads> fetch_uploads(const state::ClusterConfig& config, uint64_t safekeeper_id) {
-  HELIUM_ASSIGN(const std::string response, get_from_safekeeper(config, safekeeper_id, "/v1/recovery_point"));
-  HELIUM_ASSIGN(const nlohmann::json object, wire::parse_json_object(response));
+Result<SafekeeperUploads> fetch_uploads(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                        bool skips_dormant) {
+  HELIUM_ASSIGN(const nlohmann::json object,
+                get_json_from_safekeeper(config, safekeeper_id,
+                                         fmt::format("/v1/recovery_point?skip_dormant={}", skips_dormant)));
+  if (!object.is_object()) return fail(ErrorCode::kInvalid, "the safekeeper's response is not a JSON object");
   wire::JsonReader fields(object);
   SafekeeperUploads uploads{.interval = std::chrono::milliseconds(fields.get<uint64_t>("interval_ms")),
                             .fence_reason = fields.get<std::string>("fence_reason"),
@@ -88,13 +92,14 @@ RecoveryPoint combine_uploads(std::span<const SafekeeperUploads> responses) {
   return result;
 }
 
-RecoveryPoint fetch_recovery_point(const state::Cluster& cluster) {
+RecoveryPoint fetch_recovery_point(const state::Cluster& cluster, bool skips_dormant) {
   if (!cluster.object_store())
     return {.lag = std::nullopt, .problem = "the cluster has no object store", .timelines = {}};
   std::vector<std::future<Result<SafekeeperUploads>>> requests;
   for (const state::SafekeeperConfig& safekeeper : cluster.config.safekeepers) {
     if (safekeeper.role != state::SafekeeperRole::kRetired)
-      requests.push_back(std::async(std::launch::async, fetch_uploads, std::cref(cluster.config), safekeeper.id));
+      requests.push_back(
+          std::async(std::launch::async, fetch_uploads, std::cref(cluster.config), safekeeper.id, skips_dormant));
   }
   std::vector<SafekeeperUploads> responses;
   bool has_old_release = false;
@@ -110,7 +115,9 @@ RecoveryPoint fetch_recovery_point(const state::Cluster& cluster) {
             .problem = "the running safekeepers are from a release without continuous backup. Run 'helium restart'",
             .timelines = {}};
   }
-  return combine_uploads(responses);
+  RecoveryPoint point = combine_uploads(responses);
+  // A member that has skipped a timeline may have uploaded the WAL that another one reports as late.
+  return skips_dormant && point.is_late ? fetch_recovery_point(cluster) : std::move(point);
 }
 
 std::string describe_lag(UploadLag lag) {

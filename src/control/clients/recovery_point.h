@@ -47,7 +47,8 @@ struct SafekeeperUploads {
 RecoveryPoint combine_uploads(std::span<const SafekeeperUploads> responses);
 
 // Queries all safekeepers in parallel. It never fails, blocks for up to two seconds, and is safe from any thread.
-RecoveryPoint fetch_recovery_point(const state::Cluster& cluster);
+// With `skips_dormant`, the result may lack timelines that have no lag, and the call may take twice as long.
+RecoveryPoint fetch_recovery_point(const state::Cluster& cluster, bool skips_dormant = false);
 
 // Returns the recovery point for a lag as "now", "unknown" or a phrase such as "12 s ago".
 std::string describe_lag(UploadLag lag);

@@ -182,10 +182,10 @@ Result<json> call_pageserver(const state::ClusterConfig& config, uint64_t pagese
 
 Result<json> call_pageserver(const state::ClusterConfig& config, std::string_view method, const std::string& path,
                              const json& body, Timeout timeout) {
-  for (const state::TenantConfig& tenant : config.tenants) {
-    if (path.starts_with(tenant_path(tenant.id)))
-      return call_pageserver(config, tenant.pageserver, method, path, body, timeout);
-  }
+  constexpr std::string_view kPrefix = "/v1/tenant/";
+  const Result<TenantId> id = parse_tenant_id(path.starts_with(kPrefix) ? path.substr(kPrefix.size(), 32) : "");
+  if (const state::TenantConfig* tenant = id ? config.find_tenant(*id) : nullptr)
+    return call_pageserver(config, tenant->pageserver, method, path, body, timeout);
   HELIUM_ASSIGN(const uint64_t any, choose_pageserver(config));
   return call_pageserver(config, any, method, path, body, timeout);
 }
@@ -396,9 +396,14 @@ std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& co
   });
 }
 
+Result<json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                      const std::string& path) {
+  return call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout);
+}
+
 Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
                                         const std::string& path) {
-  HELIUM_ASSIGN(const json response, call_safekeeper(config, safekeeper_id, "GET", path, nullptr, kQuickTimeout));
+  HELIUM_ASSIGN(const json response, get_json_from_safekeeper(config, safekeeper_id, path));
   return response.dump();
 }
 

@@ -286,7 +286,7 @@ Result<Lsn> create_in_storage(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_ASSIGN(const PageserverTimeline created,
                 create_at_pageserver(cluster.config, *cluster.config.find_tenant(id.tenant), *timeline));
   if (timeline->ancestor_id) return created.start_lsn;
-  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+  HELIUM_TRY(cluster.update(id.tenant, [&](state::ClusterConfig& config) -> Status {
     HELIUM_ASSIGN(state::TimelineConfig * root, find_recorded_timeline(config, id));
     root->start_lsn = created.start_lsn;
     root->system_id = created.system_id;

@@ -25,6 +25,9 @@ namespace helium::control {
 namespace {
 
 constexpr uint64_t kTicksPerUsageRecord = 5, kTicksPerCleanUp = 60;
+// The search for old operations and usage records reads all of them.
+constexpr uint64_t kTicksPerRecordExpiry = 3600;
+constexpr size_t kRouteChecksPerTick = 100;  // The number of projects. The check holds the cluster lock.
 constexpr state::UnixMillis kOperationRetentionMs = 7 * 86'400'000;
 // No further expiry or purge is submitted for a project that has this many unfinished operations. This leaves capacity
 // for the project's API requests.
@@ -110,6 +113,12 @@ Status promote_restored_branch(Engine& engine, state::Cluster& cluster, const Te
 
 }  // namespace
 
+Housekeeper::Housekeeper(Engine& engine, OnUsage on_usage)
+    : engine_(engine),
+      on_usage_(std::move(on_usage)),
+      with_deleted_objects_(has_deleted_objects),
+      with_expiry_tasks_(may_have_expiry_tasks) {}
+
 Status Housekeeper::tick() {
   const auto time = std::chrono::steady_clock::now();
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
@@ -123,7 +132,7 @@ Status Housekeeper::tick() {
   }
   // Count the control plane's running time only while a deleted branch or project exists, because it is used only to
   // decide when to purge one.
-  if (std::ranges::any_of(cluster->config.tenants, has_deleted_objects)) unstored_time_ += elapsed;
+  if (!with_deleted_objects_.matches(*cluster).empty()) unstored_time_ += elapsed;
   HELIUM_ASSIGN(const state::Instant now, read_clocks(*cluster));
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
@@ -131,7 +140,19 @@ Status Housekeeper::tick() {
     jobs_.start("points " + to_string(tenant),
                 [group](state::Cluster& own) { log_job_failure(remove_suspended_points(own, group)); });
   }
-  return ticks_ % kTicksPerCleanUp == 0 ? clean_up(*cluster, running) : Status();
+  if (ticks_ % kTicksPerCleanUp == 0) HELIUM_TRY(clean_up(*cluster, running));
+  return check_some_routes(*cluster);
+}
+
+Status Housekeeper::check_some_routes(state::Cluster& cluster) {
+  if (unchecked_routes_.empty()) return {};
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load(TenantId()));
+  for (size_t i = 0; i < kRouteChecksPerTick && !unchecked_routes_.empty(); ++i) {
+    if (!publish_project_routes(cluster, unchecked_routes_.back())) routes_revision_ = 0;  // clean_up() begins again.
+    unchecked_routes_.pop_back();
+  }
+  return {};
 }
 
 void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) {
@@ -139,8 +160,8 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
   std::map<TenantId, std::vector<ExpiryTask>> due;
   // A restored state may lack the last recoveries and changed expiries. Only a permanent deletion is certain.
   const bool is_paused = backup::is_expiry_paused(cluster);
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (!may_have_expiry_tasks(tenant)) continue;
+  for (const TenantId& id : with_expiry_tasks_.matches(cluster)) {
+    const state::TenantConfig& tenant = *std::as_const(cluster.config).find_tenant(id);
     if (!is_paused) start_due_promotions(tenant, now, recovery_ms);
     due[tenant.id] = due_expiry_tasks(tenant, now, recovery_ms);
     std::erase_if(due[tenant.id], [&](const ExpiryTask& each) {
@@ -226,12 +247,21 @@ Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint
       restart_superseded_primaries(own, tenant, group);
     });
   }
-  HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", state::unix_millis() - kOperationRetentionMs));
-  HELIUM_TRY(delete_old_usage(cluster, state::unix_millis()));
+  if (ticks_ % kTicksPerRecordExpiry == kTicksPerCleanUp) {
+    HELIUM_TRY(cluster.state().remove_below(kOperationKind, "ended_at", state::unix_millis() - kOperationRetentionMs));
+    HELIUM_TRY(delete_old_usage(cluster, state::unix_millis()));
+  }
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(TenantId()));
+  if (routes_revision_ == 0) {
+    routes_revision_ = cluster.state().loaded_revision();
+    unchecked_routes_.clear();
+    for (const state::TenantConfig& tenant : cluster.config.tenants) unchecked_routes_.push_back(tenant.id);
+  }
   // Fix routes that are stale because a command was killed after its commit or the disk was full.
-  return publish_changed_routes(cluster, routes_revision_);
+  HELIUM_TRY(publish_changed_routes(cluster, routes_revision_));
+  if (unchecked_routes_.empty()) save_routes_revision(cluster, routes_revision_);
+  return {};
 }
 
 }  // namespace helium::control

@@ -7,6 +7,7 @@
 #include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
 #include "control/core/endpoints/running_endpoints.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::control {
 
@@ -14,7 +15,7 @@ class Housekeeper {
  public:
   // `on_usage` is called for each running endpoint with the seconds since the last tick.
   using OnUsage = std::function<void(const Endpoint&, double seconds)>;
-  Housekeeper(Engine& engine, OnUsage on_usage) : engine_(engine), on_usage_(std::move(on_usage)) {}
+  Housekeeper(Engine& engine, OnUsage on_usage);
   // Runs the tasks that are due. After an error, a later call retries the remaining work.
   Status tick();
 
@@ -23,6 +24,7 @@ class Housekeeper {
   void start_due_promotions(const state::TenantConfig& tenant, state::Instant now, int64_t recovery_ms);
   Status record_usage(state::Cluster& cluster, const std::vector<Endpoint>& running);
   void enforce_quotas(state::Cluster& cluster, const std::vector<Endpoint>& running);
+  Status check_some_routes(state::Cluster& cluster);
   Status clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running);
 
   Engine& engine_;
@@ -33,7 +35,10 @@ class Housekeeper {
   Timeout unstored_time_{0};
   std::map<TimelineId, std::chrono::steady_clock::time_point> last_promotion_attempts_;
   RunningEndpoints running_endpoints_;
-  state::Revision routes_revision_ = 0;  // The routes are known to reflect the state at this revision.
+  state::TenantFilter with_deleted_objects_, with_expiry_tasks_;
+  // The routes are known to reflect the state at this revision, except for those of unchecked_routes_.
+  state::Revision routes_revision_ = 0;
+  std::vector<TenantId> unchecked_routes_;
   // Quotas have threads of their own, because tenants can make the other jobs wait.
   BackgroundWork quota_jobs_{engine_}, jobs_{engine_};
 };

@@ -217,7 +217,11 @@ void start_waiting_jobs(control::Engine& engine) {
   }
 }
 
-void clean_up_merge_requests(control::Engine& engine) {
+bool has_hidden_snapshots(const state::TenantConfig& tenant) {
+  return std::ranges::any_of(tenant.timelines, control::is_hidden_snapshot, &state::TimelineConfig::branch);
+}
+
+void clean_up_merge_requests(control::Engine& engine, state::TenantFilter& tenants) {
   const auto borrowed = engine.borrow_cluster();
   if (!borrowed) return;
   state::Cluster& cluster = **borrowed;
@@ -228,12 +232,9 @@ void clean_up_merge_requests(control::Engine& engine) {
     keep_files_of(*request);
     (void)close_if_branch_is_gone(engine, cluster, *request);
   }
-  std::vector<TenantId> tenants;
-  for (const state::TenantConfig& tenant : cluster.config.tenants) {
-    if (std::ranges::any_of(tenant.timelines, control::is_hidden_snapshot, &state::TimelineConfig::branch))
-      tenants.push_back(tenant.id);
-  }
-  for (const TenantId& tenant : tenants) (void)remove_unneeded_timelines(engine, cluster, tenant, has_running_job);
+  if (!cluster.refresh()) return;  // A failed change may have left tenants modified.
+  for (const TenantId& tenant : tenants.matches(cluster))
+    (void)remove_unneeded_timelines(engine, cluster, tenant, has_running_job);
 }
 
 }  // namespace helium::merges

@@ -4,6 +4,7 @@
 
 #include "control/jobs/job.h"
 #include "control/merges/merge_request.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::merges {
 
@@ -25,6 +26,8 @@ jobs::Progress request_progress(const MergeRequest& request);
 void start_waiting_jobs(control::Engine& engine);
 // Closes the requests whose branch is gone, keeps the diffs of open ones, and removes the hidden snapshots that are not
 // needed. Call it every few seconds.
-void clean_up_merge_requests(control::Engine& engine);
+// `tenants` must have the condition has_hidden_snapshots().
+void clean_up_merge_requests(control::Engine& engine, state::TenantFilter& tenants);
+bool has_hidden_snapshots(const state::TenantConfig& tenant);
 
 }  // namespace helium::merges

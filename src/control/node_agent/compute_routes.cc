@@ -101,8 +101,12 @@ Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
   server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);
 
   std::vector<PeriodicTask> tasks;
+  const auto budget = std::make_shared<control::SavedCacheBudget>();
+  tasks.emplace_back(std::chrono::seconds(5), PeriodicTask::FirstRun::kAfterInterval, [service, budget] {
+    if (const auto cluster = service->borrow_cluster()) budget->enforce(**cluster);
+  });
   tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kImmediately,
-                     [service, maintenance = std::make_shared<control::ComputeMaintenance>()] {
+                     [service, budget, maintenance = std::make_shared<control::ComputeMaintenance>(*budget)] {
                        if (const auto cluster = service->borrow_cluster()) maintenance->tick(**cluster);
                      });
   tasks.emplace_back(std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately, [service] {

@@ -69,6 +69,17 @@ TEST(Key, RangesContainOnlyTheirOwnKeys) {
 // The hash determines the bit positions in key filters on disk, so it is compared with a golden value.
 TEST(Key, TheHashNeverChanges) { EXPECT_EQ(Key::rel_block(kRel, 77).hash(), 0x10B035B0E19B0FA1u); }
 
+TEST(BlockCache, IsEmptiedOnlyAfterAPeriodWithoutLookups) {
+  BlockCache cache(1 << 20);
+  cache.insert(1, 0, std::make_shared<const Bytes>(100));
+  ASSERT_TRUE(cache.find(1, 0));
+  cache.clear_if_idle();
+  EXPECT_GT(cache.stats().bytes, 0u);
+  cache.clear_if_idle();
+  EXPECT_EQ(cache.stats().bytes, 0u);
+  EXPECT_FALSE(cache.find(1, 0));
+}
+
 TEST(BlockCache, IsBoundedAndDropsTheLeastRecentlyUsed) {
   BlockCache cache(1 << 20);
   const auto block = [](size_t size) { return std::make_shared<const Bytes>(size); };

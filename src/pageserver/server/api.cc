@@ -313,11 +313,16 @@ Result<json> cancel_verification(Verifications& verifications, const http::Reque
 
 void add_routes(http::Server& server, Tenants& tenants, Verifications& verifications, uint64_t pageserver_id) {
   server.set_status([&tenants, pageserver_id] {
-    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.tenants().size()}}.dump();
+    return json{{"id", pageserver_id}, {"status", "running"}, {"tenants", tenants.count()}}.dump();
   });
   server.route("GET", "/v1/tenant", [&tenants](const http::Request&) {
     json list = json::array();
-    for (const auto& tenant : tenants.tenants()) list.push_back(to_api_json(*tenant));
+    std::set<TenantId> unloaded = tenants.unloaded_tenants();  // It is read first, so that no tenant is missed.
+    for (const auto& tenant : tenants.tenants()) {
+      list.push_back(to_api_json(*tenant));
+      unloaded.erase(tenant->id());
+    }
+    for (const TenantId& id : unloaded) list.push_back({{"id", to_string(id)}, {"state", "Unloaded"}});
     return json_response(200, list);
   });
   server.route("POST", "/v1/tenant", [&tenants](const http::Request& request) {

@@ -1,15 +1,20 @@
 #include "pageserver/tenant/maintenance.h"
 
-#include <malloc.h>
-
 #include <algorithm>
 
+#include "common/base/heap.h"
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/files/arena.h"
+#include "pageserver/layer/files/block_cache.h"
+#include "pageserver/layer/files/version_cache.h"
 
 namespace helium::pageserver {
 namespace {
+
+constexpr size_t kIdleTenantsPerRound = 100;
+// The time that each round spends on loading the tenants that no request has needed since the start.
+constexpr std::chrono::milliseconds kLoadTimePerRound{500};
 
 // Uploads the index of each timeline for which a previous run uploaded data without notifying the safekeepers. The
 // safekeepers keep that WAL until they are notified, and this run may report the uploaded LSN only after it has
@@ -38,7 +43,10 @@ Maintenance::Maintenance(Tenants& tenants)
     : tenants_(tenants), clock_(*tenants.options().store.disk, tenants.options().data_dir / "clock") {
   using enum PeriodicTask::FirstRun;
   timeline_task_ = PeriodicTask(std::chrono::milliseconds(200), kAfterInterval, [this] { maintain_timelines(); });
-  tenant_task_ = PeriodicTask(std::chrono::seconds(1), kImmediately, [this] { maintain_tenants(); });
+  const bool is_lazy = !tenants.unloaded_tenants().empty();
+  tenant_task_ =
+      PeriodicTask(std::chrono::seconds(1), is_lazy ? kAfterInterval : kImmediately, [this] { maintain_tenants(); });
+  if (is_lazy) return;
   MutexLock lock(mutex_);
   changed_.wait_for(lock, std::chrono::seconds(3), [this]() REQUIRES(mutex_) { return first_round_done_; });
 }
@@ -62,21 +70,44 @@ void Maintenance::maintain_timelines() {
   layer::Arena::release_spare_pages(std::max(tenants_.options().memory_bytes, sum) - sum);
 }
 
+std::set<TenantId> Maintenance::tenants_to_visit(Clock::time_point now, bool is_gc_round) {
+  for (const TenantId& id : tenants_.take_used()) used_at_[id] = now;
+  std::set<TenantId> ids;
+  for (const auto& [id, time] : used_at_) ids.insert(id);
+  // A tenant stays until a round of garbage collection has seen the effects of its last use.
+  if (is_gc_round)
+    std::erase_if(used_at_, [&](const auto& each) { return now - each.second >= tenants_.options().gc_period; });
+  for (const TenantId& id : tenants_.next_in_rotation(is_gc_round ? gc_rotation_ : rotation_, kIdleTenantsPerRound))
+    ids.insert(id);
+  return ids;
+}
+
 void Maintenance::maintain_tenants() {
   const auto now = Clock::now();
   std::optional<layer::UnixSeconds> history_now;
   if (now - last_gc_ >= tenants_.options().gc_period) {
     history_now = clock_.read(tenants_.options().store.clock(), now);
     last_gc_ = now;
+    tenants_.options().store.block_cache->clear_if_idle();
+    tenants_.options().store.version_cache->clear_if_idle();
     // Return free memory to the kernel. free() does not do that for the memory that ingest has released, because it
     // lies between long-lived allocations.
-    malloc_trim(0);
+    release_free_heap_memory();
     layer::Arena::release_spare_pages();
   }
   log_if_changed(TenantId(), tenants_.discover());
-  for (const auto& tenant : tenants_.tenants())
-    if (const Status status = maintain_tenant(*tenant, history_now); !status || history_now)
-      log_if_changed(tenant->id(), status);
+  for (const TenantId& id : tenants_to_visit(now, history_now.has_value())) {
+    const std::shared_ptr<Tenant> tenant = tenants_.find_loaded(id);
+    if (!tenant) continue;
+    const Status status = maintain_tenant(*tenant, history_now);
+    if (!status) used_at_[id] = now;
+    if (!status || history_now) log_if_changed(id, status);
+  }
+  for (const auto until = Clock::now() + kLoadTimePerRound; Clock::now() < until;) {
+    const std::shared_ptr<Tenant> tenant = tenants_.load_next();
+    if (!tenant) break;
+    (void)tenant->run_pending_work();  // The next round retries it, and logs the error.
+  }
   const MutexLock lock(mutex_);
   first_round_done_ = true;
   changed_.notify_all();

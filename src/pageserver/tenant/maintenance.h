@@ -4,10 +4,11 @@
 //   lets WAL receivers check their sources, and enforces the memory budget. It visits only the timelines in the
 //   MaintenanceSet.
 // - The second thread runs once a second and may block. It discovers and attaches tenants and completes deletions. Once
-//   per gc_period it advances the GC cutoffs, and once a minute it uploads the heat maps.
+//   per gc_period it advances the GC cutoffs, and once a minute it uploads the heat maps. It visits the tenants that
+//   were recently used or have failed, and a fixed number of the others in rotation.
 //
 // An error is logged when it first occurs or changes. The constructor waits up to three seconds for the second thread's
-// first round.
+// first round, unless the tenants are loaded lazily.
 
 #pragma once
 
@@ -28,6 +29,7 @@ class Maintenance {
  private:
   void maintain_timelines();
   void maintain_tenants();
+  std::set<TenantId> tenants_to_visit(Clock::time_point now, bool is_gc_round);
   Status maintain_tenant(Tenant& tenant, std::optional<layer::UnixSeconds> history_now);
   void log_if_changed(const TenantId& tenant, const Status& status);
 
@@ -36,6 +38,8 @@ class Maintenance {
   HistoryClock clock_;
   Clock::time_point last_gc_ = Clock::now();
   std::map<TenantId, ErrorCode> errors_;
+  std::map<TenantId, Clock::time_point> used_at_;  // Has only the recently used tenants.
+  TenantId rotation_, gc_rotation_;
 
   Mutex mutex_;
   CondVar changed_;

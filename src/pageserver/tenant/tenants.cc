@@ -1,5 +1,7 @@
 #include "pageserver/tenant/tenants.h"
 
+#include <future>
+
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "pageserver/layer/partial_dir.h"
@@ -59,16 +61,55 @@ Status Tenants::load() {
   const std::filesystem::path root = options_.data_dir / "tenants";
   HELIUM_TRY(disk.make_dirs(root));
   HELIUM_ASSIGN(const std::vector<std::string> dirs, disk.list_dirs(root));
+  std::set<TenantId> found;
   for (const std::string& name : dirs) {
     const auto id = parse_tenant_id(name.substr(0, name.find('.')));
     if (!id) continue;
     if (name == to_string(*id))
-      HELIUM_TRY(add(*id));
+      found.insert(*id);
     else if (layer::PartialDir::final_name_of(name) == to_string(*id) ||
              name == (to_string(*id) += layer::kDeletedSuffix))
       layer::PartialDir::remove(disk, root / name);
   }
+  if (found.size() > kLoadedAtStartMax) {
+    const MutexLock lock(mutex_);
+    unloaded_.swap(found);
+  }
+  for (const TenantId& id : found) HELIUM_TRY(add(id));
   return {};
+}
+
+bool Tenants::is_unloaded(const TenantId& id) const {
+  const MutexLock lock(mutex_);
+  return unloaded_.contains(id);
+}
+
+std::shared_ptr<Tenant> Tenants::load_unloaded(const TenantId& id) const {
+  const MutexLock load_lock(load_mutex_);
+  return is_unloaded(id) ? construct(id, Tenant::AttachMode::kOnlyIfOwner, std::nullopt) : nullptr;
+}
+
+// The attach runs on another thread, because the tenant serves reads even if the object store does not respond.
+void Tenants::load_and_attach(const TenantId& id) const {
+  const std::shared_ptr<Tenant> loaded = load_unloaded(id);
+  if (!loaded) return;
+  const auto ended = std::make_shared<std::promise<void>>();
+  const std::future<void> future = ended->get_future();
+  attach_threads_.submit([loaded, ended] {
+    (void)loaded->run_pending_work();  // Maintenance retries it, and logs the error.
+    ended->set_value();
+  });
+  future.wait_for(std::chrono::seconds(1));
+}
+
+std::shared_ptr<Tenant> Tenants::load_next() {
+  while (true) {
+    MutexLock lock(mutex_);
+    if (unloaded_.empty()) return nullptr;
+    const TenantId id = *unloaded_.begin();
+    lock.unlock();
+    if (std::shared_ptr<Tenant> loaded = load_unloaded(id)) return loaded;
+  }
 }
 
 // --- Adding and removing tenants ---
@@ -79,6 +120,11 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
   const auto before = tenant(id);
   if (before) (*before)->stop();
   if (!options_.store.disk->exists(Tenant::dir(options_, id))) HELIUM_TRY(Tenant::make_dir(options_, id));
+  return construct(id, attach_mode, assignment);
+}
+
+std::shared_ptr<Tenant> Tenants::construct(const TenantId& id, Tenant::AttachMode attach_mode,
+                                           std::optional<uint64_t> assignment) const {
   {
     const MutexLock lock(mutex_);
     being_added_.insert(id);
@@ -91,6 +137,8 @@ Result<std::shared_ptr<Tenant>> Tenants::add(const TenantId& id, Tenant::AttachM
   {
     const MutexLock lock(mutex_);
     being_added_.erase(id);
+    unloaded_.erase(id);
+    used_.insert(id);
     tenants_[id] = added;
   }
   // Broker updates and rounds of maintenance could not find the tenant until now, and are not repeated for an idle
@@ -205,7 +253,7 @@ Status Tenants::discover() {
   HELIUM_ASSIGN(const std::set<TenantId> ids, layer::RemoteTenant::list_tenants(*options_.object_store));
   const auto add_if_owned = [&](const TenantId& id) -> Status {
     const MutexLock exclusive_lock(lifecycle_mutex(id));
-    if (tenant(id)) return {};
+    if (is_unloaded(id) || tenant(id)) return {};
     HELIUM_ASSIGN(const Claim claim, read_newest_claim(id));
     if (claim.owner == options_.owner) HELIUM_TRY(add(id));
     return {};
@@ -229,9 +277,13 @@ Status Tenants::add_secondary(const TenantId& id) {
 // --- Lookup ---
 
 Result<std::shared_ptr<Tenant>> Tenants::tenant(const TenantId& id) const {
+  if (is_unloaded(id)) load_and_attach(id);
   // The lock is held throughout, so that a secondary that is being attached is found as one or the other.
   const MutexLock lock(mutex_);
-  if (const auto found = tenants_.find(id); found != tenants_.end()) return found->second;
+  if (const auto found = tenants_.find(id); found != tenants_.end()) {
+    used_.insert(id);
+    return found->second;
+  }
   if (being_added_.contains(id)) return fail(ErrorCode::kUnavailable, fmt::format("tenant {} is not attached yet", id));
   if (secondaries_->contains(id)) return fail(secondary_error(id));
   if (has_discovered_)
@@ -247,6 +299,37 @@ std::vector<std::shared_ptr<Tenant>> Tenants::tenants() const {
   std::vector<std::shared_ptr<Tenant>> all;
   for (const auto& [id, tenant] : tenants_) all.push_back(tenant);
   return all;
+}
+
+std::set<TenantId> Tenants::unloaded_tenants() const {
+  const MutexLock lock(mutex_);
+  return unloaded_;
+}
+
+size_t Tenants::count() const {
+  const MutexLock lock(mutex_);
+  return tenants_.size() + unloaded_.size();
+}
+
+std::set<TenantId> Tenants::take_used() {
+  const MutexLock lock(mutex_);
+  return std::exchange(used_, {});
+}
+
+std::shared_ptr<Tenant> Tenants::find_loaded(const TenantId& id) const {
+  const MutexLock lock(mutex_);
+  const auto found = tenants_.find(id);
+  return found == tenants_.end() ? nullptr : found->second;
+}
+
+std::vector<TenantId> Tenants::next_in_rotation(TenantId& position, size_t count) const {
+  const MutexLock lock(mutex_);
+  std::vector<TenantId> ids;
+  for (auto next = tenants_.upper_bound(position); ids.size() < std::min(count, tenants_.size()); ++next) {
+    if (next == tenants_.end()) next = tenants_.begin();
+    ids.push_back(position = next->first);
+  }
+  return ids;
 }
 
 std::vector<TimelineEntry> Tenants::all_timelines() const {
@@ -296,8 +379,10 @@ void Tenants::on_progress(const broker::TimelineProgress& progress) {
   {
     const MutexLock lock(mutex_);
     const auto key = std::make_pair(progress.id, progress.safekeeper_id);
-    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key))
+    if (broker_updates_.size() < kMaxSavedBrokerUpdates || broker_updates_.contains(key)) {
       broker_updates_[key] = {*address, progress.commit_lsn, progress.remote_consistent_lsn};
+      if (unloaded_.contains(progress.id.tenant)) return;  // Loading it replays the update.
+    }
   }
   if (const auto entry = find_entry(progress.id); entry && entry->receiver)
     entry->receiver->on_progress(*address, progress.commit_lsn, progress.remote_consistent_lsn);

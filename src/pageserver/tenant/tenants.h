@@ -5,6 +5,9 @@
 // A broken tenant does not affect the others, and none of its files are removed. Startup removes only the leftovers of
 // an unfinished creation or removal, which have a special name (pageserver/layer/partial_dir.h).
 //
+// With more than kLoadedAtStartMax tenants, the start loads none. Each is then loaded by its first lookup, or in the
+// background.
+//
 // Errors are kExists, kNotFound, kInvalid and those of Tenant. Thread safe.
 
 #pragma once
@@ -12,6 +15,7 @@
 #include <array>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/thread_pool.h"
 #include "common/broker_client/client.h"
 #include "pageserver/tenant/tenant.h"
 
@@ -22,6 +26,8 @@ class Secondaries;
 
 class Tenants {
  public:
+  static constexpr size_t kLoadedAtStartMax = 100;
+
   // Loads the tenants from the local disk and waits briefly for the object store. Slower work continues in the
   // background.
   static Result<std::unique_ptr<Tenants>> open(TenantsOptions options);
@@ -51,8 +57,18 @@ class Tenants {
   Secondaries& secondaries() const { return *secondaries_; }
 
   // Returns kUnavailable for a tenant of which this pageserver is a secondary, because callers take kNotFound as final.
+  // If the tenant is not loaded yet, this loads it and waits up to a second for its attach.
   Result<std::shared_ptr<Tenant>> tenant(const TenantId& id) const;
-  std::vector<std::shared_ptr<Tenant>> tenants() const;
+  std::vector<std::shared_ptr<Tenant>> tenants() const;  // Returns the loaded tenants.
+  std::set<TenantId> unloaded_tenants() const;
+  size_t count() const;  // Includes the tenants that are not loaded yet.
+  // Loads one more tenant, without attaching it. Returns null if all are loaded.
+  std::shared_ptr<Tenant> load_next();
+  // Returns the tenants that were added or looked up since the previous call.
+  std::set<TenantId> take_used();
+  std::shared_ptr<Tenant> find_loaded(const TenantId& id) const;  // May return null. It does not count as a lookup.
+  // Returns up to `count` loaded tenants that follow `position`, and advances it. The first tenant follows the last.
+  std::vector<TenantId> next_in_rotation(TenantId& position, size_t count) const;
   std::vector<TimelineEntry> all_timelines() const;
 
   // These functions forward to the Tenant.
@@ -82,6 +98,12 @@ class Tenants {
   Status release_ownership(Tenant& tenant, std::string_view successor);
   Status remove(const TenantId& id);
 
+  std::shared_ptr<Tenant> construct(const TenantId& id, Tenant::AttachMode attach_mode,
+                                    std::optional<uint64_t> assignment) const;
+  bool is_unloaded(const TenantId& id) const;
+  std::shared_ptr<Tenant> load_unloaded(const TenantId& id) const;  // Returns null if another thread has loaded it.
+  void load_and_attach(const TenantId& id) const;
+
   void on_progress(const broker::TimelineProgress& progress);
   void replay_broker_updates(const TimelineEntry& entry) const;
 
@@ -92,9 +114,13 @@ class Tenants {
   const std::unique_ptr<Secondaries> secondaries_;
   std::atomic<bool> has_discovered_;
 
+  // Serializes loading the tenants of unloaded_. Locked after a lifecycle mutex and before mutex_. Every change of a
+  // tenant begins with tenant(), so it finds the tenant loaded.
+  mutable Mutex load_mutex_;
   mutable Mutex mutex_;
-  std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
-  std::set<TenantId> being_added_ GUARDED_BY(mutex_);
+  mutable std::map<TenantId, std::shared_ptr<Tenant>> tenants_ GUARDED_BY(mutex_);
+  mutable std::set<TenantId> being_added_ GUARDED_BY(mutex_);
+  mutable std::set<TenantId> unloaded_ GUARDED_BY(mutex_), used_ GUARDED_BY(mutex_);
   struct BrokerUpdate {
     HostPort safekeeper;
     Lsn commit_lsn, remote_consistent_lsn;
@@ -106,6 +132,7 @@ class Tenants {
   std::unique_ptr<Maintenance> maintenance_;
   std::atomic<bool> rebuilds_canceled_{false};
   Mutex rebuild_mutex_;  // Serializes rebuilds.
+  mutable ThreadPool attach_threads_{/*max_threads=*/32, /*max_idle_threads=*/1};
 };
 
 }  // namespace helium::pageserver

@@ -94,6 +94,26 @@ TEST_F(Loading, AMissingIndexIsNamedAndTheLayersStay) {
   EXPECT_EQ(tenants_->list_timelines(root_id_.tenant)->size(), 1u);
 }
 
+TEST_F(Loading, ManyTenantsAreLoadedByTheirFirstUse) {
+  tenants_.reset();
+  for (size_t i = 0; i < Tenants::kLoadedAtStartMax; ++i)
+    fs::copy(root() / to_string(other_), root() / to_string(random_id<TenantId>()), fs::copy_options::recursive);
+  expect_missing(timeline() / "index");
+  EXPECT_EQ(tenants_->create_tenant(other_).error().code, ErrorCode::kExists);
+  open();
+  ASSERT_TRUE(tenants_->delete_tenant(other_));
+  while (tenants_->load_next()) {
+  }
+  EXPECT_EQ(tenants_->tenants().size(), Tenants::kLoadedAtStartMax + 1);
+  EXPECT_EQ(tenant_error(other_), "not there");
+
+  TenantId position;
+  std::set<TenantId> visited;
+  for (int round = 0; round < 2; ++round)
+    for (const TenantId& id : tenants_->next_in_rotation(position, Tenants::kLoadedAtStartMax)) visited.insert(id);
+  EXPECT_EQ(visited.size(), tenants_->count());
+}
+
 TEST_F(Loading, AMissingTenantFileIsNamedAndAllTimelinesStay) {
   expect_missing(tenant() / "tenant");
   EXPECT_EQ(tenant_error(root_id_.tenant), "");

@@ -171,23 +171,50 @@ json to_brief_json(const Timeline& timeline) {
   return entry;
 }
 
-Result<json> list(Safekeeper& safekeeper, const http::Request& request) {
-  const bool is_brief = request.query.contains("brief") && request.query.at("brief") == "true";
+json to_state_json(const TenantTimelineId& id, const char* state) {
+  return {{"tenant_id", to_string(id.tenant)}, {"timeline_id", to_string(id.timeline)}, {"state", state}};
+}
+
+json to_list_entry(const Safekeeper::TimelineListing& listing, bool is_brief) {
+  if (listing.timeline && listing.timeline->recovered())
+    return is_brief ? to_brief_json(*listing.timeline) : to_json(*listing.timeline);
+  json entry = to_state_json(listing.id, listing.timeline ? "recovering" : "broken");
+  if (!listing.timeline) entry["reason"] = listing.error_text;
+  return entry;
+}
+
+json list_all(const Safekeeper& safekeeper, bool is_brief) {
   json all = json::array();
-  for (const Safekeeper::TimelineListing& listing : safekeeper.timelines()) {
-    if (listing.timeline && !listing.timeline->recovered()) {
-      all.push_back({{"tenant_id", to_string(listing.id.tenant)},
-                     {"timeline_id", to_string(listing.id.timeline)},
-                     {"state", "recovering"}});
-      continue;
-    }
-    all.push_back(listing.timeline ? (is_brief ? to_brief_json(*listing.timeline) : to_json(*listing.timeline))
-                                   : json{{"tenant_id", to_string(listing.id.tenant)},
-                                          {"timeline_id", to_string(listing.id.timeline)},
-                                          {"state", "broken"},
-                                          {"reason", listing.error_text}});
-  }
+  for (const Safekeeper::TimelineListing& listing : safekeeper.timelines())
+    all.push_back(to_list_entry(listing, is_brief));
   return all;
+}
+
+json list_changes(const Safekeeper& safekeeper, std::string_view cursor, bool is_brief) {
+  // A cursor of another process is not valid, because timelines may have been lost in between.
+  static const std::string prefix = hex(random_id_bytes()) + "-";
+  const Result<uint64_t> position = parse_u64(cursor.starts_with(prefix) ? cursor.substr(prefix.size()) : "");
+  const ActivityTable::Changes changes =
+      safekeeper.activity().changes_since(position ? std::optional(*position) : std::nullopt);
+  json response{{"cursor", prefix + std::to_string(changes.position)}, {"is_complete", !changes.ids}};
+  json& entries = response["timelines"] = changes.ids ? json::array() : list_all(safekeeper, is_brief);
+  if (!changes.ids) return response;
+  for (const TenantTimelineId& id : *changes.ids) {
+    const std::optional<Safekeeper::TimelineListing> listing = safekeeper.find_listing(id);
+    entries.push_back(listing ? to_list_entry(*listing, is_brief) : to_state_json(id, "deleted"));
+  }
+  return response;
+}
+
+bool has_flag(const http::Request& request, const char* name) {
+  return request.query.contains(name) && request.query.at(name) == "true";
+}
+
+Result<json> list(Safekeeper& safekeeper, const http::Request& request) {
+  const bool is_brief = has_flag(request, "brief");
+  const auto cursor = request.query.find("cursor");
+  return cursor == request.query.end() ? list_all(safekeeper, is_brief)
+                                       : list_changes(safekeeper, cursor->second, is_brief);
 }
 
 Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
@@ -251,12 +278,14 @@ Result<json> upload_wal(Safekeeper& safekeeper, const http::Request& request) {
   return json{{"uploaded_lsn", to_string(uploaded_lsn)}};
 }
 
-Result<json> recovery_point(Safekeeper& safekeeper, const http::Request&) {
+Result<json> recovery_point(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(WalBackup* const backup, find_backup(safekeeper));
   // Report the current positions, and not those of up to a second ago.
   const bool is_complete = safekeeper.observe_timelines();
+  const std::vector<TenantTimelineId> visited = safekeeper.activity().snapshot().to_visit;
+  const auto* only = has_flag(request, "skip_dormant") ? &visited : nullptr;
   json timelines = json::array();
-  for (const TimelineRecoveryPoint& point : backup->recovery_points()) {
+  for (const TimelineRecoveryPoint& point : backup->recovery_points(only)) {
     timelines.push_back({{"tenant_id", to_string(point.id.tenant)},
                          {"timeline_id", to_string(point.id.timeline)},
                          {"commit_lsn", to_string(point.commit_lsn)},
@@ -266,7 +295,7 @@ Result<json> recovery_point(Safekeeper& safekeeper, const http::Request&) {
                          {"error", point.error}});
   }
   return json{{"interval_ms", backup->interval().count()},
-              {"lag_ms", backup->max_lag().count()},
+              {"lag_ms", backup->max_lag(only).count()},
               {"is_complete", is_complete},
               {"fence_reason", backup->fence_reason()},
               {"timelines", timelines}};

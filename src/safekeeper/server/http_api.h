@@ -3,6 +3,9 @@
 //   GET    /v1/timeline                          lists all timelines: [{tenant_id, timeline_id, state, …}]
 //   GET    /v1/timeline?brief=true               the same, but the only further fields of an active timeline are
 //                                                filling, log_term, flush_lsn, commit_lsn and remote_consistent_lsn
+//   GET    /v1/timeline?cursor=CURSOR            {cursor, is_complete, timelines}: omits the timelines that have been
+//                                                dormant since the response with that cursor
+//                                                (docs/internals/offload.md)
 //   POST   /v1/tenant/timeline                   {tenant_id, timeline_id, pg_version, system_id, start_lsn,
 //                                                 members:[{id,host,pg_port,http_port}], generation}; idempotent
 //   GET    /v1/tenant/:tenant/timeline/:timeline {term, log_term, flush_lsn, commit_lsn, term_history, …,

@@ -13,6 +13,21 @@ void ActivityTable::remove(const TenantTimelineId& id) {
   const MutexLock lock(mutex_);
   entries_.erase(id);
   to_visit_.erase(id);
+  log_last_visit(id);
+}
+
+void ActivityTable::log_last_visit(const TenantTimelineId& id) {
+  ++position_;
+  last_visits_.push_back(id);
+  if (last_visits_.size() > kRetainedChanges) last_visits_.pop_front();
+}
+
+ActivityTable::Changes ActivityTable::changes_since(std::optional<uint64_t> position) const {
+  const MutexLock lock(mutex_);
+  if (!position || *position > position_ || position_ - *position > last_visits_.size()) return {position_};
+  Changes changes{position_, to_visit_};
+  changes.ids->insert(last_visits_.end() - static_cast<ptrdiff_t>(position_ - *position), last_visits_.end());
+  return changes;
 }
 
 void ActivityTable::make_busy(const TenantTimelineId& id, Entry& entry, TimePoint now) {
@@ -69,7 +84,9 @@ bool ActivityTable::on_visit(const TenantTimelineId& id, const Visit& visit) {
   const bool pageserver_needs_wal = view.commit_lsn > std::max(view.start_lsn, view.remote_consistent_lsn);
   const bool has_pending_work =
       view.residency != Residency::kEvicted || visit.has_unsaved_state || pageserver_needs_wal;
-  return !entry.is_busy && !has_pending_work && to_visit_.erase(id) > 0;
+  if (entry.is_busy || has_pending_work || to_visit_.erase(id) == 0) return false;
+  log_last_visit(id);
+  return true;
 }
 
 bool ActivityTable::is_busy(const TenantTimelineId& id) const {

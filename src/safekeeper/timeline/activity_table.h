@@ -12,6 +12,7 @@
 
 #pragma once
 
+#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -56,6 +57,14 @@ class ActivityTable {
     size_t dormant_count = 0;
   };
   Snapshot snapshot() const;
+  struct Changes {
+    uint64_t position = 0;  // The argument for the next call.
+    // The timelines that were not dormant at some moment since the given position, including removed ones. It has no
+    // value if the position is missing or too old.
+    std::optional<std::set<TenantTimelineId>> ids{};
+  };
+  static constexpr size_t kRetainedChanges = 4096;
+  Changes changes_since(std::optional<uint64_t> position) const;
   // Returns all timelines in turn, one for each call. Returns nullopt if there is none.
   std::optional<TenantTimelineId> next_in_rotation();
 
@@ -74,12 +83,16 @@ class ActivityTable {
     std::map<uint64_t, Positions> peers;  // By safekeeper id.
   };
   void make_busy(const TenantTimelineId& id, Entry& entry, TimePoint now) REQUIRES(mutex_);
+  void log_last_visit(const TenantTimelineId& id) REQUIRES(mutex_);
   bool members_agree(const Entry& entry, const TimelineView& view) const;
 
   const uint64_t safekeeper_id_;
   mutable Mutex mutex_;
   std::map<TenantTimelineId, Entry> entries_ GUARDED_BY(mutex_);
   std::set<TenantTimelineId> to_visit_ GUARDED_BY(mutex_);
+  // The latest timelines that became dormant or were removed, and the number of all such events.
+  std::deque<TenantTimelineId> last_visits_ GUARDED_BY(mutex_);
+  uint64_t position_ GUARDED_BY(mutex_) = 0;
   TenantTimelineId last_in_rotation_ GUARDED_BY(mutex_);
 };
 

@@ -65,6 +65,24 @@ TEST_F(ActivityTableTest, OnlyAReportThatDiffersEndsTheDormantState) {
   EXPECT_EQ(state(), "busy");
 }
 
+TEST_F(ActivityTableTest, ChangesIncludeATimelineOnceAfterItBecameDormantOrWasRemoved) {
+  std::optional<uint64_t> position;
+  const auto take_changes = [&] {
+    const ActivityTable::Changes changes = table_.changes_since(position);
+    position = changes.position;
+    return changes.ids ? std::to_string(changes.ids->count(id_)) : "all";
+  };
+  EXPECT_EQ(take_changes(), "all");
+  EXPECT_EQ(take_changes(), "1");
+  ASSERT_EQ(report_and_wait(), "dormant");
+  EXPECT_EQ(take_changes(), "1");
+  EXPECT_EQ(take_changes(), "0");
+  table_.remove(id_);
+  EXPECT_EQ(take_changes(), "1");
+  for (size_t i = 0; i <= ActivityTable::kRetainedChanges; ++i) table_.remove({});
+  EXPECT_EQ(take_changes(), "all");
+}
+
 TEST_F(ActivityTableTest, ChangeDuringAVisitIsNotLost) {
   ASSERT_EQ(report_and_wait(), "dormant");
   table_.on_change(id_, visit_.began_at + Age(1));

@@ -217,7 +217,6 @@ void TimelineState::set_residency(Residency residency) {
 void TimelineState::on_closed() {
   const MutexLock lock(mutex_);
   uncommitted_batches_.clear();
-  uncommitted_batches_.shrink_to_fit();
   location_.residency = Residency::kClosed;
 }
 

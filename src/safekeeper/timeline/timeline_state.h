@@ -7,7 +7,7 @@
 #pragma once
 
 #include <atomic>
-#include <deque>
+#include <list>
 #include <map>
 #include <optional>
 #include <set>
@@ -194,7 +194,7 @@ class TimelineState {
     TimePoint synced_at;
   };
   // Batches of WAL that are synced but not committed yet, for the commit latency metric. The queue's length is limited.
-  std::deque<SyncedBatch> uncommitted_batches_ GUARDED_BY(mutex_);
+  std::list<SyncedBatch> uncommitted_batches_ GUARDED_BY(mutex_);  // An empty std::deque would take 600 bytes.
 };
 
 }  // namespace helium::safekeeper

@@ -251,27 +251,31 @@ void WalBackup::renew_marker() {
 
 // -- reporting --------------------------------------------------------------------------------------------------------
 
-std::vector<TimelineRecoveryPoint> WalBackup::recovery_points() const {
+std::vector<TimelineRecoveryPoint> WalBackup::recovery_points(const std::vector<TenantTimelineId>* only) const {
   const MutexLock lock(mutex_);
   const TimePoint now = time_.now();
   std::vector<TimelineRecoveryPoint> points;
-  points.reserve(entries_.size());
-  for (const auto& [id, entry] : entries_) {
+  const auto add = [&](const TenantTimelineId& id, const Entry& entry) {
     points.push_back({.id = id,
                       .commit_lsn = entry.schedule.commit_lsn(),
                       .uploaded_lsn = entry.schedule.uploaded_lsn(),
                       .lag = entry.schedule.lag(now),
                       .is_known = entry.is_compared,
                       .error = entry.schedule.has_backlog() ? entry.error : ""});
+  };
+  if (only == nullptr) {
+    for (const auto& [id, entry] : entries_) add(id, entry);
+    return points;
+  }
+  for (const TenantTimelineId& id : *only) {
+    if (const auto found = entries_.find(id); found != entries_.end()) add(id, found->second);
   }
   return points;
 }
 
-Age WalBackup::max_lag() const {
-  const MutexLock lock(mutex_);
-  const TimePoint now = time_.now();
+Age WalBackup::max_lag(const std::vector<TenantTimelineId>* only) const {
   Age lag{0};
-  for (const auto& [id, entry] : entries_) lag = std::max(lag, entry.schedule.lag(now));
+  for (const TimelineRecoveryPoint& point : recovery_points(only)) lag = std::max(lag, point.lag);
   return lag;
 }
 

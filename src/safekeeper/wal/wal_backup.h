@@ -71,8 +71,9 @@ class WalBackup {
   bool finish();
 
   Age interval() const { return options_.interval; }
-  std::vector<TimelineRecoveryPoint> recovery_points() const;
-  Age max_lag() const;  // The highest lag of any timeline.
+  // These two functions consider the timelines in `only`, or all if it is null.
+  std::vector<TimelineRecoveryPoint> recovery_points(const std::vector<TenantTimelineId>* only = nullptr) const;
+  Age max_lag(const std::vector<TenantTimelineId>* only = nullptr) const;  // The highest lag of any timeline.
   // Returns why this cluster directory may not write to the store, or an empty string if nothing says so.
   std::string fence_reason() const;
 

@@ -236,3 +236,15 @@ def test_a_node_that_is_cut_off_stops_an_endpoint_with_a_tcp_port(cluster):
         wait_until(lambda: not listens(host), 180, "the end of the old primary", 1)
     finally:
         cluster.network.heal()
+
+
+@pytest.mark.long
+def test_a_node_keeps_its_saved_caches_within_the_budget(cluster):
+    main = project_on(cluster, "c")
+    saved = directory_on(main, "c") / "kept_cache"
+    saved.mkdir(exist_ok=True)  # The endpoints of the tests do not save their caches.
+    (saved / "blocks").write_bytes(os.urandom(8192))
+    cluster.api("POST", main.endpoint + "/suspend")
+    assert saved.exists()
+    cluster.helium("config", "set", "saved-cache-budget", "1kB")
+    wait_until(lambda: not saved.exists(), 60, "the removal of the cache")

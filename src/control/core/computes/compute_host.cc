@@ -20,6 +20,7 @@
 #include "common/io/pg_platform.h"
 #include "common/io/untrusted_file.h"
 #include "common/wire/proxy_link.h"
+#include "control/core/computes/compute_maintenance.h"
 #include "control/core/computes/saved_assignments.h"
 #include "control/core/endpoints/agent_process.h"
 #include "control/core/endpoints/endpoint_host.h"
@@ -87,7 +88,9 @@ Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoi
   HELIUM_TRY(write_registration(cluster, endpoint.name, adapted));
   flags.insert(flags.end(),
                {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
-  return spawn_agent(cluster, endpoint, takes_over, flags);
+  Result<LaunchedCompute> launched = spawn_agent(cluster, endpoint, takes_over, flags);
+  announce_launch(cluster, endpoint.name);
+  return launched;
 }
 
 // The caches can have many gigabytes, so delete_removed_endpoints() deletes them later.

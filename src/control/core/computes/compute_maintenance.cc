@@ -4,10 +4,12 @@
 #include <csignal>
 #include <filesystem>
 #include <nlohmann/json.hpp>
+#include <fstream>
 #include <utility>
 
 #include "common/base/log.h"
 #include "common/http/client.h"
+#include "common/io/durable_file.h"
 #include "control/core/computes/compute_host.h"
 #include "control/core/computes/saved_assignments.h"
 #include "control/node/node_orders.h"
@@ -21,6 +23,13 @@ namespace {
 // No order is on its way for this long.
 constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
 constexpr uint64_t kTicksPerSweep = 600, kTicksWithoutLeaseMax = 60;
+
+constexpr uint64_t kFullCheckEndpointsPerTick = 50;
+
+// The directory has an empty file for each launch that ComputeMaintenance has not seen yet.
+std::filesystem::path announced_launches_dir(const state::Cluster& cluster) {
+  return cluster.dir() / "run" / "launches";
+}
 
 bool lacks_lease(const state::Cluster& cluster) {
   const Result<std::string> body = http::expect_ok(
@@ -43,10 +52,34 @@ void remove_old_ended_assignments(const state::Cluster& cluster) {
 
 }  // namespace
 
+void announce_launch(const state::Cluster& cluster, const std::string& name) {
+  if (make_dirs(announced_launches_dir(cluster))) std::ofstream(announced_launches_dir(cluster) / name).close();
+}
+
+std::set<std::string> ComputeMaintenance::possibly_running(const state::Cluster& cluster) {
+  std::set<std::string> names;
+  for (const auto& [name, watch] : watches_) names.insert(name);
+  std::error_code error, ignored;
+  for (std::filesystem::directory_iterator it(announced_launches_dir(cluster), error), end; !error && it != end;
+       it.increment(error)) {
+    names.insert(it->path().filename());
+    std::filesystem::remove(it->path(), ignored);
+  }
+  for (const std::string& name : names) budget_.on_endpoint_used(name);
+  // A launch is not announced if the disk is full, or if the launching process is killed at that moment.
+  if (ticks_ >= next_full_check_) {
+    const std::vector<std::string> all = saved_assignment_names(cluster);
+    names.insert(all.begin(), all.end());
+    next_full_check_ = ticks_ + all.size() / kFullCheckEndpointsPerTick;
+  }
+  return names;
+}
+
 void ComputeMaintenance::tick(const state::Cluster& cluster) {
+  const std::set<std::string> names = possibly_running(cluster);
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
   std::vector<Endpoint> running, with_ports;
-  for (const std::string& name : saved_assignment_names(cluster)) {
+  for (const std::string& name : names) {
     if (!process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
     // The storage nodes refuse the computes of a removed node.
     if (!node::check_not_removed(cluster)) signal_agent(cluster, name, SIGINT);

@@ -332,12 +332,16 @@ Status sync_derived_files(const state::Cluster& cluster) {
   HELIUM_TRY(import_endpoint_directories(cluster));
   HELIUM_TRY(make_dirs(cluster.endpoints_dir()));
   // The start of an endpoint repeats this work and reports its errors, so they do not affect the other endpoints.
-  for (const Endpoint& endpoint : load_endpoints(cluster)) {
-    if (!is_local(cluster.config, endpoint)) continue;
-    (void)sync_system_settings(cluster, endpoint);
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(state::kEndpointKind));
+  const std::string dir = cluster.endpoints_dir();
+  for (const state::Document& document : documents) {
+    const bool is_registered = ::access(fmt::format("{}/{}/endpoint.json", dir, document.id).c_str(), F_OK) == 0;
+    if (is_registered && cluster.config.tenants.size() > kTenantsCheckedAtStartMax) continue;
+    const Result<Endpoint> endpoint = find_endpoint(cluster, document.id);
+    if (!endpoint || !is_local(cluster.config, *endpoint)) continue;
+    (void)sync_system_settings(cluster, *endpoint);
     // An existing registration stays, because it may show that control.db is an older copy (endpoint_start.cc).
-    if (::access((cluster.endpoint_files(endpoint.name).dir / "endpoint.json").c_str(), F_OK) != 0)
-      (void)refresh_registration(cluster, endpoint);
+    if (!is_registered) (void)refresh_registration(cluster, *endpoint);
   }
   return {};
 }

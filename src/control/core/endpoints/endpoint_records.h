@@ -39,7 +39,9 @@ Status import_endpoint_directories(const state::Cluster& cluster);
 // Makes all derived files and control.db consistent: keys, the CA, registrations and ALTER SYSTEM settings. It visits
 // every endpoint, so only the start of the cluster and of helium_control call it. The caller must hold the cluster
 // lock.
+// With more than kTenantsCheckedAtStartMax tenants, it leaves an endpoint that has its endpoint.json to its next start.
 Status sync_derived_files(const state::Cluster& cluster);
+inline constexpr size_t kTenantsCheckedAtStartMax = 100;
 // Moves everything that an earlier release stored in files to control.db. It may be interrupted and repeated at any
 // point. Meant to be installed as Cluster::on_upgrade.
 Status upgrade_cluster(state::Cluster& cluster);

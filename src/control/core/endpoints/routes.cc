@@ -1,5 +1,7 @@
 #include "control/core/endpoints/routes.h"
 
+#include <fstream>
+
 #include <fcntl.h>
 #include <sys/stat.h>
 
@@ -7,6 +9,7 @@
 #include "control/core/computes/assignments.h"
 #include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_node.h"
+#include "control/core/endpoints/endpoint_records.h"
 #include "control/core/operations/pending_work.h"
 #include "control/core/tokens/token_records.h"
 #include "common/io/durable_file.h"
@@ -15,6 +18,7 @@
 #include "common/wire/route.h"
 #include "control/core/operations/operation_store.h"
 #include "control/state/history_timelines.h"
+#include "control/state/release.h"
 
 namespace helium::control {
 namespace {
@@ -34,6 +38,21 @@ Status make_routes_dir(const state::Cluster& cluster) {
   return ::chmod(routes_dir(cluster).parent_path().c_str(), 0700) == 0
              ? Status()
              : fail_errno("set the permissions of directory 'run'", errno);
+}
+
+// Routes are not synced, and their format may change. This text identifies the conditions under which they stay valid.
+std::string routes_revision_prefix(const state::Cluster& cluster) {
+  struct stat database{};
+  ::stat((cluster.dir() / "control.db").c_str(), &database);
+  std::string boot_id;
+  std::ifstream("/proc/sys/kernel/random/boot_id") >> boot_id;
+  return fmt::format("{} {} {} ", boot_id, state::own_release().name, database.st_ino);
+}
+
+fs::path routes_revision_file(const state::Cluster& cluster) { return routes_dir(cluster) / ".revision"; }
+
+bool uses_routes_revision(const state::Cluster& cluster) {
+  return cluster.config.nodes.empty() && cluster.config.tenants.size() > kTenantsCheckedAtStartMax;
 }
 
 Status replace_route(const fs::path& file, const std::string& text) {
@@ -211,10 +230,10 @@ void publish_changes(const state::Cluster& cluster, const state::StateChanges& c
 
 Status publish_changed_routes(const state::Cluster& cluster, state::Revision& since) {
   if (!has_routes(cluster)) return publish_all_routes(cluster);
-  HELIUM_ASSIGN(
-      const state::RecordChanges changes,
-      cluster.state().records().changes_since(since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind,
-                                                      kOpenOperationKind, kAssignmentKind}));
+  HELIUM_ASSIGN(const state::RecordChanges changes,
+                cluster.state().records().changes_since(
+                    since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind, kOpenOperationKind,
+                            kAssignmentKind, kJwksKind, kJwksKeysKind, kDataApiKind}));
   std::set<std::string> owners, ids;
   for (const std::vector<state::Document>* documents : {&changes.removed, &changes.written}) {
     for (const state::Document& document : *documents) owners.insert(document.owner);
@@ -231,12 +250,35 @@ Status publish_changed_routes(const state::Cluster& cluster, state::Revision& si
 Status publish_all_routes(const state::Cluster& cluster) {
   HELIUM_TRY(make_routes_dir(cluster));
   std::set<std::string> known_ids;
-  for (const state::TenantConfig& tenant : cluster.config.tenants) publish_tenant(cluster, tenant, known_ids);
+  bool is_complete = true;
+  for (const state::TenantConfig& tenant : cluster.config.tenants)
+    is_complete &= publish_tenant(cluster, tenant, known_ids);
   std::error_code error;
   for (fs::directory_iterator entry(routes_dir(cluster), error), end; !error && entry != end; entry.increment(error)) {
     if (const std::string id = entry->path().stem(); !known_ids.contains(id)) remove_route(cluster, id);
   }
+  save_routes_revision(cluster, is_complete ? cluster.state().loaded_revision() : 0);
   return {};
+}
+
+Status publish_routes_at_start(const state::Cluster& cluster) {
+  const std::string prefix = routes_revision_prefix(cluster),
+                    saved = read_text_file(routes_revision_file(cluster)).value_or("");
+  state::Revision since = saved.starts_with(prefix) ? std::atoll(saved.c_str() + prefix.size()) : 0;
+  if (!uses_routes_revision(cluster) || since <= 0 || since > cluster.state().loaded_revision())
+    return publish_all_routes(cluster);
+  return publish_changed_routes(cluster, since);
+}
+
+void save_routes_revision(const state::Cluster& cluster, state::Revision revision) {
+  if (uses_routes_revision(cluster))
+    (void)replace_route(routes_revision_file(cluster), routes_revision_prefix(cluster) + std::to_string(revision));
+}
+
+bool publish_project_routes(const state::Cluster& cluster, const TenantId& id) {
+  std::set<std::string> ids;
+  const state::TenantConfig* tenant = cluster.config.find_tenant(id);
+  return tenant == nullptr || publish_tenant(cluster, *tenant, ids);
 }
 
 Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name) {

@@ -28,6 +28,14 @@ Status publish_changed_routes(const state::Cluster& cluster, state::Revision& si
 // Rewrites all routes that have changed, and removes those whose endpoint or branch no longer exists. It lists the
 // directory of the routes, so it is meant for the start of the daemons.
 Status publish_all_routes(const state::Cluster& cluster);
+// Like publish_all_routes(). On one machine with many projects, it covers only those that have changed since
+// save_routes_revision(), unless the machine was booted or control.db was replaced. Housekeeper checks the others
+// later.
+Status publish_routes_at_start(const state::Cluster& cluster);
+// Records that all routes reflect the state at `revision`. A failure only makes the next start slower.
+void save_routes_revision(const state::Cluster& cluster, state::Revision revision);
+// Updates all routes of one project. Returns false if one could not be written.
+bool publish_project_routes(const state::Cluster& cluster, const TenantId& id);
 // Listens on a socket in the routes directory to which the proxy sends requests. Needs no lock.
 Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name);
 

@@ -22,4 +22,7 @@ class RunningEndpoints {
   std::chrono::steady_clock::time_point next_full_check_{};
 };
 
+// Returns the names of the endpoints that have a directory on this machine.
+std::vector<std::string> endpoint_dir_names(const state::Cluster& cluster);
+
 }  // namespace helium::control

@@ -31,6 +31,7 @@ class BlockCache {
   void insert(uint64_t file_id, uint64_t offset, const Block& block, CachePriority use = CachePriority::kNormal) {
     lru_.insert({file_id, offset}, block, block->size(), use);
   }
+  void clear_if_idle() { lru_.clear_if_idle(); }
   CacheStats stats() const { return lru_.stats(); }
 
  private:

@@ -11,6 +11,7 @@
 #include <list>
 #include <optional>
 #include <unordered_map>
+#include <utility>
 
 #include "common/base/threads/mutex.h"
 
@@ -65,6 +66,19 @@ class ShardedLru {
                                       Item{id, std::move(value), bytes});
   }
 
+  // Empties the shards that have had no lookup since the previous call, so that an idle process frees their memory.
+  void clear_if_idle() {
+    for (Shard& shard : shards_) {
+      Items evicted;  // freed after the lock is released
+      const MutexLock lock(shard.mutex);
+      const uint64_t lookups = shard.hits + shard.misses;
+      if (std::exchange(shard.lookups_at_last_check, lookups) != lookups) continue;
+      evicted.swap(shard.items);
+      shard.by_id.clear();
+      shard.bytes = 0;
+    }
+  }
+
   CacheStats stats() const {
     CacheStats sum{.capacity_bytes = shard_capacity_ * kShards};
     for (const Shard& shard : shards_) {
@@ -98,6 +112,7 @@ class ShardedLru {
     uint64_t bytes GUARDED_BY(mutex) = 0;
     uint64_t hits GUARDED_BY(mutex) = 0;
     uint64_t misses GUARDED_BY(mutex) = 0;
+    uint64_t lookups_at_last_check GUARDED_BY(mutex) = 0;
   };
 
   Shard& shard_of(const Id& id) { return shards_[(id.hash() >> 40) % kShards]; }

@@ -33,6 +33,7 @@ class VersionCache {
     const size_t bytes = cached.version ? cached.version->bytes.size() : 0;
     lru_.insert({store_id, key}, std::move(cached), bytes);
   }
+  void clear_if_idle() { lru_.clear_if_idle(); }
   CacheStats stats() const { return lru_.stats(); }
 
  private:
