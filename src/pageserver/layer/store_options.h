@@ -62,6 +62,7 @@ struct StoreOptions {
   // Layer files are downloaded from the object store in pieces of this size.
   uint64_t extent_bytes = 256 << 10;
   CompactionLimits limits;
+  size_t ancestors_per_group = 32;  // the size of an AncestorGroup, from 1 to 32
   std::shared_ptr<BlockCache> block_cache;
   std::shared_ptr<VersionCache> version_cache;
   std::shared_ptr<Disk> disk;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "pageserver/layer/ancestor_group.h"
 #include "pageserver/layer/interpreter.h"
 #include "pageserver/layer/files/vectored_read.h"
 
@@ -33,7 +34,19 @@ StoreReader::StoreReader(const StoreState& state, const StoreOptions& options, c
       start_lsn_(state.map()->index.start_lsn),
       has_ancestor_(ancestor != nullptr),
       source_(find_source(ancestor)),
+      depth_(source_ != nullptr ? source_->depth_ + 1 : 0),
+      group_(make_group()),
       on_deep_reads_(std::move(on_deep_reads)) {}
+
+StoreReader::~StoreReader() = default;
+
+std::unique_ptr<const AncestorGroup> StoreReader::make_group() const {
+  if (depth_ == 0 || depth_ % options_.ancestors_per_group != 0) return nullptr;
+  std::vector<VisibleAncestor> members;
+  for (const StoreReader* child = this; members.size() < options_.ancestors_per_group; child = child->source_)
+    members.push_back({child->source_, &child->source_->state_, child->start_lsn_});
+  return std::make_unique<AncestorGroup>(std::move(members), *options_.block_cache);
+}
 
 // Returns the nearest ancestor that has data of its own at or before this timeline's branch point. An ancestor that is
 // itself a branch and starts at or after that point normally has none, and is skipped. The exception is one that has
@@ -57,29 +70,42 @@ Result<CacheTicket> StoreReader::read(std::span<KeyRead> keys, Lsn at, Until unt
                                       Caching caching) const {
   VectoredRead read(keys, until, caching);
   CacheTicket ticket;
-  size_t ancestors = 0;
-  for (const StoreReader* store = this;; store = store->source_, ++ancestors) {
-    if (store->has_ancestor_ && at < store->start_lsn_) continue;
-    const uint64_t cache_id = store->state_.cache_id();
+  size_t steps = 0;
+  const auto search = [&](const StoreState& state, Lsn upto_lsn) {
+    const uint64_t cache_id = state.cache_id();
     // Load the settled LSN before taking the snapshot, so that the snapshot has all versions up to that LSN.
-    const Lsn settled_before = store->state_.settled_lsn();
-    const std::shared_ptr<const StoreSnapshot> snapshot = store->state_.snapshot();
+    const Lsn settled_before = state.settled_lsn();
+    const std::shared_ptr<const StoreSnapshot> snapshot = state.snapshot();
     const Lsn settled_lsn = std::max(settled_before, snapshot->map->index.disk_consistent_lsn);
     if (std::exchange(use_version_cache, false)) {
-      ticket = {cache_id, std::min(at, settled_lsn)};
+      ticket = {cache_id, std::min(upto_lsn, settled_lsn)};
       for (KeyRead& key : keys) {
         key.cached = options_.version_cache->find(cache_id, key.key);
-        if (key.cached && at < key.cached->from_lsn) key.cached.reset();
+        if (key.cached && upto_lsn < key.cached->from_lsn) key.cached.reset();
       }
-    } else if (settled_lsn < at) {
+    } else if (settled_lsn < upto_lsn) {
       // This ancestor has not ingested WAL up to the branch point yet, so the result may change and must not be cached.
       ticket = {};
     }
-    HELIUM_TRY(read.search(*snapshot, at));
-    at = std::min(at, store->start_lsn_);
-    if (!store->has_ancestor_ || !read.needs_versions_at(at)) break;
+    return read.search(*snapshot, upto_lsn);
+  };
+  const StoreReader* store = this;
+  for (; store->has_ancestor_ && at < store->start_lsn_; store = store->source_) ++steps;
+  HELIUM_TRY(search(store->state_, at));
+  // Only a root can be a source that starts after its branch, so each ancestor is read exactly at the branch point.
+  for (; store->has_ancestor_ && read.needs_versions_at(store->start_lsn_); ++steps) {
+    if (store->group_) {
+      HELIUM_TRY(store->group_->search(read, [&](const VisibleAncestor& member) {
+        ++steps;
+        return search(*member.state, member.upto_lsn);
+      }));
+      store = store->group_->oldest().reader;
+    } else {
+      HELIUM_TRY(search(store->source_->state_, store->start_lsn_));
+      store = store->source_;
+    }
   }
-  count_reads(keys, ancestors);
+  count_reads(keys, steps);
   return ticket;
 }
 

@@ -20,7 +20,8 @@
 
 namespace helium::layer {
 
-struct KeyRead;  // pageserver/layer/files/vectored_read.h
+class AncestorGroup;  // pageserver/layer/ancestor_group.h
+struct KeyRead;       // pageserver/layer/files/vectored_read.h
 
 // One block that get_blocks() should read.
 struct BlockQuery {
@@ -65,6 +66,7 @@ class StoreReader {
   // deep_reads() passes a multiple of CompactionLimits::deep_reads.
   StoreReader(const StoreState& state, const StoreOptions& options, const StoreReader* ancestor,
               std::function<void()> on_deep_reads);
+  ~StoreReader();
 
   // Returns the key's versions, newest first, down to and including the first version with will_init. The result is
   // empty if the key has no version <= at. The last version lacks will_init only if the history begins with a record
@@ -101,13 +103,14 @@ class StoreReader {
   Status scan_changed(const ChangeQuery& query, const std::function<Status(const Key&)>& visit) const;
 
   // Counts reads that had to search many ancestor timelines. Each key adds one for every
-  // CompactionLimits::deep_ancestors ancestors that were searched.
+  // CompactionLimits::deep_ancestors ancestors or groups of ancestors that were searched.
   uint64_t deep_reads() const { return deep_reads_; }
   // The numbers of layer files that reads have searched, and that they have skipped because of a file's key filter.
   uint64_t layers_visited() const { return layers_visited_; }
   uint64_t filter_skips() const { return filter_skips_; }
 
  private:
+  std::unique_ptr<const AncestorGroup> make_group() const;
   const StoreReader* find_source(const StoreReader* ancestor) const;
   Result<CacheTicket> read(std::span<KeyRead> keys, Lsn at, Until until, bool use_version_cache,
                            Caching caching = Caching::kInsert) const;
@@ -120,6 +123,9 @@ class StoreReader {
   const bool has_ancestor_;
   // The nearest ancestor that has data at or before start_lsn_. Reads skip the ancestors in between.
   const StoreReader* const source_;
+  const size_t depth_;  // the number of steps through source_ to the root
+  // The next ancestors, starting with source_. Null unless depth_ is a multiple of StoreOptions::ancestors_per_group.
+  const std::unique_ptr<const AncestorGroup> group_;
   const std::function<void()> on_deep_reads_;
   mutable std::atomic<uint64_t> layers_visited_{0}, filter_skips_{0}, deep_reads_{0};
 };

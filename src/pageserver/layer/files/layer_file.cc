@@ -163,6 +163,12 @@ Result<SharedBytes> LayerFile::value_of(const LayerHeader& header, const BlockCa
   return SharedBytes(std::move(target), *value);
 }
 
+Result<BlockCache::Block> LayerFile::single_filter_page() const {
+  HELIUM_ASSIGN(const LayerHeader* header, loaded_header());
+  if (header->filter_pages != 1) return nullptr;
+  return filter_page(*header, 0);
+}
+
 Status LayerFile::verify() const {
   HELIUM_ASSIGN(const LayerHeader header, this->header());
   for (uint32_t i = 0; i < header.index_pages; ++i) HELIUM_TRY(index_page(header, i));

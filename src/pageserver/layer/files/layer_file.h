@@ -48,6 +48,9 @@ class LayerFile {
   // Returns the header, which is read and validated on first use.
   Result<LayerHeader> header() const;
 
+  // Returns the key filter (key_filter.h) if it has only one page, and otherwise null.
+  Result<BlockCache::Block> single_filter_page() const;
+
   // Reads and checks every byte and every reference of the file.
   Status verify() const;
 

@@ -57,6 +57,21 @@ void VectoredRead::after_collect(KeyRead& read, bool is_finished) const {
   read.status = fail(ErrorCode::kInternal, "the block has too many versions to be read together with other blocks");
 }
 
+void VectoredRead::search(const BlockCache::Block& owner, const DataBlock& block, Lsn after, Lsn at) {
+  for (KeyRead& read : keys_) {
+    if (!read.needs_versions_at(at)) continue;
+    const VersionQuery query{read.key, at, std::max(after, read.search_after()), until_};
+    bool is_finished = false;
+    for (size_t i = block.upper_bound({read.key, at}); i-- > 0 && !is_finished;) {
+      const EntryView entry = block.entry(i);
+      if (entry.position.key != read.key || entry.position.lsn <= query.after) break;
+      read.found.push_back({entry.position.lsn, entry.kind, entry.will_init, SharedBytes(owner, entry.value)});
+      is_finished = query.ends_at(read.found.back());
+    }
+    after_collect(read, is_finished);
+  }
+}
+
 void VectoredRead::search(const MemLayer& layer) {
   for (KeyRead& read : keys_) {
     if (read.needs_versions_at(at_))

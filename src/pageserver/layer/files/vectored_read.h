@@ -36,6 +36,9 @@ class VectoredRead {
 
   // Searches the layers of one timeline for versions at or before `at`. Call it for each ancestor in turn.
   Status search(const StoreSnapshot& snapshot, Lsn at);
+  // Searches the versions in (after, at] of a data block without references. The block is a part of `owner`.
+  void search(const BlockCache::Block& owner, const DataBlock& block, Lsn after, Lsn at);
+  std::span<const KeyRead> keys() const { return keys_; }
   bool needs_versions_at(Lsn lsn) const;  // returns true if some key may still need versions at `lsn`
 
  private:

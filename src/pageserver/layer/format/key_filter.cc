@@ -1,6 +1,7 @@
 #include "pageserver/layer/format/key_filter.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "common/base/crc32c.h"
 
@@ -55,6 +56,24 @@ Status validate_filter_page(ByteView page, uint32_t page_no) {
     return fail(ErrorCode::kCorrupt, "key filter: checksum mismatch");
   }
   return {};
+}
+
+void add_to_combined_filter(MutableByteView combined, ByteView page, uint32_t sets) {
+  for (size_t at = 0; at < kFilterLines * kFilterLineSize; at += sizeof(uint64_t)) {
+    for (auto bits = load<uint64_t>(&page[at]); bits != 0; bits &= bits - 1) {
+      std::byte* word = &combined[(at * 8 + std::countr_zero(bits)) * sizeof(uint32_t)];
+      store(word, load<uint32_t>(word) | sets);
+    }
+  }
+}
+
+uint32_t sets_that_may_contain(ByteView combined, uint64_t key_hash) {
+  const size_t first_bit = line_of(key_hash, 1) * kFilterLineSize * 8;
+  uint64_t groups = key_hash * 0x9E3779B97F4A7C15u;
+  uint32_t sets = UINT32_MAX;
+  for (int i = 0; i < kBitsSet && sets != 0; ++i, groups >>= 9)
+    sets &= load<uint32_t>(&combined[(first_bit + (groups & 511)) * sizeof(uint32_t)]);
+  return sets;
 }
 
 }  // namespace helium::layer

@@ -34,4 +34,11 @@ uint32_t filter_page_of(uint64_t key_hash, uint32_t pages);
 bool filter_may_contain(ByteView page, uint64_t key_hash, uint32_t pages);
 Status validate_filter_page(ByteView page, uint32_t page_no);  // fails with kCorrupt
 
+// A combined filter tests a key against 32 sets of one-page filters at once. It has one u32 for each bit of a filter
+// page, and each set has one bit of that u32. It exists only in memory, and is empty when it is all zeros.
+inline constexpr size_t kCombinedFilterSize = kFilterLines * kFilterLineSize * 8 * sizeof(uint32_t);
+// Adds a filter that consists of the single page `page` to the sets in the bit mask `sets`.
+void add_to_combined_filter(MutableByteView combined, ByteView page, uint32_t sets);
+uint32_t sets_that_may_contain(ByteView combined, uint64_t key_hash);  // returns a bit mask
+
 }  // namespace helium::layer
