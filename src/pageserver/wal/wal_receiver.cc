@@ -252,7 +252,8 @@ Status WalReceiver::stream(const HostPort& source) {
         batching_until = decoder.fed_lsn() == wal->commit_lsn ? now + WalFeed::kBatchDelay : now;
         caught_up_at = last_wal = Clock::now();
       }
-      if (!healthy && history_agrees) {
+      // A record that cannot be ingested fails again on every stream, so the backoff must grow until ingest is past it.
+      if (!healthy && history_agrees && timeline_->last_record_lsn() != bad_record_lsn_) {
         healthy = true;
         timeline_->set_ingest_error("");
         MutexLock lock(mutex_);
@@ -287,7 +288,13 @@ Status WalReceiver::on_wal(pg::WalStreamDecoder& decoder, const WalFeed::Wal& wa
     return fail(ErrorCode::kCorrupt,
                 fmt::format("received WAL starting at {}, expected {}", wal.start, decoder.fed_lsn()));
   decoder.feed(wal.bytes);
-  return timeline_->ingest_all(decoder);
+  const Status ingested = timeline_->ingest_all(decoder);
+  using enum ErrorCode;
+  const bool is_bad_record =
+      !ingested &&
+      std::ranges::count(std::array{kNoSpace, kIo, kTimeout, kUnavailable, kCanceled}, ingested.error().code) == 0;
+  if (is_bad_record) bad_record_lsn_ = timeline_->last_record_lsn();
+  return ingested;
 }
 
 }  // namespace helium::pageserver

@@ -90,6 +90,8 @@ class WalReceiver {
   WalSources sources_ GUARDED_BY(mutex_);
   bool stopping_ GUARDED_BY(mutex_) = false;
   bool is_paused_ GUARDED_BY(mutex_) = false;
+  std::optional<Lsn>
+      bad_record_lsn_;  // Where ingest last failed because of the WAL. Only the receiver's thread uses it.
   bool is_streaming_ GUARDED_BY(mutex_) = false;  // True from the choice of a source until its stream has ended.
   std::shared_ptr<walclient::WalFeed> feed_
       GUARDED_BY(mutex_);  // Set while streaming, so that stop() can interrupt the stream.
