@@ -18,6 +18,7 @@
 #include "common/http/socket_address.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "common/base/text/json_depth.h"
 
 namespace helium::http {
 namespace {
@@ -112,7 +113,17 @@ Result<Response> exchange_on(auth::Channel& channel, const auth::ClientToken& pa
   const std::string headers = format_headers(pass, method, path, body.size());
   if (const Status sent = channel.send_all({as_bytes(headers), as_bytes(body)}); !sent)
     return fail(ErrorCode::kUnavailable, sent.error().message);
-  return receive_response([&](MutableByteView space) { return channel.recv_some(space, timeout); }, max_body_bytes);
+  // A hostile server could otherwise keep the caller waiting for ever, by sending one byte at a time.
+  const bool is_trusted = max_body_bytes == kMaxTrustedBodyBytes;
+  const auto deadline = std::chrono::steady_clock::now() + 2 * timeout;
+  const auto receive = [&](MutableByteView space) -> Result<size_t> {
+    if (!is_trusted && std::chrono::steady_clock::now() > deadline) return fail(ErrorCode::kTimeout, "");
+    return channel.recv_some(space, timeout);
+  };
+  HELIUM_ASSIGN(Response response, receive_response(receive, max_body_bytes));
+  if (!is_trusted && is_too_complex(response.body))
+    return fail(ErrorCode::kCorrupt, "the response has too many values, or is nested too deeply");
+  return response;
 }
 
 Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
@@ -124,7 +135,8 @@ Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort&
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
   auth::Channel channel(std::move(*socket));
   if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(channel, server, pass, timeout));
-  const bool is_trusted = pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status");
+  const bool is_trusted =
+      pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status" && !is_socket_address(server));
   return exchange_on(channel, pass, method, path, body, timeout,
                      is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
 }

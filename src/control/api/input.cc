@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "common/base/timestamp.h"
+#include "common/base/text/json_depth.h"
 
 namespace helium::api {
 
@@ -93,12 +94,11 @@ void Input::reject_if_set() const {
 }
 
 json parse_body(std::string_view text) {
-  constexpr int kDepthMax = 16;
-  const auto check_depth = [](int depth, json::parse_event_t, json&) {
-    if (depth > kDepthMax) reject_request(control::kInvalidRequest, "the request body is nested too deeply");
-    return true;
-  };
-  json body = text.empty() ? json::object() : json::parse(text, check_depth, false);
+  // A callback of the parser could check this too, but makes it take quadratic time.
+  constexpr size_t kDepthMax = 16;
+  if (measure_json(text).depth > kDepthMax)
+    reject_request(control::kInvalidRequest, "the request body is nested too deeply");
+  json body = text.empty() ? json::object() : json::parse(text, nullptr, false);
   if (!body.is_object()) reject_request(control::kInvalidRequest, "the request body is not a valid JSON object");
   return body;
 }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "control/core/error_codes.h"
+#include "common/base/text/json_depth.h"
 
 namespace helium::jobs {
 namespace {
@@ -32,6 +33,7 @@ void ProgramOutput::add(std::string_view bytes) {
 }
 
 void ProgramOutput::add_line(const std::string& text) {
+  if (is_nested_too_deeply(text)) return;
   json line = json::parse(text, nullptr, false);
   if (line.contains("progress")) {
     const json& progress = line["progress"];

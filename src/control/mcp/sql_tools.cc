@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "control/mcp/lookup.h"
+#include "common/base/text/json_depth.h"
 
 namespace helium::mcp {
 namespace {
@@ -142,7 +143,9 @@ json describe_schema(Backend& backend, const json& arguments) {
   std::string description;
   for (const json& row : result.at("rows")) {
     description += row.at(0).get<std::string>();
-    if (row.at(1) == "t") tables.push_back(json::parse(std::exchange(description, "")));
+    if (row.at(1) != "t") continue;
+    if (is_nested_too_deeply(description)) throw ToolError{"the server has sent a malformed description"};
+    tables.push_back(json::parse(std::exchange(description, "")));
   }
   if (table[0] && tables.empty()) throw ToolError{fmt::format("table '{}' was not found", *table[0])};
   json output{{"database", login.database}, {"tables", tables}};

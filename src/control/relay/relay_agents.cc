@@ -21,7 +21,8 @@ wire::RelayResponse read_agent_status(Result<auth::Channel> agent) {
   if (!agent || !agent->send_all(as_bytes(kRequest))) return {wire::RelayStatus::kNotFound};
   std::string text;
   std::array<std::byte, 4096> buffer;
-  while (text.size() < kAgentStatusBytes) {
+  for (const auto deadline = std::chrono::steady_clock::now() + kPeerStatusTimeout; text.size() < kAgentStatusBytes;) {
+    if (std::chrono::steady_clock::now() > deadline) return {wire::RelayStatus::kUnavailable};
     const Result<size_t> size = agent->recv_some(buffer, kPeerStatusTimeout);
     if (!size && size.error().code == ErrorCode::kTimeout) return {wire::RelayStatus::kUnavailable};
     if (!size) break;
