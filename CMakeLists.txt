@@ -76,7 +76,7 @@ include(cmake/console.cmake)
 # Components are listed in dependency order. A component may use only those listed before it.
 foreach(component
     common/base common/io common/auth common/pg common/wire common/http common/process common/object_store common/redo
-    common/walclient common/broker_client common/web_token
+    common/walclient common/broker_client common/web_token common/sandbox
     broker
     safekeeper safekeeper/sim
     pageserver/layer pageserver

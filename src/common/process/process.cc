@@ -298,6 +298,10 @@ void reap_daemons() {
 }
 
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input) {
+  return run_with_options({.argv = argv}, input);
+}
+
+Result<ProgramResult> run_with_options(SpawnOptions options, std::string_view input) {
   int ends[2];
   if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("could not create a pipe", errno);
   const Fd error_in(ends[0]);
@@ -306,11 +310,10 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   const Fd stdin_file(memfd_create("input", MFD_CLOEXEC)), stdout_file(memfd_create("output", MFD_CLOEXEC));
   if (!stdin_file || !stdout_file) return fail_errno("could not create an in-memory file", errno);
   HELIUM_TRY(pwrite_all(stdin_file, as_bytes(input), 0));
-  const SpawnOptions options{.argv = argv,
-                             .stdin_fd = stdin_file.get(),
-                             .stdout_fd = stdout_file.get(),
-                             .stderr_fd = error_out.get(),
-                             .close_other_fds = true};
+  options.stdin_fd = stdin_file.get();
+  options.stdout_fd = stdout_file.get();
+  options.stderr_fd = error_out.get();
+  options.close_other_fds = true;
   HELIUM_ASSIGN(const pid_t pid, spawn(options));
   error_out.reset();
   ProgramResult result;
@@ -323,7 +326,8 @@ Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::str
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   result.status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-  if (result.status == 127) return fail(ErrorCode::kIo, fmt::format("could not run '{}': exit status 127", argv[0]));
+  if (result.status == 127)
+    return fail(ErrorCode::kIo, fmt::format("could not run '{}': exit status 127", options.argv[0]));
   result.output.resize(static_cast<size_t>(lseek(stdout_file.get(), 0, SEEK_END)));
   HELIUM_TRY(pread_exact(stdout_file, std::as_writable_bytes(std::span(result.output)), 0));
   return result;

@@ -51,6 +51,9 @@ struct ProgramResult {
   std::string output;  // What the program wrote to stdout.
 };
 Result<ProgramResult> run_program(const std::vector<std::string>& argv, std::string_view input);
+// Works like run_program(). It replaces the standard streams of `options`.
+struct SpawnOptions;
+Result<ProgramResult> run_with_options(SpawnOptions options, std::string_view input);
 
 // Returns the pid of the process that owns the pid file, if it is still running. If the process is being killed, waits
 // until it is gone and has released its resources. After 10 s of waiting, it counts as running.
