@@ -32,6 +32,7 @@ struct Arguments {
   std::optional<HostPort> broker;
   StoreLocation object_store;
   uint64_t keep_wal_mb = 1024;
+  uint64_t lag_limit_bytes = 0;
   uint64_t evict_idle_after = 15 * 60;
   uint64_t wal_upload_interval = 60;
   ClusterIdentity cluster;
@@ -59,6 +60,9 @@ Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
       "--object-store", arguments.object_store.text,
       "Directory or s3://BUCKET/PREFIX to upload committed WAL to. Without it, all WAL stays in --datadir forever");
   add_s3_options(app, arguments.object_store.s3);
+  app.add_option(
+      "--lag-limit-bytes", arguments.lag_limit_bytes,
+      "Slow down a timeline that has more WAL than this which no pageserver has made durable. 0 means no limit.");
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
                  "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")
       ->capture_default_str();
@@ -131,6 +135,7 @@ Status run(const Arguments& arguments) {
                                   .broker = arguments.broker,
                                   .environment = environment,
                                   .keep_wal_bytes = arguments.keep_wal_mb * 1024 * 1024,
+                                  .lag_limit_bytes = arguments.lag_limit_bytes,
                                   .evict_idle_after = std::chrono::seconds(arguments.evict_idle_after),
                                   .backup = backup}));
   // After a stop, this file shows `helium stop` that the object store lacks committed WAL.

@@ -48,6 +48,7 @@ class Safekeeper {
     // With an object store, finished WAL is uploaded and then removed from the local disk.
     Environment environment = {};
     uint64_t keep_wal_bytes = 1024ull * 1024 * 1024;  // Maximum uploaded WAL that stays local for lagging readers.
+    uint64_t lag_limit_bytes = 0;                     // See run_push().
     Age evict_idle_after{15 * 60 * 1000};
     WalBackup::Options backup = {};  // Used only with an object store.
   };
@@ -57,6 +58,7 @@ class Safekeeper {
   // Starts the background threads. With a broker, it subscribes and publishes this safekeeper under the given
   // addresses.
   void start(const HostPort& wal_address, const HostPort& http_address);
+  uint64_t lag_limit_bytes() const { return options_.lag_limit_bytes; }
   // Stops all timelines and joins the background threads.
   void stop();
 

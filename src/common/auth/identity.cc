@@ -11,6 +11,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
+#include "common/auth/inherited_credentials.h"
 
 namespace helium::auth {
 namespace {
@@ -144,6 +145,8 @@ TokenWatcher& token_watcher() {
 }
 
 }  // namespace
+
+Status adopt_credentials(Fd file) { return credentials_file().adopt(std::move(file)); }
 
 Status load_credentials(const std::filesystem::path& path) {
   if (path.empty()) return credentials_file().adopt({});

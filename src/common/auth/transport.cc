@@ -8,12 +8,14 @@
 
 #include "common/base/threads/thread.h"
 #include "common/io/peer_owner.h"
+#include "common/io/sandbox_port.h"
 
 namespace helium::auth {
 namespace {
 
 Status check_local_server(const Fd& socket, const ClientToken& client_token, Timeout timeout) {
-  if (!client_token.server_uid) return {};
+  // In a sandbox, the supervisor has checked the server.
+  if (!client_token.server_uid || connect_from_sandbox != nullptr) return {};
   HELIUM_ASSIGN(const uid_t owner, peer_owner(socket.get(), timeout));
   if (owner == *client_token.server_uid || owner == 0) return {};
   return fail(ErrorCode::kUnavailable,

@@ -1,5 +1,6 @@
 #include "common/io/net.h"
 #include "common/base/threads/blocking_check.h"
+#include "common/io/sandbox_port.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -143,6 +144,7 @@ Result<Fd> tcp_accept(const Fd& listener) {
 
 Result<Fd> tcp_connect(const HostPort& address, Timeout timeout) {
   check_may_block("opened a network connection");
+  if (connect_from_sandbox != nullptr) return connect_from_sandbox(address, timeout);
   HELIUM_ASSIGN(const SocketAddress socket_address, resolve(address));
   const std::string what = fmt::format("could not connect to {}", to_string(address));
   Fd fd(socket(socket_address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));

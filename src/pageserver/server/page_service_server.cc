@@ -13,6 +13,7 @@
 #include "pageserver/server/request_reader.h"
 #include "common/pg/page/page.h"
 #include "common/wire/term_range.h"
+#include "common/io/sandbox_port.h"
 
 namespace helium::pageserver {
 
@@ -24,6 +25,7 @@ struct PageServiceServer::Connection {
   RequestReader input{output.channel()};
   Bytes pending_output;  // Responses that the connection's own thread produced. It sends them before it blocks.
   wire::Hello hello;
+  pid_t sandbox = 0;  // See accept_tcp_or_sandbox().
   std::optional<auth::TokenWatch> token_watch;
   std::shared_ptr<Timeline> timeline;  // Set by the handshake.
   std::thread thread;
@@ -114,6 +116,7 @@ PageServiceServer::~PageServiceServer() { stop(); }
 
 Status PageServiceServer::start(const HostPort& address) {
   HELIUM_ASSIGN(listener_, tcp_listen(address));
+  sandbox_listener_ = listen_for_sandboxes(address);
   HELIUM_TRY(sender_.start());
   acceptor_ = std::thread([this] { accept_loop(); });
   sweeper_ = std::thread([this] { sweep_loop(); });
@@ -131,6 +134,7 @@ void PageServiceServer::stop() {
   }
   if (listener_) shutdown_socket(listener_);
   if (acceptor_.joinable()) acceptor_.join();
+  sandbox_listener_.reset();
   if (sweeper_.joinable()) sweeper_.join();
   // The acceptor and sweeper threads, which alone change connections_, have ended, so it can be used without mutex_.
   // Locking mutex_ here would deadlock, because the connection threads that are joined below take it.
@@ -146,7 +150,8 @@ void PageServiceServer::stop() {
 void PageServiceServer::accept_loop() {
   AcceptBackoff backoff;
   while (true) {
-    auto socket = tcp_accept(listener_);
+    pid_t sandbox = 0;
+    auto socket = accept_tcp_or_sandbox(listener_, sandbox_listener_, sandbox);
     if (!socket && socket.error().code != ErrorCode::kClosed) backoff.failed("page service", socket.error());
     MutexLock lock(mutex_);
     if (stopping_) return;
@@ -157,9 +162,12 @@ void PageServiceServer::accept_loop() {
     backoff.succeeded("page service");
     // At the connection limit, reject the client. Its socket is closed when it goes out of scope.
     if (connections_.size() >= kMaxConnections) continue;
+    if (sandbox != 0 && std::ranges::count(connections_, sandbox, &Connection::sandbox) >= kConnectionsPerSandboxMax)
+      continue;
     // TCP keepalives detect a compute that has vanished, which would otherwise stay registered as a primary forever.
     enable_keepalive(*socket);
     auto connection = std::make_shared<Connection>(std::move(*socket), timeout_);
+    connection->sandbox = sandbox;
     auto thread = start_thread([this, connection] {
       metrics_->count_connection(1);
       serve(connection);

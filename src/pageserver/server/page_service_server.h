@@ -86,7 +86,7 @@ class PageServiceServer {
   // The number of connections in try_serve_inline(), indexed by one byte of the tenant id.
   std::array<std::atomic<size_t>, 256> inline_requests_{};
   OutputSender sender_;
-  Fd listener_;
+  Fd listener_, sandbox_listener_;
   std::thread acceptor_;
   std::thread sweeper_;
 

@@ -11,6 +11,7 @@
 #include "common/pg/constants.h"
 #include "safekeeper/server/sessions.h"
 #include "common/wire/pgwire.h"
+#include "common/io/sandbox_port.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -307,7 +308,7 @@ class Connection {
     HELIUM_TRY(require_permission(auth::Action::kWriteWal));
     const auto found = timeline();
     if (!found) return send_error("ERROR", found.error());
-    return run_push(socket_, **found, owned_terms_);
+    return run_push(socket_, **found, owned_terms_, safekeeper_.lag_limit_bytes());
   }
 
   Status execute(const wire::ReadWal& command) {
@@ -379,6 +380,7 @@ PgServer::~PgServer() { stop(); }
 Status PgServer::start(const HostPort& address) {
   HELIUM_ASSIGN(listener_, tcp_listen(address));
   port_ = local_port(listener_);
+  sandbox_listener_ = listen_for_sandboxes(address);
   accept_thread_ = std::thread([this] { accept_loop(); });
   return {};
 }
@@ -386,7 +388,8 @@ Status PgServer::start(const HostPort& address) {
 void PgServer::accept_loop() {
   AcceptBackoff backoff;
   while (true) {
-    Result<Fd> accepted = tcp_accept(listener_);
+    pid_t sandbox = 0;
+    Result<Fd> accepted = accept_tcp_or_sandbox(listener_, sandbox_listener_, sandbox);
     if (!accepted && accepted.error().code != ErrorCode::kClosed) backoff.failed("WAL service", accepted.error());
     const MutexLock lock(mutex_);
     if (stopping_) return;
@@ -397,6 +400,9 @@ void PgServer::accept_loop() {
       log::warn("connection refused: too many connections", {{"connections", connections_.size()}});
       continue;
     }
+    if (std::ranges::count(sandboxes_, sandbox, [](const auto& each) { return each.second; }) >=
+        kConnectionsPerSandboxMax)
+      continue;
     const uint64_t connection_id = next_connection_id_++;
     auto socket = std::make_shared<walclient::PgSocket>(std::move(*accepted), wire::kMaxStartupPacket);
     auto thread = start_thread([this, connection_id, socket]() mutable { serve(connection_id, std::move(socket)); });
@@ -405,6 +411,7 @@ void PgServer::accept_loop() {
       continue;
     }
     connections_[connection_id] = std::move(socket);
+    if (sandbox != 0) sandboxes_[connection_id] = sandbox;
     thread->detach();
   }
 }
@@ -418,6 +425,7 @@ void PgServer::serve(uint64_t connection_id, std::shared_ptr<walclient::PgSocket
   safekeeper_.metrics().add_connection(-1);
   const MutexLock lock(mutex_);
   connections_.erase(connection_id);
+  sandboxes_.erase(connection_id);
   connection_closed_.notify_all();
 }
 
@@ -430,6 +438,7 @@ void PgServer::stop() {
   connection_closed_.wait(lock, [this]() REQUIRES(mutex_) { return connections_.empty(); });
   lock.unlock();
   if (accept_thread_.joinable()) accept_thread_.join();
+  sandbox_listener_.reset();
 }
 
 }  // namespace helium::safekeeper

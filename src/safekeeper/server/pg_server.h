@@ -36,7 +36,7 @@ class PgServer {
   void serve(uint64_t connection_id, std::shared_ptr<walclient::PgSocket> socket);
 
   Safekeeper& safekeeper_;
-  Fd listener_;
+  Fd listener_, sandbox_listener_;
   uint16_t port_ = 0;
   std::thread accept_thread_;
 
@@ -45,6 +45,7 @@ class PgServer {
   bool stopping_ GUARDED_BY(mutex_) = false;
   uint64_t next_connection_id_ GUARDED_BY(mutex_) = 1;
   std::map<uint64_t, std::shared_ptr<walclient::PgSocket>> connections_ GUARDED_BY(mutex_);
+  std::map<uint64_t, pid_t> sandboxes_ GUARDED_BY(mutex_);  // The supervisor of each connection from a sandbox.
 };
 
 }  // namespace helium::safekeeper

@@ -23,8 +23,13 @@ constexpr size_t kBackgroundSyncBytes = 64 * 1024;
 // already running.
 class PushSession {
  public:
-  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned_terms)
-      : socket_(std::move(socket)), timeline_(timeline), writer_guard_(timeline.wal()), owned_terms_(owned_terms) {
+  PushSession(std::shared_ptr<walclient::PgSocket> socket, Timeline& timeline, const wire::TermRange& owned_terms,
+              uint64_t lag_limit_bytes)
+      : socket_(std::move(socket)),
+        timeline_(timeline),
+        writer_guard_(timeline.wal()),
+        owned_terms_(owned_terms),
+        lag_limit_bytes_(lag_limit_bytes) {
     // Wake the connection's thread, so that even an idle proposer learns of a later term at once.
     listener_id_ = timeline_.listeners().add([this] {
       if (is_fenced() || is_stale() || timeline_.stopping()) socket_->shutdown_receive();
@@ -117,6 +122,7 @@ class PushSession {
   }
   Status on(const wire::Append& append) {
     if (!elected_) return refuse({ErrorCode::kInvalid, "received WAL before an election result"});
+    delay_if_lagging(append);
     if (const Status written = timeline_.acceptor().append(append); !written) return refuse(written.error());
     const MutexLock lock(mutex_);
     ack_due_ = ack_due_ || append.reply_requested;
@@ -129,6 +135,20 @@ class PushSession {
     }
     sync_cv_.notify_all();
     return {};
+  }
+
+  // The delay comes before the write, so that reconnecting does not avoid it.
+  void delay_if_lagging(const wire::Append& append) {
+    if (lag_limit_bytes_ == 0 || append.start_lsn < undelayed_end_lsn_) return;
+    const TimelineView view = timeline_.view();
+    undelayed_end_lsn_ = (view.remote_consistent_lsn.is_valid() ? view.remote_consistent_lsn
+                                                                : std::max(view.start_lsn, view.local_start_lsn)) +
+                         lag_limit_bytes_;
+    if (append.start_lsn < undelayed_end_lsn_) return;
+    if (!std::exchange(has_logged_delay_, true))
+      log::info("delaying WAL because the timeline exceeds the lag limit", {{"timeline", to_string(timeline_.id())}});
+    const MutexLock lock(timeline_.lag_delay_mutex());
+    std::this_thread::sleep_for(std::chrono::microseconds(append.wal.size()));
   }
 
   // Returns true if a response is due and the receiving thread should send it.
@@ -203,6 +223,9 @@ class PushSession {
   Timeline& timeline_;
   const TimelineWal::WriterGuard writer_guard_;
   const wire::TermRange owned_terms_;
+  const uint64_t lag_limit_bytes_;
+  Lsn undelayed_end_lsn_;  // WAL before this LSN is within the lag limit.
+  bool has_logged_delay_ = false;
   std::optional<MembershipInquiry> inquiry_;
   uint64_t listener_id_ = 0;
   bool greeted_ = false;
@@ -226,10 +249,10 @@ class PushSession {
 }  // namespace
 
 Status run_push(const std::shared_ptr<walclient::PgSocket>& socket, Timeline& timeline,
-                const wire::TermRange& owned_terms) {
+                const wire::TermRange& owned_terms, uint64_t lag_limit_bytes) {
   wire::MessageWriter out;
   HELIUM_TRY(socket->send(out.copy_both_response().view()));
-  return PushSession(socket, timeline, owned_terms).run();
+  return PushSession(socket, timeline, owned_terms, lag_limit_bytes).run();
 }
 
 }  // namespace helium::safekeeper

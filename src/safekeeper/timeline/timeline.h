@@ -52,6 +52,7 @@ class Timeline {
   AcceptorHost& acceptor() { return acceptor_; }
   WalEvictor& evictor() { return evictor_; }
   TimelineWal& wal() { return wal_; }
+  Mutex& lag_delay_mutex() { return lag_delay_mutex_; }
   TimelineListeners& listeners() { return listeners_; }
   const TimelineListeners& listeners() const { return listeners_; }
 
@@ -96,6 +97,7 @@ class Timeline {
   // Each member refers to earlier ones, so the order matters.
   const TimelineContext context_;
   TimelineListeners listeners_;
+  Mutex lag_delay_mutex_;  // Serializes the delays of run_push(), so that more connections do not shorten them.
   TimelineState state_;
   ControlFileWriter control_file_;
   TimelineWal wal_;
