@@ -208,6 +208,7 @@ Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {
     return field_error("pg_bin_dir", "must be an absolute path");
   HELIUM_ASSIGN(spec.settings, parse_settings(object));
   HELIUM_TRY(read_owner_rights(object, spec));
+  spec.egress = text_field_or(object, "egress", spec.egress);
   return spec;
 }
 

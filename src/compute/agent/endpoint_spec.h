@@ -88,6 +88,7 @@ struct EndpointSpec {
   std::map<std::string, std::string> settings;  // the user's PostgreSQL settings, names in lower case
   std::vector<std::string> extensions;          // The extensions that PostgreSQL treats as trusted.
   OwnerRights owner_rights;
+  std::string egress = "none";  // The policy for a sandbox (common/sandbox/egress.h).
 };
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view json);

@@ -39,6 +39,11 @@
 #include "common/wire/endpoint_sockets.h"
 #include "compute/agent/postgres/sized_settings.h"
 #include "compute/vfs/eviction/disk_space_manager.h"
+#include "compute/agent/sandbox/gateway_client.h"
+#include "compute/agent/sandbox/supervisor.h"
+#include "common/auth/inherited_credentials.h"
+#include "compute/agent/sandbox/disk_image.h"
+#include "compute/vfs/warm_start/saved_cache.h"
 
 namespace helium::agent {
 namespace {
@@ -199,6 +204,7 @@ Result<int> check_spec() {
 // Rotates postgres.log in place, because PostgreSQL's processes keep it open and cannot be made to reopen it.
 void rotate_postgres_log(const std::stop_token& stop, Compute& compute) {
   constexpr std::chrono::milliseconds kInterval{1000};
+  if (is_sandboxed()) return;  // The supervisor moves the log out of the sandbox.
   while (!stop.stop_requested() && !compute.wait_ended(kInterval)) rotate_shared_log(kPostgresLog);
 }
 
@@ -218,15 +224,43 @@ void apply_size(const SizeOptions& size, EndpointSpec& spec) {
     spec.cache_bytes = std::min(sized_cache_bytes(size.units), vfs::default_budget(fs::space(".", ignored).available));
 }
 
+std::vector<std::string> flags_in_sandbox(const EndpointSpec& spec, bool takes_over, const SizeOptions& size) {
+  std::vector<std::string> flags{fmt::format("--min-cu={}", size.units.min), fmt::format("--max-cu={}", size.units.max),
+                                 fmt::format("--temp-limit-bytes={}", spec.disk_limits.temporary_limit_bytes)};
+  if (!size.spec_digest.empty()) flags.push_back("--spec-digest=" + size.spec_digest);
+  if (takes_over) flags.push_back("--take-over");
+  if (spec.warm_start.starts_cold) flags.push_back("--cold");
+  if (spec.warm_start.prewarms) flags.push_back("--prewarm");
+  return flags;
+}
+
+int report_outcome(const Result<int>& status) {
+  if (!status) std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
+  return status.value_or(kExitFailed);
+}
+
+Result<int> check_sandbox(const std::string& dir) {
+  if (::chdir(dir.c_str()) != 0) return fail_errno(fmt::format("change to directory '{}'", dir), errno);
+  HELIUM_TRY(try_sandbox());
+  return 0;
+}
+
+Status enter_sandbox(int credentials_fd) {
+  use_gateway();
+  ::fcntl(credentials_fd, F_SETFD, FD_CLOEXEC);
+  return auth::adopt_credentials(Fd(credentials_fd));
+}
+
 Result<int> run(const std::string& endpoint_dir, const std::string& credentials, const std::string& primary_lock_path,
-                bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits, const SizeOptions& size) {
+                bool takes_over, WarmStartOptions warm_start, DiskLimits disk_limits, const SizeOptions& size,
+                const SandboxOptions& sandbox, int credentials_fd) {
   const auto started = std::chrono::steady_clock::now();
   ::umask(0077);
   Fd cancel_pipe;
   if (takes_over) {
     HELIUM_ASSIGN(cancel_pipe, take_cancel_pipe());
   }
-  HELIUM_TRY(auth::load_credentials(credentials));
+  HELIUM_TRY(credentials_fd >= 0 ? enter_sandbox(credentials_fd) : auth::load_credentials(credentials));
   HELIUM_ASSIGN(Fd library, open_library());
   if (::chdir(endpoint_dir.c_str()) != 0)
     return fail_errno(fmt::format("change to the endpoint's directory '{}'", endpoint_dir), errno);
@@ -244,6 +278,9 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   set_own_cluster(spec.cluster);
   HELIUM_ASSIGN(const Fd lock, lock_dir());
   ::unlink(kFencedFile);
+  if (sandbox.disk_bytes != 0)
+    std::_Exit(report_outcome(
+        supervise_sandbox(spec, sandbox, credentials, flags_in_sandbox(spec, takes_over, size), cancel_pipe)));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   if (user) {
     HELIUM_TRY(chown_tree(".", *user, "endpoint.json"));
@@ -279,6 +316,10 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   ::unlink(wire::kAgentHttpSocket);
   if (status == kExitFenced) write_marker_file(kFencedFile, "another compute took the timeline over\n");
   discard_local_files(".", kDiscardTimeout);
+  if (is_sandboxed()) {
+    const Result<vfs::SavedCacheDir> saved = vfs::SavedCacheDir::open(kSavedCache);
+    if (saved && saved->manifest().head().unlogged_end == 0) write_marker_file(kNoUnloggedTablesFile, "");
+  }
   // The process that started the agent reads this error from the log, and adds the endpoint's name.
   if (status == kExitFailed) return fail(ErrorCode::kInternal, state.error);
   log::info("compute_ctl exiting", {{"status", status}});
@@ -330,6 +371,17 @@ int main(int argc, char** argv) {
       "Pause instead of stopping when idle, so that the node can freeze the endpoint. A request to resume must have this text.");
   app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.")->needs(limit_file);
   app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.")->needs(limit_file);
+  helium::agent::SandboxOptions sandbox;
+  int credentials_fd = -1;
+  bool checks_sandbox = false;
+  app.add_option("--sandbox-disk-bytes", sandbox.disk_bytes, "Run the endpoint in a sandbox with a disk of this size.")
+      ->needs(limit_file);
+  app.add_option("--sandbox-addresses", sandbox.addresses_file, "File with the addresses that the sandbox may reach.");
+  app.add_option("--endpoint-id", sandbox.endpoint_id, "The id under which the sandbox reaches the relay.");
+  app.add_option("--in-sandbox", credentials_fd,
+                 "The supervisor of a sandbox passes the descriptor of the credentials here.");
+  app.add_flag("--check-sandbox", checks_sandbox,
+               "Check that a sandbox can be created in the empty directory --endpoint-dir, and exit.");
   try {
     app.parse(argc, argv);
     if (endpoint_dir.empty() && !check_only) throw CLI::RequiredError("--endpoint-dir");
@@ -341,12 +393,9 @@ int main(int argc, char** argv) {
     warm_start.starts_cold = true;
     warm_start.saves_cache = false;
   }
-  const helium::Result<int> status = check_only ? helium::agent::check_spec()
-                                                : helium::agent::run(endpoint_dir, credentials, primary_lock,
-                                                                     takes_over, warm_start, disk_limits, size);
-  if (!status) {
-    std::fprintf(stderr, "compute_ctl: %s\n", status.error().full_text().c_str());
-    return helium::agent::kExitFailed;
-  }
-  return *status;
+  using helium::agent::report_outcome;
+  if (check_only) return report_outcome(helium::agent::check_spec());
+  if (checks_sandbox) return report_outcome(helium::agent::check_sandbox(endpoint_dir));
+  return report_outcome(helium::agent::run(endpoint_dir, credentials, primary_lock, takes_over, warm_start, disk_limits,
+                                           size, sandbox, credentials_fd));
 }

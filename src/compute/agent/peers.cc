@@ -10,6 +10,8 @@
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
 #include "compute/agent/standby/relayed_peer.h"
+#include "compute/agent/sandbox/gateway_client.h"
+#include "common/http/socket_client.h"
 
 namespace helium::agent {
 namespace {
@@ -28,6 +30,10 @@ json get_json(const HostPort& api, const std::string& path, const auth::ClientTo
 
 Result<std::string> fetch_peer_status(const HostPort& api) {
   if (is_relayed(api)) return fetch_relayed_status(api, kPeerTimeout);
+  if (is_sandboxed()) {
+    HELIUM_ASSIGN(const Fd socket, connect_to_sandboxed_peer("agent", api, kPeerTimeout));
+    return http::expect_ok(http::request_on(socket, "GET", "/v1/status", "", kPeerTimeout));
+  }
   return http::expect_ok(
       http::request({.token = "", .server_uid = ::geteuid()}, api, "GET", "/v1/status", "", kPeerTimeout));
 }

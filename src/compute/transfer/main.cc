@@ -12,7 +12,11 @@
 //   copy
 //       Runs the job on stdin (copy/copy_job.h). Prints progress to stderr, as lines of JSON. Prints to stdout a JSON
 //       object with the field "result", or with the error if it exits with 1.
+//
+// With --sandbox before the command, the steps that run a tenant's code are isolated (sandboxed_step.h). They have the
+// commands stage-step, upgrade-step and copy, and read their input from stdin.
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -33,6 +37,7 @@
 #include "compute/transfer/prepare_cluster.h"
 #include "compute/transfer/sources.h"
 #include "compute/transfer/upgrade.h"
+#include "compute/transfer/sandboxed_step.h"
 
 namespace helium::transfer {
 namespace {
@@ -40,6 +45,20 @@ namespace {
 namespace fs = std::filesystem;
 
 std::atomic<bool> interrupted{false};
+bool uses_sandbox = false;
+
+// The input of a step is CBOR, because names and paths need not be valid UTF-8.
+std::string encode_step(const nlohmann::json& input) {
+  std::string bytes;
+  nlohmann::json::to_cbor(input, bytes);
+  return bytes;
+}
+
+// The step has printed its own report.
+Error exit_after_step(const Result<int>& status) {
+  if (status) std::exit(*status);
+  return status.error();
+}
 
 Status copy_path(const fs::path& source, const CheckVersion& check_version, ScratchCopy& copy) {
   if (::access(source.c_str(), R_OK) != 0) {
@@ -52,11 +71,24 @@ Status copy_path(const fs::path& source, const CheckVersion& check_version, Scra
 Status enter_as_postgres_user(const fs::path& pgdata) {
   if (::chdir(pgdata.c_str()) != 0) return fail_errno(fmt::format("change to directory '{}'", pgdata.string()), errno);
   HELIUM_ASSIGN(const auto user, choose_postgres_user());
-  if (!user) return {};
-  HELIUM_TRY(chown_tree(".", *user));
-  HELIUM_TRY(drop_privileges(*user));
+  if (user) {
+    HELIUM_TRY(chown_tree(".", *user));
+    HELIUM_TRY(drop_privileges(*user));
+  }
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);  // Set this again, because changing the user has cleared it.
   ::prctl(PR_SET_DUMPABLE, 0);         // Hide the environment, with root's secrets, from the new user.
+  return {};
+}
+
+Status prepare_staged_copy(const fs::path& pgdata, const fs::path& bin_dir, int pg_version, const Locations& locations,
+                           const std::vector<std::string>& config_notes) {
+  HELIUM_TRY(enter_as_postgres_user(pgdata));
+  HELIUM_ASSIGN(const auto notes, prepare_cluster(bin_dir / "postgres", pg_version, locations));
+  HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
+  fmt::print("{}\n", report.catalog_json);
+  for (const auto& part : {report.notes, notes, config_notes}) {
+    for (const std::string& note : part) fmt::print("- {}\n", note);
+  }
   return {};
 }
 
@@ -73,14 +105,19 @@ Status stage(bool from_server, const std::string& source, const fs::path& pgdata
   HELIUM_ASSIGN(const std::string version, read_text_file(pgdata / "PG_VERSION"));
   HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version));
   HELIUM_TRY(find_programs(pg_version));
-  HELIUM_TRY(enter_as_postgres_user(pgdata));
-  HELIUM_ASSIGN(const auto notes, prepare_cluster(bin_dir / "postgres", pg_version, locations));
-  HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
-  fmt::print("{}\n", report.catalog_json);
-  for (const auto& part : {report.notes, notes, notes_on_config(copy.config())}) {
-    for (const std::string& note : part) fmt::print("- {}\n", note);
-  }
-  return {};
+  const std::vector<std::string> notes = notes_on_config(copy.config());
+  if (!uses_sandbox) return prepare_staged_copy(pgdata, bin_dir, pg_version, locations, notes);
+  sandbox::Sandbox sandbox;
+  sandbox.add_postgres(bin_dir);
+  const nlohmann::json input{
+      {"bin_dir", bin_dir.string()}, {"pg_version", pg_version}, {"locations", locations}, {"notes", notes}};
+  return fail(exit_after_step(run_sandboxed_step(sandbox, "stage-step", encode_step(input), pgdata, ".")));
+}
+
+Status stage_step() {
+  const nlohmann::json input = nlohmann::json::from_cbor(std::cin);
+  return prepare_staged_copy(kSandboxWorkDir, input.at("bin_dir").get<std::string>(), input.at("pg_version"),
+                             input.at("locations"), input.at("notes"));
 }
 
 Result<ExportSource> open_export_source(const std::vector<std::string>& args) {
@@ -96,16 +133,39 @@ Result<ExportSource> open_export_source(const std::vector<std::string>& args) {
   return source;
 }
 
-Result<std::vector<std::string>> upgrade(const std::vector<std::string>& args) {
+Result<UpgradeRequest> read_upgrade_request(const std::vector<std::string>& args) {
   HELIUM_ASSIGN(const ExportSource source, open_export_source(args));
   HELIUM_ASSIGN(const int new_pg_version, pg::parse_version_file(args[12]));
-  return upgrade_timeline({.source = source,
-                           .work_dir = args[1],
-                           .old_bin_dir = args[10],
-                           .new_bin_dir = args[11],
-                           .new_pg_version = new_pg_version,
-                           .is_dry_run = args[13] == "dry-run",
-                           .accepts_losses = args[13] != "strict"});
+  return UpgradeRequest{.source = source,
+                        .work_dir = fs::absolute(args[1]),
+                        .old_bin_dir = args[10],
+                        .new_bin_dir = args[11],
+                        .new_pg_version = new_pg_version,
+                        .is_dry_run = args[13] == "dry-run",
+                        .accepts_losses = args[13] != "strict"};
+}
+
+Result<std::vector<std::string>> upgrade(std::vector<std::string> args) {
+  HELIUM_ASSIGN(const UpgradeRequest request, read_upgrade_request(args));
+  HELIUM_ASSIGN(const ExportedTimeline exported, export_for_upgrade(request));
+  if (!uses_sandbox) return upgrade_export(request, exported);
+  sandbox::Sandbox sandbox;
+  sandbox.add_postgres(request.old_bin_dir);
+  sandbox.add_postgres(request.new_bin_dir);
+  args[1] = kSandboxWorkDir;
+  args[9].clear();  // The step gets no credentials.
+  const nlohmann::json input{{"arguments", args},
+                             {"tablespaces", exported.tablespaces},
+                             {"has_checksums", exported.has_checksums},
+                             {"warnings", exported.warnings}};
+  return fail(
+      exit_after_step(run_sandboxed_step(sandbox, "upgrade-step", encode_step(input), request.work_dir, "new")));
+}
+
+Result<std::vector<std::string>> upgrade_step() {
+  const nlohmann::json input = nlohmann::json::from_cbor(std::cin);
+  HELIUM_ASSIGN(const UpgradeRequest request, read_upgrade_request(input.at("arguments")));
+  return upgrade_export(request, {input.at("tablespaces"), input.at("has_checksums"), input.at("warnings")});
 }
 
 std::string json_line(const nlohmann::json& value) {
@@ -130,8 +190,22 @@ int print_report(const char* name, const Result<T>& result) {
   return result ? 0 : 1;
 }
 
+Result<int> copy_in_sandbox(nlohmann::json job) {
+  HELIUM_ASSIGN(const Fd sockets, open_file(job.at("socket_dir").get<std::string>(), O_RDONLY | O_DIRECTORY));
+  sandbox::Sandbox sandbox;
+  sandbox.add_socket_dir(sockets);
+  job["socket_dir"] = sandbox::Sandbox::socket_dir_path(sockets);
+  const std::string work_dir = job.value("work_dir", "");
+  if (!work_dir.empty()) {
+    sandbox.add_postgres(job.at("bin_dir").get<std::string>());
+    job["work_dir"] = kSandboxWorkDir;
+  }
+  return run_sandboxed_step(sandbox, "copy", json_line(job), work_dir, "new");
+}
+
 Result<nlohmann::json> copy_branch() {
   const nlohmann::json job = nlohmann::json::parse(std::cin, nullptr, false);
+  if (uses_sandbox) return fail(exit_after_step(copy_in_sandbox(job)));
   CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
     if (job.at("action") == "columns") return;
     fmt::print(stderr, "{}\n", json_line({{"message", message}, {"done", done}, {"total", total}}));
@@ -150,9 +224,13 @@ Status export_to(const std::vector<std::string>& args) {
   return {};
 }
 
-int run(const std::vector<std::string>& args) {
-  if (args.size() == 6 && args[0] == "stage") {
-    const Status done = stage(args[1] == "server", args[2], args[3], args[4], args[5]);
+int run(std::vector<std::string> args) {
+  uses_sandbox = !args.empty() && args[0] == "--sandbox";
+  if (uses_sandbox) args.erase(args.begin());
+  if (args.size() == 1 && args[0] == "upgrade-step") return print_report("warnings", upgrade_step());
+  if (const bool is_step = args.size() == 1 && args[0] == "stage-step";
+      is_step || (args.size() == 6 && args[0] == "stage")) {
+    const Status done = is_step ? stage_step() : stage(args[1] == "server", args[2], args[3], args[4], args[5]);
     if (!done) fmt::print("{}", done.error().full_text());
     return done ? 0 : 1;
   }

@@ -41,9 +41,21 @@ class Upgrade {
  public:
   explicit Upgrade(const UpgradeRequest& request) : request_(request) {}
 
-  Result<std::vector<std::string>> run() {
+  Result<ExportedTimeline> export_source() {
     HELIUM_TRY(read_slots_and_tablespaces());
-    HELIUM_TRY(export_and_drop_privileges());
+    HELIUM_TRY(make_dirs(request_.work_dir));
+    HELIUM_TRY(export_timeline(request_.source, request_.work_dir / "old", never_interrupted_));
+    HELIUM_TRY(check_space_for_import());
+    ExportedTimeline exported{.has_checksums = has_checksums_, .warnings = warnings_};
+    for (const agent::Tablespace& each : tablespaces_) exported.tablespaces[each.oid] = each.location;
+    return exported;
+  }
+
+  Result<std::vector<std::string>> run(const ExportedTimeline& exported) {
+    has_checksums_ = exported.has_checksums;
+    warnings_ = exported.warnings;
+    for (const auto& [oid, location] : exported.tablespaces) tablespaces_.push_back({oid, location});
+    HELIUM_TRY(open_work_dir_and_drop_privileges());
     fmt::print(stderr, "Examining the databases ...\n");
     HELIUM_TRY(prepare_old_cluster());
     HELIUM_ASSIGN(Findings old_cluster, examine_old_cluster(request_.old_bin_dir / "postgres", request_.is_dry_run));
@@ -106,13 +118,10 @@ class Upgrade {
                        "Let their consumers catch up and drop the slots");
   }
 
-  Status export_and_drop_privileges() {
+  Status open_work_dir_and_drop_privileges() {
     const pid_t parent = ::getppid();
-    HELIUM_TRY(make_dirs(request_.work_dir));
     HELIUM_ASSIGN(work_, open_file(request_.work_dir, O_RDONLY | O_DIRECTORY));
     if (::fcntl(work_.get(), F_SETFD, 0) != 0) return fail_errno("keep the work directory open", errno);
-    HELIUM_TRY(export_timeline(request_.source, request_.work_dir / "old", never_interrupted_));
-    HELIUM_TRY(check_space_for_import());
     HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
     if (user) {
       if (::fchown(work_.get(), user->uid, user->gid) != 0) return fail_errno("change the directory's owner", errno);
@@ -270,6 +279,10 @@ class Upgrade {
 
 }  // namespace
 
-Result<std::vector<std::string>> upgrade_timeline(const UpgradeRequest& request) { return Upgrade(request).run(); }
+Result<ExportedTimeline> export_for_upgrade(const UpgradeRequest& request) { return Upgrade(request).export_source(); }
+
+Result<std::vector<std::string>> upgrade_export(const UpgradeRequest& request, const ExportedTimeline& exported) {
+  return Upgrade(request).run(exported);
+}
 
 }  // namespace helium::transfer

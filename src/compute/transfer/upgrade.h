@@ -7,6 +7,7 @@
 #pragma once
 
 #include <filesystem>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -27,7 +28,15 @@ struct UpgradeRequest {
   bool accepts_losses = false;
 };
 
-// Leaves a cleanly stopped cluster that the pageserver can import. Returns warnings for the user.
-Result<std::vector<std::string>> upgrade_timeline(const UpgradeRequest& request);
+struct ExportedTimeline {
+  std::map<uint32_t, std::string> tablespaces;  // Their locations by OID.
+  bool has_checksums = false;
+  std::vector<std::string> warnings;
+};
+// The first step. It reads from the pageserver, and runs no code of the tenant. `work_dir` must be an absolute path.
+Result<ExportedTimeline> export_for_upgrade(const UpgradeRequest& request);
+// The second step. It needs no network, and leaves a cleanly stopped cluster that the pageserver can import. Returns
+// warnings for the user.
+Result<std::vector<std::string>> upgrade_export(const UpgradeRequest& request, const ExportedTimeline& exported);
 
 }  // namespace helium::transfer

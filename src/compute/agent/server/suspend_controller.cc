@@ -15,6 +15,7 @@
 #include "common/io/accept_backoff.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "compute/agent/sandbox/gateway_client.h"
 
 namespace helium::agent {
 namespace {
@@ -42,11 +43,13 @@ Status SuspendController::start() {
   // A full disk must not prevent the start. Requests with a token then fail until the next one.
   if (const Status created = ensure_claims_key(); !created)
     log::info("could not create the key for claims", {{"error", created.error()}});
-  if (::mkdir(wire::kSocketDir, 0700) != 0 && (errno != EEXIST || ::chmod(wire::kSocketDir, 0700) != 0)) {
+  if (!is_sandboxed() && ::mkdir(wire::kSocketDir, 0700) != 0 &&
+      (errno != EEXIST || ::chmod(wire::kSocketDir, 0700) != 0)) {
     return fail_errno("create the socket directory", errno);
   }
   HELIUM_ASSIGN(dir_, open_file(wire::kSocketDir, O_PATH | O_DIRECTORY));
   HELIUM_ASSIGN(listener_, listen_in(dir_, wire::kAgentSocket));
+  if (is_sandboxed()) ::fchmodat(dir_.get(), wire::kAgentSocket, 0666, 0);  // The proxy is another user.
   wakeup_fd_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
   thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
   return {};

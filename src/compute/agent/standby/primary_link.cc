@@ -11,6 +11,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "compute/agent/standby/relayed_peer.h"
+#include "compute/agent/sandbox/gateway_client.h"
 
 namespace helium::agent {
 namespace {
@@ -37,6 +38,7 @@ Status await_ready(PgSocket& socket, Timeout timeout, const std::stop_token& sto
 Result<Fd> open_primary_socket(const Peers::Primary& primary) {
   if (is_relayed(primary.api))
     return connect_to_relayed_postgres(primary.api, primary.pg_address.port, kPrimaryTimeout);
+  if (is_sandboxed()) return connect_to_sandboxed_peer("postgres", primary.api, kPrimaryTimeout);
   if (!auth::is_enabled() && !primary.pg_address.host.empty()) return tcp_connect(primary.pg_address, kPrimaryTimeout);
   HELIUM_ASSIGN(const Fd dir,
                 open_file("/proc/" + std::to_string(primary.agent) + "/cwd/sock", O_RDONLY | O_DIRECTORY));

@@ -8,6 +8,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/wire/relay/relay.h"
+#include "compute/agent/sandbox/gateway_client.h"
 
 namespace helium::agent {
 namespace {
@@ -17,15 +18,21 @@ struct RelayExchange {
   wire::RelayResponse response;
 };
 
+Result<Fd> send_relay_frame(const std::string& frame, Timeout timeout) {
+  if (is_sandboxed()) return call_gateway("relay " + frame.substr(sizeof(uint32_t)), timeout);
+  HELIUM_ASSIGN(const Fd endpoints, open_file("..", O_PATH | O_DIRECTORY));
+  HELIUM_ASSIGN(Fd socket, connect_in(endpoints, wire::kAgentsRelaySocket));
+  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  HELIUM_TRY(send_all(socket, as_bytes(frame)));
+  return socket;
+}
+
 Result<RelayExchange> send_to_relay(const HostPort& api, wire::RelayRequest request, Timeout timeout) {
   const std::string ids = api.host.substr(wire::kRelayedAgentPrefix.size());
   request.argument = ids.substr(0, ids.find('/'));
   request.id = ids.substr(ids.find('/') + 1);
-  HELIUM_ASSIGN(const Fd endpoints, open_file("..", O_PATH | O_DIRECTORY));
-  HELIUM_ASSIGN(Fd socket, connect_in(endpoints, wire::kAgentsRelaySocket));
-  ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
+  HELIUM_ASSIGN(Fd socket, send_relay_frame(wire::encode_relay_request(request), timeout));
   set_recv_timeout(socket, timeout);
-  HELIUM_TRY(send_all(socket, as_bytes(wire::encode_relay_request(request))));
   uint32_t length = 0;
   HELIUM_TRY(recv_exact(socket, std::as_writable_bytes(std::span(&length, 1))));
   if (std::byteswap(length) > wire::kRelayMessageBytes)

@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/io/process_tree.h"
 #include "common/wire/term_limits.h"
+#include "compute/agent/sandbox/gateway_client.h"
 
 namespace helium::agent {
 namespace {
@@ -46,9 +47,16 @@ std::vector<TermOwner> term_owners(int fd, uint64_t begin, uint64_t end) {
   return owners;
 }
 
+// An agent in a sandbox sees no other processes, so its supervisor holds the lock.
+Status delegate_to_supervisor(const std::string& action) {
+  HELIUM_TRY(call_gateway("lock " + action, 2 * kOldPrimaryKillTimeout));
+  return {};
+}
+
 }  // namespace
 
 Status PrimaryLock::acquire(uint64_t term) {
+  if (is_sandboxed()) return delegate_to_supervisor(std::to_string(term_ = term));
   if (fd_ < 0) return {};
   const struct flock lock = lock_on_terms(F_RDLCK, term, term + 1);
   if (::fcntl(fd_, F_SETLK, &lock) != 0) return fail_errno("lock the timeline's primary lock file", errno);
@@ -58,6 +66,7 @@ Status PrimaryLock::acquire(uint64_t term) {
 
 Status PrimaryLock::kill_older_primaries() const {
   if (term_ == 0) return {};
+  if (is_sandboxed()) return delegate_to_supervisor("kill_older");
   const auto grace_end = std::chrono::steady_clock::now() + kOldPrimaryGrace;
   while (!term_owners(fd_, 0, term_ + 1).empty() && std::chrono::steady_clock::now() < grace_end)
     std::this_thread::sleep_for(std::chrono::milliseconds(2));
@@ -78,7 +87,10 @@ Status PrimaryLock::kill_older_primaries() const {
 void PrimaryLock::release() {
   if (term_ == 0) return;
   const struct flock lock = lock_on_terms(F_UNLCK, term_, term_ + 1);
-  ::fcntl(fd_, F_SETLK, &lock);
+  if (is_sandboxed())
+    (void)delegate_to_supervisor("release");
+  else
+    ::fcntl(fd_, F_SETLK, &lock);
   term_ = 0;
 }
 
