@@ -9,8 +9,8 @@ RUN mkdir /etc/postgresql-common && echo 'create_main_cluster = false' >/etc/pos
        /tmp/helium_*.deb curl jq etcd-server \
     && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb /tmp/helium_*.deb /etc/ssl/private/ssl-cert-snakeoil.key
 COPY packaging/container_start packaging/pod_start /usr/local/bin/
-# As root, so that endpoints run as another user than the one who has the keys.
-ENV HELIUM_REPO_DIR=/var/lib/helium/cluster HELIUM_POSTGRES_DIR=/var/lib/helium/postgresql
+# As root, so that endpoints run as another user than the one who has the keys. Sandboxes need a privileged container.
+ENV HELIUM_REPO_DIR=/var/lib/helium/cluster HELIUM_POSTGRES_DIR=/var/lib/helium/postgresql HELIUM_ISOLATION=none
 VOLUME /var/lib/helium
 EXPOSE 4432 7480
 ENTRYPOINT ["container_start"]

@@ -3800,6 +3800,11 @@ components:
           description: >-
             Sets `wal_level` to `logical` on all endpoints, and lets the roles of the API replicate. Enabling it
             restarts the running endpoints, and cannot be undone.
+        egress:
+          type: string
+          description: >-
+            Where the project's endpoints may connect to: `none`, `public`, or a list of networks and ports. The field
+            exists only in a cluster that isolates tenants. Only `helium project set` on the server can change it.
         superuser:
           type: boolean
           description: >-

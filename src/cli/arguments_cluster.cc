@@ -86,6 +86,16 @@ void add_cluster_commands(CommandLine& line) {
                     "run programs on the server and reach all projects.");
   command->add_flag("--compute-limits", init.config.compute_limits.enabled,
                     "Limit the processor time and memory of each endpoint to its compute units. Needs root.");
+  command->add_option("--compute-cgroup", init.config.compute_limits.cgroup,
+                      "The cgroup below which Helium creates those of the endpoints. Default: /.");
+  command
+      ->add_option(
+          "--isolation", init.isolation,
+          "With 'tenants', each endpoint runs in its own sandbox with compute limits, and owners are superusers. "
+          "Needs root, and cannot be changed later. Default: 'tenants' for the cluster of the Debian package, "
+          "otherwise 'none'.")
+      ->envname("HELIUM_ISOLATION")
+      ->check(CLI::IsMember({"none", "tenants"}));
   add_front_options(command, init.config);
   add_budget_options(command, init.pageserver, "no limit", "1GB", "256MB");
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });

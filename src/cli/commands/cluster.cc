@@ -33,6 +33,7 @@
 #include "cli/commands/backup.h"
 #include "control/backup/restore_record.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::cli {
 namespace {
@@ -216,7 +217,16 @@ Status init_cluster(InitOptions options) {
       state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
   if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
-  HELIUM_TRY(control::check_limits_supported(config));
+  if (options.isolation == "tenants" || (options.isolation.empty() && cluster.dir() == state::packaged_cluster_dir()))
+    config.isolation.enabled = config.compute_limits.enabled = config.postgres.superuser = true;
+  if (!config.compute_limits.cgroup.starts_with('/') || config.compute_limits.cgroup.contains(".."))
+    return fail(ErrorCode::kInvalid, "--compute-cgroup must be a path like /helium.slice");
+  Status supported = control::check_isolation_supported(config, cluster.dir());
+  if (supported) supported = control::check_limits_supported(config);
+  if (!supported && config.isolation.enabled)
+    supported.error().hint =
+        "docs/operations/isolation.md lists the requirements. To run without sandboxes, use '--isolation none'.";
+  HELIUM_TRY(supported);
   HELIUM_TRY(prepare_object_store(config));
   if (options.is_only_first) HELIUM_TRY(check_store_has_no_cluster(config));
   HELIUM_TRY(check_pg_distrib_dir(config.pg_distrib_dir));

@@ -27,6 +27,7 @@ struct InitOptions {
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;
+  std::string isolation;       // "none", "tenants", or empty for the default.
   bool is_only_first = false;  // If true, init fails if the object store already has a cluster.
 };
 Status init_cluster(InitOptions options);

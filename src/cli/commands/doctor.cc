@@ -33,6 +33,7 @@
 #include "cli/commands/backup.h"
 #include "control/backup/restore_record.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::cli {
 namespace {
@@ -71,8 +72,8 @@ void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
     const Result<fs::path> bin = state::find_postgres(cluster, version);
     if (findings.check(bin)) findings.ok(fmt::format("PostgreSQL {} is installed in '{}'", version, bin->string()));
   }
-  if (const auto user = choose_postgres_user();
-      cluster.config.runs_role(state::NodeRole::kCompute) && findings.check(user) && *user)
+  if (const auto user = choose_postgres_user(); cluster.config.runs_role(state::NodeRole::kCompute) &&
+                                                findings.check(user) && *user && !cluster.config.isolation.enabled)
     findings.ok(fmt::format("endpoints run as user '{}'", (*user)->name));
   if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_max < kMinOpenFiles)
     findings.warning(fmt::format("the limit on open files is only {}. Raise it with 'ulimit -Hn'.", files.rlim_max));
@@ -95,6 +96,9 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
   const state::ClusterConfig& config = cluster.config;
   const bool runs_endpoints =
       config.runs_role(state::NodeRole::kCompute) || config.runs_role(state::NodeRole::kControl);
+  if (config.isolation.enabled && runs_endpoints &&
+      findings.check(control::check_isolation_supported(config, cluster.dir())))
+    findings.ok("each endpoint runs in its own sandbox");
   if (!config.compute_limits.enabled || !runs_endpoints || !findings.check(control::check_limits_supported(config)))
     return;
   const Result<limits::MachineLoad> load = control::measure_own_machine(cluster);
@@ -290,7 +294,8 @@ void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& e
     return findings.problem(fmt::format("{}. Check 'helium logs {}'.", text, endpoint.name));
   const auto status =
       nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
-  const std::string waits_for = status.is_object() ? status.value("waiting_for", "") : "";
+  const std::string waits_for =
+      status.contains("waiting_for") && status["waiting_for"].is_string() ? status.value("waiting_for", "") : "";
   if (waits_for.empty())
     findings.ok(text);
   else

@@ -21,6 +21,7 @@
 #include "control/clients/timelines.h"
 #include "cli/commands/changes.h"
 #include "control/state/postgres_builds.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::cli {
 namespace {
@@ -61,7 +62,7 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
                cluster.config.pg_distrib_dir, state::postgres_records_dir(cluster)},
       .stdout_fd = report.get(),
       .die_with_parent = true};
-  HELIUM_ASSIGN(const pid_t child, process::spawn(command));
+  HELIUM_ASSIGN(const pid_t child, control::spawn_transfer(cluster, dir.id.tenant, command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
     if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);

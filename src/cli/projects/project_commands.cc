@@ -13,7 +13,7 @@ namespace {
 struct ProjectOptions {
   std::string name, new_name, database, role;
   std::optional<int> pg_version;
-  std::optional<std::string> retention, allowed_ips, active_time, compute_time, branch_size;
+  std::optional<std::string> retention, allowed_ips, active_time, compute_time, branch_size, egress;
   std::vector<std::string> pg_settings, removed_pg_settings;
   std::optional<bool> superuser;
   bool enables_logical_replication = false;
@@ -45,6 +45,7 @@ Result<nlohmann::json> project_settings(const ProjectOptions& options) {
     HELIUM_ASSIGN(const auto setting, state::parse_setting(text));
     project["settings"]["pg_settings"][setting.first] = setting.second;
   }
+  if (options.egress) project["settings"]["egress"] = *options.egress;
   if (options.superuser) project["settings"]["superuser"] = *options.superuser;
   if (options.enables_logical_replication) project["settings"]["enable_logical_replication"] = true;
   return project;
@@ -78,6 +79,10 @@ void add_project_settings(CLI::App* command, ProjectOptions& options) {
           "--no-superuser", [&options] { options.superuser = false; },
           "Make the project's owner an ordinary role. Restarts the running endpoints.")
       ->excludes(superuser);
+  command->add_option(
+      "--egress", options.egress,
+      "Where the project's sandboxes may connect to: 'none', 'public', or a list such as '10.1.0.0/16,10.0.0.7:5432'. "
+      "Restarts the running endpoints.");
 }
 
 // The API allows projects with the same name, but the commands could then not address them by it.
@@ -135,6 +140,7 @@ Status show_project(const ApiClient& api, const std::string& name) {
                                 {"History retention", format_duration(project.at("history_retention_seconds"))},
                                 {"Allowed IPs", ips.empty() ? "all" : ips},
                                 {"Superuser", yes_or_no("superuser")},
+                                {"Egress", project.value(Pointer("/settings/egress"), "unrestricted")},
                                 {"Logical replication", yes_or_no("enable_logical_replication")},
                                 {"Settings", pg_settings},
                                 {"Active this month", format_duration(project.at("active_time_seconds"))},

@@ -19,6 +19,7 @@
 #include "control/node/front.h"
 #include "control/state/work_lock.h"
 #include "control/core/units/local_limits.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::cli {
 namespace {
@@ -125,6 +126,9 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
   if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");
   if (after.compute_limits != before.compute_limits) HELIUM_TRY(control::check_limits_supported(after));
+  HELIUM_TRY(control::check_isolation_settings(after));
+  if (after.isolation.disk_bytes < uint64_t{1} << 30 || after.isolation.disk_bytes > uint64_t{1} << 40)
+    return fail(ErrorCode::kInvalid, "sandbox-disk must be between 1GB and 1TB");
   if (after.s3 != before.s3) HELIUM_TRY(open_store({after.object_store, after.s3}));
   if (after.pg_distrib_dir == before.pg_distrib_dir) return {};
   return check_pg_distrib_dir(after.pg_distrib_dir);

@@ -220,6 +220,8 @@ std::vector<Setting> make_settings() {
       make_setting("compute-units-max", kImmediate, number_codec<uint32_t>(1, 1024), FIELD(compute_limits.units_max)),
       make_setting("compute-frozen-seconds", kImmediate, number_codec<uint32_t>(0, 86400),
                    FIELD(compute_limits.frozen_seconds)),
+      make_setting("sandbox-disk", kEndpointRestart, size_or_zero, FIELD(isolation.disk_bytes)),
+      make_setting("sandbox-lag-limit", kClusterRestart, size_or_zero, FIELD(isolation.lag_limit_bytes)),
       budget_setting("disk-budget", &state::PageserverConfig::disk_budget),
       budget_setting("memory-budget", &state::PageserverConfig::memory_budget),
       budget_setting("job-budget", &state::PageserverConfig::job_budget),

@@ -210,6 +210,9 @@ Status store_import(const state::ClusterConfig& config, const ImportDir& dir, co
 Status remove_import(state::Cluster& cluster, const TenantTimelineId& id, const fs::path& path) {
   const Status ended = end_import_at_pageserver(cluster, id);
   std::error_code error;
+  // A tenant's code may have nested directories so deeply that fs::remove_all() would use up all descriptors.
+  if (cluster.config.isolation.enabled)
+    (void)process::run_program({"/bin/rm", "-rf", "--", path / "work", path / "pgdata"}, "");
   if (!ended) fs::remove_all(path / "work", error);
   fs::remove_all(ended ? path : path / "pgdata", error);
   if (ended && error) return fail_errno(fmt::format("remove '{}'", path.string()), error.value());

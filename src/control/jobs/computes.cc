@@ -17,6 +17,7 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/named_lock.h"
+#include "common/sandbox/bubblewrap.h"
 
 namespace helium::jobs {
 namespace {
@@ -80,7 +81,8 @@ Result<Connection> open_connection(const state::Cluster& cluster, const control:
   return Connection{.socket_dir = std::move(sockets.dir),
                     .port = control::socket_port(endpoint),
                     .login = login,
-                    .forwarder = std::move(sockets.forwarder)};
+                    .forwarder = std::move(sockets.forwarder),
+                    .is_for_sandbox = cluster.config.isolation.enabled};
 }
 
 }  // namespace
@@ -117,6 +119,7 @@ json Connection::parameters() const {
                   {"port", std::to_string(port)},
                   {"dbname", login.database},
                   {"user", login.role}};
+  if (is_for_sandbox) parameters["host"] = sandbox::Sandbox::socket_dir_path(socket_dir);
   if (!password.empty()) parameters["password"] = password;
   return parameters;
 }

@@ -30,6 +30,7 @@ struct Connection {
   Login login{};
   std::string password{};
   std::shared_ptr<void> forwarder{};  // See control::SocketDir.
+  bool is_for_sandbox = false;        // The program then finds the directory mounted instead.
   // Returns libpq's parameters as a JSON object of strings: host, port, dbname, user and perhaps password.
   json parameters() const;
 };

@@ -21,6 +21,7 @@
 #include "control/core/error_codes.h"
 #include "control/jobs/program_output.h"
 #include "control/node/disk_reserve.h"
+#include "common/sandbox/bubblewrap.h"
 
 namespace helium::jobs {
 namespace {
@@ -52,18 +53,26 @@ std::vector<std::string> program_environment() {
   return environment;
 }
 
-Status give_to_program(const std::filesystem::path& path) {
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
+Result<bool> needs_sandbox(Job& job) {
+  HELIUM_ASSIGN(const auto cluster, job.engine().borrow_cluster());
+  return cluster->config.isolation.enabled;
+}
+
+Status give_to_program(Job& job, const std::filesystem::path& path) {
+  HELIUM_ASSIGN(std::optional<RunAs> user, choose_postgres_user());
+  HELIUM_ASSIGN(const bool is_isolated, needs_sandbox(job));
+  if (is_isolated) user = RunAs{"", sandbox::kFirstUid, sandbox::kFirstUid};
   if (user && ::lchown(path.c_str(), user->uid, user->gid) != 0)
     return fail_errno("could not change the owner of a job's file", errno);
   return {};
 }
 
-Result<pid_t> start_program(const Job& job, const json& input, const std::vector<const Connection*>& connections,
+Result<pid_t> start_program(Job& job, bool is_isolated, json input, const std::vector<const Connection*>& connections,
                             const Fd& output) {
   HELIUM_ASSIGN(const std::filesystem::path path, state::sibling_program("helium_diff"));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
-  HELIUM_TRY(give_to_program(job.dir()));
+  HELIUM_TRY(give_to_program(job, job.dir()));
+  if (is_isolated) input["allow_superuser"] = true;  // A superuser can reach only its own branch.
   const Fd input_file(::memfd_create("job", MFD_CLOEXEC));
   if (!input_file) return fail_errno("could not create an in-memory file", errno);
   HELIUM_TRY(pwrite_all(input_file, as_bytes(control::json_text(input)), 0));
@@ -79,6 +88,14 @@ Result<pid_t> start_program(const Job& job, const json& input, const std::vector
                                 .die_with_parent = true,
                                 .unblock_signals = true,
                                 .before_exec = limit_program};
+  if (is_isolated) {
+    sandbox::Sandbox sandbox;
+    for (const Connection* connection : connections) sandbox.add_socket_dir(connection->socket_dir);
+    sandbox.add_writable(job.dir(), "/work");
+    options.argv = {"/usr/bin/env", "--chdir=/work", sandbox.add_own_program(path)};
+    HELIUM_TRY(sandbox.wrap(options));
+    return process::spawn(options);
+  }
   for (const Connection* connection : connections) options.inherited_fds.push_back(connection->socket_dir.get());
   if (user) options.user = process::UserIds{user->uid, user->gid, {}};
   return process::spawn(options);
@@ -107,7 +124,8 @@ Result<json> run_program(Job& job, const json& input, const std::vector<const Co
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("could not create a pipe", errno);
   const Fd read_end(ends[0]);
-  HELIUM_ASSIGN(const pid_t pid, start_program(job, input, connections, Fd(ends[1])));
+  HELIUM_ASSIGN(const bool is_isolated, needs_sandbox(job));
+  HELIUM_ASSIGN(const pid_t pid, start_program(job, is_isolated, input, connections, Fd(ends[1])));
 
   ProgramOutput output;
   Status stop_reason;
@@ -122,7 +140,7 @@ Result<json> run_program(Job& job, const json& input, const std::vector<const Co
       if (const std::optional<Progress> progress = output.take_progress()) job.set_progress(*progress);
     }
     if (stop_reason && !(stop_reason = check_may_continue(job, deadline, reserve_bytes))) {
-      ::kill(pid, SIGTERM);
+      if (!is_isolated || !sandbox::signal_program(pid, SIGTERM)) ::kill(pid, SIGTERM);
       kill_time = ProgramClock::now() + kTimeUntilKill;
     }
     if (ProgramClock::now() > kill_time) ::kill(pid, SIGKILL);
@@ -139,7 +157,7 @@ Result<json> run_program(Job& job, const json& input, const std::vector<const Co
 Status link_input(Job& job, const std::filesystem::path& file, const std::string& name) {
   const std::filesystem::path path = job.dir() / name;
   ::unlink(path.c_str());
-  if (::link(file.c_str(), path.c_str()) == 0) return give_to_program(path);
+  if (::link(file.c_str(), path.c_str()) == 0) return give_to_program(job, path);
   if (errno == ENOENT) return fail(control::kObjectNotFound, "the result of an earlier job was deleted");
   return fail_errno("could not link the input of a job", errno);
 }
@@ -149,7 +167,7 @@ Status write_input(Job& job, const std::string& name, std::string_view content) 
   ::unlink(path.c_str());
   HELIUM_ASSIGN(const Fd file, open_file(path, O_CREAT | O_EXCL | O_WRONLY, 0600));
   HELIUM_TRY(pwrite_all(file, as_bytes(content), 0));
-  return give_to_program(path);
+  return give_to_program(job, path);
 }
 
 Result<std::filesystem::path> output_file(const TenantId& tenant, const std::string& job_id, const std::string& name) {

@@ -230,6 +230,8 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
                                                      to_string(advertised->http())});
   }
   if (const auto store = cluster.object_store()) append_arguments(*store, daemon.arguments);
+  if (config.isolation.enabled)
+    daemon.arguments.push_back(fmt::format("--lag-limit-bytes={}", config.isolation.lag_limit_bytes));
   if (config.keep_wal_mb) {
     daemon.arguments.insert(daemon.arguments.end(), {"--keep-wal-mb", std::to_string(*config.keep_wal_mb)});
   }

@@ -21,6 +21,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_
                                                 webhook_networks)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
                                                 https_port, load_balancers, local_networks, public_address)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(IsolationConfig, enabled, disk_bytes, lag_limit_bytes)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PostgresDefaults, settings, extensions, superuser)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max,
                                                 frozen_seconds)
@@ -187,6 +188,7 @@ ClusterConfig decode_or_throw(const json& in) {
   config.control = in.value("control", config.control);
   config.postgres = in.value("postgres", config.postgres);
   config.compute_limits = in.value("compute_limits", config.compute_limits);
+  config.isolation = in.value("isolation", config.isolation);
   config.proxy = in.value("proxy", config.proxy);
   config.nodes = in.value("nodes", config.nodes);
   config.cluster_version = in.value("cluster_version", 0u);
@@ -461,6 +463,8 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
   if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
   if (config.compute_limits != ComputeLimitsConfig()) out["compute_limits"] = config.compute_limits;
+  if (config.isolation != IsolationConfig()) out["isolation"] = config.isolation;
+  if (config.isolation.enabled) out["format_version"] = kConfigWithIsolationFormatVersion;
   if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
   if (config.saved_cache_budget_bytes) out["saved_cache_budget_bytes"] = *config.saved_cache_budget_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
@@ -473,10 +477,10 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   const json in = json::parse(text, nullptr, false);
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
-    if (const int version = in.at("format_version").get<int>(); version > kConfigWithNodesFormatVersion) {
+    if (const int version = in.at("format_version").get<int>(); version > kConfigWithIsolationFormatVersion) {
       return fail(ErrorCode::kTooNew,
                   fmt::format("format_version {} is too new: this program supports up to {}", version,
-                              kConfigWithNodesFormatVersion),
+                              kConfigWithIsolationFormatVersion),
                   "Update helium.");
     }
     if (const uint32_t version = in.value("cluster_version", 0u); version > own_release().cluster_version)

@@ -20,6 +20,7 @@ from harness.agent_clients import agent_modules
 from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, cache_initdb_images
 from harness.control_plane import node_modules
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+from harness.sandboxes import isolation_options
 
 DOCS = ROOT / "docs"
 PAGES = [page for section in ("get-started", "guides", "operations") for page in sorted((DOCS / section).glob("*.md"))]
@@ -181,7 +182,7 @@ def test_every_block_is_run_or_marked(page):
 @pytest.mark.parametrize("page", [
     pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
     for page in PAGES if page not in (SHELL_SETUP, SEVERAL_MACHINES, KUBERNETES) and re.search("```(sh|sql)", page.read_text())])
-def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request):
+def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request, is_isolated=False):
     text = page.read_text()
     if "/opt/postgresql" in text and not (PG_DISTRIB_DIR / "v17").exists():
         pytest.skip("no PostgreSQL 17: see scripts/pg_versions")
@@ -199,6 +200,11 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request
     variables = {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id, "TEST_S3_SECRET": s3_server.secret}
     if "TEST_PORT_OFFSET" in text:  # the page runs a second cluster, in the directory "drill"
         variables["TEST_PORT_OFFSET"] = str(make_cluster("cluster/drill", start=False).first_port - cluster.first_port)
+    if is_isolated or any("--isolation tenants" in step.script for step in steps):
+        init = "helium init " + shlex.join(isolation_options(request.getfixturevalue("cgroup")))
+        for step in steps:
+            step.script = re.sub("helium init( --isolation tenants)?", init, step.script)
+        steps.append(Step(0, "helium stop\n"))
     if "TEST_CGROUP" in text:
         variables["TEST_CGROUP"] = request.getfixturevalue("cgroup")
         steps.append(Step(0, "helium stop\n"))  # The cgroup is removed before the cluster.
@@ -206,6 +212,13 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request
         variables |= {name: value for name, value in os.environ.items() if re.search("CONDA|MAMBA|SSL|_CA_|PROXY$", name, re.I)}
     run_steps(steps, cluster, temp_dir, variables, 1200 if downloads else 300)
     cache_initdb_images(cluster.repo / "pageserver_1" / "initdb_cache")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("page", ["get-started/first-project", "get-started/team-server", "guides/anonymized-branches", "guides/data-api",
+                                  "guides/merge", "guides/pooling", "guides/undo-a-mistake", "operations/backup"])
+def test_the_commands_of_a_page_with_isolation(page, s3_server, make_cluster, temp_dir, request):
+    test_the_commands_of_a_page(DOCS / f"{page}.md", s3_server, make_cluster, temp_dir, request, is_isolated=True)
 
 
 def test_the_diff_and_merge_of_the_readme(make_cluster, temp_dir):

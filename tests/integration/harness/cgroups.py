@@ -39,10 +39,16 @@ def is_frozen(endpoint_dir):
     return False
 
 
-@pytest.fixture
-def cgroup():
+@contextlib.contextmanager
+def new_cgroup():
     """Yields the name of a cgroup that does not exist yet, and removes it afterwards. Skips the test without cgroups."""
     if not (name := unused_name()):
         pytest.skip("the test needs root and writable cgroups")
     yield name
     remove(name)
+
+
+@pytest.fixture
+def cgroup():
+    with new_cgroup() as name:
+        yield name

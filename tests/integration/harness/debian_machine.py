@@ -16,7 +16,8 @@ from harness.cluster import ROOT, wait_until
 CACHE = pathlib.Path("/var/cache/helium/debian")
 BASE_PACKAGES = "systemd,systemd-sysv,dbus,sudo,ca-certificates,man-db,bash-completion,procps"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8",
-               "DEBIAN_FRONTEND": "noninteractive", "NODE_EXTRA_CA_CERTS": "/etc/ssl/certs/ca-certificates.crt"}
+               "DEBIAN_FRONTEND": "noninteractive", "NODE_EXTRA_CA_CERTS": "/etc/ssl/certs/ca-certificates.crt",
+               "HELIUM_ISOLATION": "none"}  # The container has no loop devices.
 
 
 @contextlib.contextmanager
@@ -57,6 +58,7 @@ class DebianMachine:
         # A network that inspects TLS has its own authority, which the host trusts.
         shutil.copytree("/usr/local/share/ca-certificates", self.root / "usr/local/share/ca-certificates", dirs_exist_ok=True)
         (self.root / "etc/apt/apt.conf.d/50yes").write_text('APT::Get::Assume-Yes "true";\n')
+        (self.root / "etc/profile.d/helium.sh").write_text("export HELIUM_ISOLATION=none\n")
         self.run("update-ca-certificates && apt-get -qq update")
 
     def run(self, script, timeout=600, check=True):

@@ -86,12 +86,19 @@ bool choose_compute(Call& call, people::SqlLogin& login) {
 
   const control::Endpoint requested = endpoint_id ? call.endpoint(endpoint_id.text()) : call.primary_of(branch);
   if (requested.branch_id != branch.branch.id) endpoint_id.reject("names an endpoint of another branch");
-  if (!requested.is_primary() || !(must_only_read(call) || call.body["read_only"].flag())) {
+  // A superuser on a standby can run programs that write to the primary. A point-in-time endpoint cannot reach it.
+  const bool has_superusers = call.cluster.config.isolation.enabled;
+  const bool needs_read_only = must_only_read(call) || call.body["read_only"].flag();
+  if (needs_read_only && has_superusers && requested.mode == EndpointMode::kStatic) {
+    login.lsn = to_string(requested.lsn);
+    return true;
+  }
+  if (!needs_read_only || (!requested.is_primary() && !has_superusers)) {
     login.id = requested.id();
     return !requested.is_primary();
   }
   for (const control::Endpoint& each : call.endpoints_of(branch)) {
-    if (each.mode != EndpointMode::kStandby || each.api_settings.is_disabled) continue;
+    if (has_superusers || each.mode != EndpointMode::kStandby || each.api_settings.is_disabled) continue;
     login.id = each.id();
     return true;
   }
@@ -144,7 +151,8 @@ json issue_sql_ticket(Call& call) {
   if (login.password.size() > 1024) call.body["password"].reject("must not be longer than 1024 bytes");
   if (login.password.empty()) login.password = stored_password(call, login.role);
   const bool is_read_only = choose_compute(call, login);
-  login.grant = encode_grant(call, is_read_only);
+  login.grant = encode_grant(
+      call, is_read_only && (!call.cluster.config.isolation.enabled || login.id == call.branch().branch.id));
 
   json response{{"read_only", is_read_only},
                 {"expires_at", rfc3339(state::unix_millis() + 1000 * people::SqlTickets::kLifetime.count())}};

@@ -5,6 +5,7 @@
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/state/names.h"
 #include "control/core/units/local_limits.h"
+#include "common/sandbox/egress.h"
 
 namespace helium::api {
 namespace {
@@ -34,6 +35,14 @@ void read_project_pg_settings(const Call& call, const Input& input, json& stored
   }
   if (stored.size() > kProjectSettingsMax)
     input.reject(fmt::format("must not have more than {} settings", kProjectSettingsMax));
+}
+
+void check_egress(const Call& call, const Input& input) {
+  if (!is_server_command(call))
+    reject_request(control::kPermissionDenied, "settings.egress cannot be changed through the API",
+                   "The operator can change it with 'helium project set --egress' on the server.");
+  if (const auto parsed = sandbox::parse_egress(input.text()); !parsed)
+    input.reject("is not valid: " + parsed.error().message, parsed.error().hint);
 }
 
 // Tries the settings of a new endpoint, and limits the shared memory of the existing ones.
@@ -87,13 +96,22 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
       reject_request(control::kPermissionDenied, "settings.superuser cannot be changed through the API",
                      "The operator can change it with 'helium project set' on the server.");
   }
+  if (const Input egress = input["egress"]) {
+    if (!call.cluster.config.isolation.enabled)
+      egress.reject("has no effect, because this cluster does not isolate tenants");
+    if (egress.text() != before.egress) {
+      check_egress(call, egress);
+      settings["egress"] = call.audit_details["egress"] = egress.text();
+    }
+  }
   if (input["pg_settings"]) read_project_pg_settings(call, input["pg_settings"], settings["pg_settings"]);
   tenant.project.settings = control::json_text(stored);
 
   const control::InheritedSettings after = control::inherited_settings(call.cluster.config, tenant.id);
   if (after.pg_settings != before.pg_settings) check_project_pg_settings(call, tenant, before.pg_settings);
   if (after.superuser != before.superuser) call.audit_details["superuser"] = after.superuser ? "true" : "false";
-  if (after.superuser != before.superuser || after.logical_replication != before.logical_replication)
+  if (after.superuser != before.superuser || after.logical_replication != before.logical_replication ||
+      after.egress != before.egress)
     restart_running_endpoints(call, tenant.id, operation);
 }
 
@@ -101,6 +119,7 @@ void show_postgres_settings(const Call& call, const state::TenantConfig& tenant,
   const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
   settings["enable_logical_replication"] = effective.logical_replication;
   settings["superuser"] = effective.superuser;
+  if (call.cluster.config.isolation.enabled) settings["egress"] = effective.egress;
   json visible = json::object();
   for (const auto& [name, value] : settings["pg_settings"].items()) {
     if (is_api_setting(name) || is_server_command(call)) visible[name] = value;

@@ -13,6 +13,7 @@
 #include "control/state/postgres_builds.h"
 #include "common/io/privileges.h"
 #include "common/pg/admin_session.h"
+#include "common/sandbox/bubblewrap.h"
 
 namespace helium::control {
 namespace {
@@ -24,17 +25,13 @@ constexpr size_t kLargeDumpMemoryBytes = 512 << 20, kSmallDumpMemoryBytes = 64 <
 constexpr ptrdiff_t kLargeDumpsMax = 4;
 constexpr std::chrono::seconds kDumpQueueTimeout{30};
 
-// PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as descriptor 3.
-Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, const Endpoint& endpoint,
-                                              const Fd& socket_dir, const std::string& database, size_t memory_bytes) {
+// PostgreSQL's user cannot enter the cluster's directory, so pg_dump gets the directory of the socket as a descriptor.
+Result<process::ProgramResult> run_pg_dump(const state::Cluster& cluster, const Endpoint& endpoint,
+                                           const Fd& socket_dir, const std::string& database, size_t memory_bytes) {
   HELIUM_ASSIGN(const std::filesystem::path bin_dir, state::find_postgres(cluster, endpoint.pg_version));
   if (!std::filesystem::exists(bin_dir / "pg_dump"))
     return fail(kObjectNotFound, fmt::format("pg_dump {} is not available on this server", endpoint.pg_version));
-  std::vector<std::string> command{"/bin/sh",
-                                   "-c",
-                                   R"(exec "$@" 3<"$0")",
-                                   fmt::format("/proc/{}/fd/{}", ::getpid(), socket_dir.get()),
-                                   "/usr/bin/env",
+  std::vector<std::string> command{"/usr/bin/env",
                                    "-i",
                                    "-C",
                                    "/",
@@ -48,14 +45,26 @@ Result<std::vector<std::string>> dump_command(const state::Cluster& cluster, con
                                    fmt::format("--fsize={}", kDumpBytesMax),
                                    fmt::format("--data={}", memory_bytes)};
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
-  if (user) {
+  const bool is_isolated = cluster.config.isolation.enabled;
+  if (user && !is_isolated) {
     command.insert(command.end(), {"/usr/bin/setpriv", fmt::format("--reuid={}", user->uid),
                                    fmt::format("--regid={}", user->gid), "--clear-groups", "--no-new-privs"});
   }
-  command.insert(command.end(), {bin_dir / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
-                                 "--role=pg_read_all_data", "-h/proc/self/fd/3", "-Ucloud_admin",
-                                 fmt::format("-p{}", socket_port(endpoint))});
-  return command;
+  command.insert(command.end(),
+                 {bin_dir / "pg_dump", "--schema-only", "--no-subscriptions", "--no-password", "-EUTF8",
+                  "--role=pg_read_all_data", "-Ucloud_admin", fmt::format("-p{}", socket_port(endpoint))});
+  process::SpawnOptions options{.argv = std::move(command)};
+  sandbox::Sandbox sandbox;
+  if (is_isolated) {
+    options.argv.push_back("-h" + sandbox::Sandbox::socket_dir_path(socket_dir));
+    sandbox.add_socket_dir(socket_dir);
+    sandbox.add_postgres(bin_dir);
+    HELIUM_TRY(sandbox.wrap(options));
+  } else {
+    options.argv.push_back(fmt::format("-h/proc/self/fd/{}", socket_dir.get()));
+    options.inherited_fds.push_back(socket_dir.get());
+  }
+  return process::run_with_options(std::move(options), "");
 }
 
 }  // namespace
@@ -70,9 +79,8 @@ Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoin
   };
   if (!named_lock) return busy();
   const bool is_large = large_slots.try_acquire();
-  const Result<std::vector<std::string>> command =
-      dump_command(cluster, endpoint, sockets.dir, database, is_large ? kLargeDumpMemoryBytes : kSmallDumpMemoryBytes);
-  Result<process::ProgramResult> dumped = command ? process::run_program(*command, "") : fail(command.error());
+  Result<process::ProgramResult> dumped =
+      run_pg_dump(cluster, endpoint, sockets.dir, database, is_large ? kLargeDumpMemoryBytes : kSmallDumpMemoryBytes);
   if (is_large) large_slots.release();
   HELIUM_TRY(dumped);
   if (dumped->status == 0) return std::move(dumped->output);

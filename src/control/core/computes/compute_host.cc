@@ -34,6 +34,7 @@
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/freezer.h"
 #include "control/core/frozen/frozen_records.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::control {
 
@@ -98,6 +99,7 @@ Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& o
   const fs::path dir = cluster.endpoint_files(order.name).dir;
   const fs::path moved = removed_endpoints_dir(cluster) / fmt::format("{}.{}", order.name, order.start_number);
   HELIUM_TRY(make_dirs(removed_endpoints_dir(cluster)));
+  unmount_sandbox(dir);
   if (::rename(dir.c_str(), moved.c_str()) != 0) {
     if (errno == ENOENT) return {};
     std::error_code error;

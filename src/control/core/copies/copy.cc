@@ -28,6 +28,8 @@
 #include "control/core/upgrade/upgrade_rules.h"
 #include "control/node/disk_reserve.h"
 #include "control/state/postgres_builds.h"
+#include "control/core/units/isolation.h"
+#include "common/base/text/json_depth.h"
 
 namespace helium::control {
 namespace {
@@ -177,7 +179,8 @@ class CopyRun {
     HELIUM_TRY(pwrite_all(input, as_bytes(json_text(job)), 0));
     HELIUM_ASSIGN(const Fd output, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
     HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    HELIUM_ASSIGN(const pid_t child, process::spawn({.argv = {program.string(), "copy"},
+    HELIUM_ASSIGN(const pid_t child, spawn_transfer(cluster_, id_.tenant,
+                                                    {.argv = {program.string(), "copy"},
                                                      .stdin_fd = input.get(),
                                                      .stdout_fd = output.get(),
                                                      .stderr_fd = progress.get(),
@@ -199,6 +202,7 @@ class CopyRun {
       json latest;
       progress_lines.clear();
       for (std::string line; std::getline(progress_lines, line);) {
+        if (is_nested_too_deeply(line)) continue;
         if (json parsed = json::parse(line, nullptr, false); parsed.contains("message")) latest = std::move(parsed);
       }
       if (!latest.is_null()) store_progress(latest);
@@ -269,9 +273,13 @@ Result<json> list_masking_columns(const state::Cluster& cluster, const Endpoint&
       .code = kTemporarilyUnavailable, .message = "timed out reading the branch's columns", .hint = "Try again later."};
   if (!named_lock) return fail(timeout);
   HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
+  std::vector<std::string> command{"/usr/bin/timeout", "-sKILL", "50", program.string(), "copy"};
+  if (cluster.config.isolation.enabled) {  // The server may be hostile, and send rows without end.
+    command.insert(command.end() - 1, "--sandbox");
+    command.insert(command.begin(), {"/usr/bin/prlimit", fmt::format("--data={}", 512 << 20)});
+  }
   HELIUM_ASSIGN(const process::ProgramResult result,
-                process::run_program({"/usr/bin/timeout", "-sKILL", "50", program.string(), "copy"},
-                                     json_text(copy_job(cluster, "columns", endpoint, rules))));
+                process::run_program(command, json_text(copy_job(cluster, "columns", endpoint, rules))));
   return decode_copy_output(result.output, timeout);
 }
 

@@ -116,6 +116,8 @@ Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const
   if (!credentials)
     return fail(ErrorCode::kUnavailable, fmt::format("endpoint '{}' has no credentials", name),
                 fmt::format("Run 'helium endpoint restart {}'.", name));
+  // Only the endpoint's own sandbox can create a socket in its directory, and its user changes with each start.
+  if (cluster.config.isolation.enabled) return auth::ClientToken{credentials->token, std::nullopt};
   return auth::ClientToken{credentials->token, dir.st_uid};
 }
 

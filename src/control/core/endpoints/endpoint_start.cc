@@ -26,6 +26,7 @@
 #include "control/state/history_timelines.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/frozen_endpoints.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::control {
 namespace {
@@ -422,6 +423,7 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_TRY(end_assignment(cluster, endpoint, /*removes_files=*/true));
   // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
+  unmount_sandbox(dir);
   std::error_code error;
   for (const char* part : {"kept_cache", "cache", "pgdata", "trash"}) fs::remove_all(dir / part, error);
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());

@@ -45,6 +45,7 @@
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/frozen_endpoints.h"
 #include "control/core/frozen/frozen_records.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::control {
 
@@ -148,6 +149,8 @@ json inherited_fields(const state::Cluster& cluster, const Endpoint& endpoint) {
                 {"adopts_first_owner", inherited.has_api_settings},
                 {"replication", inherited.logical_replication},
                 {"superuser", inherited.superuser}}}};
+  // A temporary endpoint serves people who may only read, and rehearsals. Neither may have effects elsewhere.
+  if (cluster.config.isolation.enabled && !is_temporary(endpoint)) fields["egress"] = inherited.egress;
   if (const auto effective = effective_pg_settings(cluster.config, endpoint.tenant, endpoint.settings);
       effective != endpoint.settings)
     fields["effective_settings"] = effective;
@@ -290,6 +293,7 @@ Status check_endpoint_settings(const state::Cluster& cluster, const Endpoint& en
 }
 
 Result<std::pair<uint16_t, uint16_t>> choose_endpoint_ports(const state::Cluster& cluster) {
+  if (cluster.config.isolation.enabled) return std::pair<uint16_t, uint16_t>(0, 0);
   const std::string host = endpoint_host(cluster.config);
   const auto is_usable = [&](uint16_t port) {
     return endpoints_with_port(cluster, port).empty() && !state::port_owner(cluster.config, port) &&
@@ -312,6 +316,9 @@ Status check_ports_unused(const state::Cluster& cluster, const Endpoint& endpoin
   }
   for (const uint16_t port : {endpoint.pg_port, endpoint.http_port}) {
     if (port == 0) continue;
+    if (cluster.config.isolation.enabled)
+      return fail(ErrorCode::kInvalid, "an endpoint in a sandbox cannot have a TCP port",
+                  "Connect through the proxy, or with 'helium psql'.");
     if (const std::optional<std::string> owner = state::port_owner(cluster.config, port)) {
       return fail(ErrorCode::kExists, fmt::format("port {} belongs to {} of this cluster", port, *owner),
                   "Choose another port.");
@@ -455,6 +462,7 @@ Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, co
 }  // namespace
 
 Status send_pageserver_addresses(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_TRY(publish_sandbox_addresses(cluster));
   return send_to_agent(cluster, endpoint, "pageserver", "the pageserver address",
                        pageserver_fields(cluster.config, endpoint).dump());
 }
@@ -597,6 +605,8 @@ Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const Endpoin
   argv.push_back(fmt::format("--temp-limit-bytes={}", temp_limit));
   argv.push_back(fmt::format("--disk-reserve-bytes={}", node::disk_reserve_at(cluster, files.dir)));
   add_primary_lock(cluster, endpoint, argv);
+  HELIUM_ASSIGN(const std::vector<std::string> isolation, sandbox_flags(cluster, endpoint));
+  argv.insert(argv.end(), isolation.begin(), isolation.end());
   Fd cancel_pipe_read_end;
   if (takes_over) {
     argv.push_back("--take-over");

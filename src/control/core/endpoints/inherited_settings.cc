@@ -36,6 +36,7 @@ InheritedSettings inherited_settings(const state::ClusterConfig& config, const T
   nlohmann::json& settings = stored["settings"];
   if (settings["superuser"].is_boolean()) result.superuser = settings["superuser"] == true;
   for (const auto& [name, value] : settings["pg_settings"].items()) result.pg_settings[name] = value.get<std::string>();
+  if (settings["egress"].is_string()) result.egress = settings["egress"].get<std::string>();
   result.logical_replication = settings["enable_logical_replication"] == true;
   return result;
 }

@@ -17,6 +17,7 @@ struct InheritedSettings {
   bool superuser = false;                          // The members of helium_owner are superusers.
   bool logical_replication = false;
   bool has_api_settings = false;  // The project was created or changed through the API or with `helium project`.
+  std::string egress = "none";    // See common/sandbox/egress.h. It applies only with isolation.
 };
 
 // Returns the name in lower case. PostgreSQL ignores the case of a setting's name.

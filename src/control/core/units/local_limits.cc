@@ -16,6 +16,7 @@
 #include "control/core/endpoints/shared_memory_estimate.h"
 #include "control/core/frozen/freezer.h"
 #include "control/core/frozen/frozen_records.h"
+#include "control/core/units/isolation.h"
 
 namespace helium::control {
 namespace {
@@ -33,16 +34,6 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::ComputeLimitsCo
   if (const Status writable = base.check_writable(); !writable) return fail(cgroup_error(writable.error()));
   const auto memory_bytes = config.memory_bytes != 0 ? std::optional(config.memory_bytes) : std::nullopt;
   return limits::EndpointGroups(base.child(name), limits::endpoint_capacity(base.available(), memory_bytes));
-}
-
-// A temporary endpoint has no size of its own. It may grow as large as any other endpoint of its project.
-wire::ComputeUnits units_for_launch(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (!is_temporary(endpoint)) return {endpoint.api_settings.min_units, endpoint.api_settings.max_units};
-  wire::ComputeUnits units{wire::kUnitsMin, wire::kUnitsMin};
-  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, {}})) {
-    if (!is_temporary(other)) units.max = std::max(units.max, other.api_settings.max_units);
-  }
-  return units;
 }
 
 Status resize_and_clean_up(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
@@ -73,6 +64,15 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluste
 
 Result<state::WorkLock> lock_capacity(const state::Cluster& cluster) {
   return state::WorkLock::acquire(cluster, "the capacity for endpoints");
+}
+
+wire::ComputeUnits units_for_launch(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!is_temporary(endpoint)) return {endpoint.api_settings.min_units, endpoint.api_settings.max_units};
+  wire::ComputeUnits units{wire::kUnitsMin, wire::kUnitsMin};
+  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, {}})) {
+    if (!is_temporary(other)) units.max = std::max(units.max, other.api_settings.max_units);
+  }
+  return units;
 }
 
 Status check_limits_supported(const state::ClusterConfig& config) {
@@ -149,6 +149,9 @@ Result<Reservation> reserve_capacity(const state::Cluster& cluster, const Endpoi
 void update_limits(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
   static LogLimiter failures(1);
   if (!cluster.config.compute_limits.enabled) return;
+  if (const Status published = endpoints.empty() ? Status() : publish_sandbox_addresses(cluster);
+      !published && failures.admit(""))
+    log::warn("could not update the addresses for sandboxes, and will try again", {{"error", published.error()}});
   if (const Status updated = resize_and_clean_up(cluster, endpoints); !updated && failures.admit(""))
     log::warn("could not update the limits of an endpoint, and will try again", {{"error", updated.error()}});
 }

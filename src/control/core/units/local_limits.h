@@ -21,6 +21,8 @@ inline double default_min_units(const state::ClusterConfig& config) {
 // take lock_capacity() first, because the result knows which endpoints were frozen at the time of the call.
 Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluster);
 Result<state::WorkLock> lock_capacity(const state::Cluster& cluster);
+// A temporary endpoint has no size of its own. It may grow as large as any other endpoint of its project.
+wire::ComputeUnits units_for_launch(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Creates and removes a cgroup as a trial. The error says what this machine lacks.
 Status check_limits_supported(const state::ClusterConfig& config);

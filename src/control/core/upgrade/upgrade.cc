@@ -22,6 +22,8 @@
 #include "control/core/upgrade/upgrade_rules.h"
 #include "control/state/keys.h"
 #include "control/state/postgres_builds.h"
+#include "control/core/units/isolation.h"
+#include "control/node/disk_reserve.h"
 
 namespace helium::control {
 namespace {
@@ -68,7 +70,8 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
   arguments.insert(arguments.begin(), {program.string(), "upgrade", (dir / "work").string()});
   HELIUM_ASSIGN(const Fd report, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_RDWR, 0600));
-  HELIUM_ASSIGN(const pid_t child, process::spawn({.argv = std::move(arguments),
+  HELIUM_ASSIGN(const pid_t child, spawn_transfer(cluster, operation.tenant,
+                                                  {.argv = std::move(arguments),
                                                    .stdin_fd = process::kDevNull,
                                                    .stdout_fd = report.get(),
                                                    .stderr_fd = progress.get(),
@@ -76,11 +79,17 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
                                                    .die_with_parent = true,
                                                    .unblock_signals = true,
                                                    .default_sigpipe = true}));
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::hours(24);
   int status = -1;
   for (uint64_t offset = 0; ::waitpid(child, &status, WNOHANG) == 0;
        std::this_thread::sleep_for(kUpgradePollInterval)) {
     if (const std::string line = read_new_line(progress, offset); !line.empty())
       store_progress(cluster, operation, line);
+    // In a sandbox, the upgrade runs a superuser's code, which could write without end.
+    if (std::error_code ignored;
+        cluster.config.isolation.enabled && (std::chrono::steady_clock::now() > deadline ||
+                                             fs::space(dir, ignored).available < node::disk_reserve_at(cluster, dir)))
+      ::kill(child, SIGKILL);
   }
   HELIUM_ASSIGN(const std::string text, read_text_file(dir / "report"));
   try {

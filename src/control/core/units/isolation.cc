@@ -1,0 +1,111 @@
+#include "control/core/units/isolation.h"
+
+#include <fmt/format.h>
+#include <sys/mount.h>
+
+#include <csignal>
+
+#include "common/sandbox/addresses.h"
+#include "common/wire/proxy_link.h"
+#include "control/core/units/local_limits.h"
+#include "control/core/frozen/frozen_records.h"
+#include "control/node/disk_reserve.h"
+
+namespace helium::control {
+namespace {
+
+// PostgreSQL's WAL and a useful cache need this much.
+constexpr uint64_t kSandboxDiskBytesMin = 512 << 20;
+
+// Stops frozen endpoints, the oldest first, until a disk of this size fits. The supervisor reports if it still does
+// not.
+void free_disks_of_frozen_endpoints(const state::Cluster& cluster, uint64_t bytes) {
+  const auto fits = [&] {
+    std::error_code ignored;
+    return std::filesystem::space(cluster.endpoints_dir(), ignored).available >=
+           bytes + node::disk_reserve_at(cluster, cluster.endpoints_dir());
+  };
+  if (fits()) return;
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(10);
+  for (std::vector<FrozenRecord> records = list_frozen(cluster);
+       !records.empty() && !fits() && std::chrono::steady_clock::now() < deadline; records.pop_back()) {
+    const std::string& name = records.back().name;
+    if (const auto lock = lock_freezer(cluster, name, Timeout(0)); lock && is_frozen(cluster, name))
+      signal_agent(cluster, name, SIGTERM);
+    process::wait_until_stopped(cluster.endpoint_files(name).pid_file, std::chrono::seconds(5));
+  }
+}
+
+}  // namespace
+
+Status check_isolation_settings(const state::ClusterConfig& config) {
+  if (!config.isolation.enabled || (config.auth && config.compute_limits.enabled)) return {};
+  return fail(ErrorCode::kInvalid, "a cluster that isolates tenants needs authentication and compute limits");
+}
+
+Status check_isolation_supported(const state::ClusterConfig& config, std::filesystem::path dir) {
+  if (!config.isolation.enabled) return {};
+  HELIUM_TRY(check_isolation_settings(config));
+  HELIUM_ASSIGN(const std::filesystem::path program, state::sibling_program("compute_ctl"));
+  std::error_code ignored;
+  while (dir.has_relative_path() && !std::filesystem::exists(dir, ignored)) dir = dir.parent_path();
+  std::string trial = dir / ".sandbox-trial-XXXXXX";
+  if (::mkdtemp(trial.data()) == nullptr) return fail_errno(fmt::format("create directory '{}'", trial), errno);
+  const auto result = process::run_program({program, "--check-sandbox", "--endpoint-dir", trial}, "");
+  std::filesystem::remove_all(trial, ignored);
+  HELIUM_TRY(result);
+  if (result->status == 0) return {};
+  std::string reason = result->error.substr(0, result->error.find_last_not_of(".\n") + 1);
+  if (constexpr std::string_view kPrefix = "compute_ctl: "; reason.starts_with(kPrefix))
+    reason.erase(0, kPrefix.size());
+  return fail(ErrorCode::kInvalid, "this machine cannot isolate tenants: " + reason);
+}
+
+Status publish_sandbox_addresses(const state::Cluster& cluster) {
+  const state::ClusterConfig& config = cluster.config;
+  if (!config.isolation.enabled) return {};
+  sandbox::ClusterAddresses addresses{.proxy_port = config.proxy.listen.port};
+  for (const state::SafekeeperConfig& each : config.safekeepers) {
+    if (each.role == state::SafekeeperRole::kRetired) continue;
+    addresses.storage.insert(to_string(config.advertised_address(each).pg()));
+    addresses.storage_apis.insert(to_string(config.advertised_address(each).http()));
+  }
+  for (const state::PageserverConfig& each : config.pageservers) {
+    addresses.storage.insert(to_string(config.advertised_address(each)));
+    addresses.storage_apis.insert(to_string(config.http_address(each)));
+  }
+  for (const state::NodeConfig& node : config.nodes) addresses.hosts.insert(node.host);
+  const std::string text = nlohmann::json(addresses).dump(2) + "\n";
+  const std::filesystem::path file = cluster.dir() / sandbox::kAddressesFile;
+  if (read_text_file(file) == text) return {};
+  HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, "the addresses for sandboxes"));
+  return write_durable(file, as_bytes(text));
+}
+
+Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, const Endpoint& endpoint) {
+  if (!cluster.config.isolation.enabled) return std::vector<std::string>();
+  HELIUM_TRY(check_isolation_settings(cluster.config));
+  HELIUM_TRY(publish_sandbox_addresses(cluster));
+  const auto megabytes = static_cast<uint64_t>(static_cast<double>(cluster.config.isolation.disk_bytes >> 20) *
+                                               units_for_launch(cluster, endpoint).max);
+  const uint64_t disk_bytes = std::max(megabytes << 20, kSandboxDiskBytesMin);
+  free_disks_of_frozen_endpoints(cluster, disk_bytes);
+  return std::vector{fmt::format("--sandbox-disk-bytes={}", disk_bytes),
+                     "--sandbox-addresses=" + (cluster.dir() / sandbox::kAddressesFile).string(),
+                     "--endpoint-id=" + endpoint.id()};
+}
+
+void unmount_sandbox(const std::filesystem::path& endpoint_dir) {
+  ::umount2((endpoint_dir / wire::kSocketDir).c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
+}
+
+Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options) {
+  if (!cluster.config.isolation.enabled) return process::spawn(options);
+  const Endpoint job{.name = "job-" + hex(random_id_bytes()), .tenant = tenant, .is_point_in_time = true};
+  HELIUM_ASSIGN(const Reservation reservation, reserve_capacity(cluster, job));
+  options.argv.insert(options.argv.begin() + 1, "--sandbox");
+  options.before_exec = [&] { return reservation.enter(); };
+  return process::spawn(options);
+}
+
+}  // namespace helium::control

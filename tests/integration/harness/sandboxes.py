@@ -1,0 +1,104 @@
+"""Clusters that isolate tenants, and the means of a hostile superuser."""
+
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+import textwrap
+
+import pytest
+
+from harness.cgroups import new_cgroup
+from harness.cluster import PG_DISTRIB_DIR
+from harness.control_plane import ControlPlaneCluster
+
+SMALLEST = {"autoscaling_limit_min_cu": 0.25, "autoscaling_limit_max_cu": 0.25}
+
+# What the code of run_inside() can use without an import.
+PRELUDE = """
+import ctypes, json, os, socket, struct, subprocess, sys, time
+libc = ctypes.CDLL(None, use_errno=True)
+
+def works(action):
+    try:
+        return action() != -1
+    except (OSError, subprocess.SubprocessError):
+        return False
+
+def unix(path):
+    connection = socket.socket(socket.AF_UNIX)
+    connection.connect(path)
+    return connection
+
+def gateway(request):
+    connection = unix("/gateway/socket")
+    connection.sendall(request.encode() + b"\\n")
+    code, passed, _, _ = socket.recv_fds(connection, 1, 1)
+    if code != b"\\0":
+        raise OSError(connection.recv(1000))
+    return socket.socket(fileno=passed[0]) if passed else connection
+
+def storage(port):
+    return gateway(f"storage 127.0.0.1:{port}") if os.path.exists("/gateway") else socket.create_connection(("127.0.0.1", port))
+
+def in_background(action):
+    if os.fork() == 0:
+        os.setsid()
+        os.closerange(0, 3)
+        try:
+            action()
+        finally:
+            os._exit(0)
+"""
+
+
+def isolation_options(cgroup):
+    """Returns the options for `helium init`. Skips the test if the kernel or the disk rules sandboxes out."""
+    file_system = subprocess.check_output(["stat", "-f", "-c%T", tempfile.gettempdir()], text=True).strip()
+    if not os.access("/dev/loop-control", os.W_OK) or file_system not in ("ext2/ext3", "xfs"):
+        pytest.skip("sandboxes need root, loop devices, and a temporary directory on ext4 or XFS")
+    return ["--isolation", "tenants", "--compute-cgroup", cgroup]
+
+
+class ConfiguredCluster(ControlPlaneCluster):
+    def init(self):
+        super().init()
+        self.helium("config", "set", *(f"{name}={value}" for name, value in self.settings.items()))
+
+
+@contextlib.contextmanager
+def cluster_of_superusers(is_isolated, settings=()):
+    """Yields a running cluster whose owners are superusers, and whose endpoints keep their caches."""
+    with new_cgroup() as cgroup, pytest.MonkeyPatch.context() as patch, \
+            tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
+        os.chmod(path, 0o755)
+        patch.delenv("HELIUM_COLD", raising=False)
+        patch.setenv("SECRET_OF_THE_OPERATOR", "1")
+        cluster = ConfiguredCluster.__new__(ConfiguredCluster)
+        cluster.is_isolated, cluster.settings = is_isolated, {"sandbox-disk": "1GB", "compute-frozen-seconds": 0} | dict(settings)
+        options = isolation_options(cgroup) if is_isolated else ["--superuser", "--compute-cgroup", cgroup]
+        try:
+            cluster.__init__(path, init_options=[*options, "--pg-distrib-dir", str(PG_DISTRIB_DIR)])
+            yield cluster
+            cluster.check_logs()
+        finally:
+            cluster.destroy()
+
+
+def run_inside(connection, code, **variables):
+    """Runs the body of a Python function as a child of PostgreSQL, in the endpoint's directory. Returns its result.
+
+    It writes nothing to the database, so it also works on a read-only endpoint."""
+    program = (PRELUDE + "".join(f"{name} = {value!r}\n" for name, value in variables.items()) + "def main():\n" +
+               textwrap.indent(textwrap.dedent(code), "    ") + "\nprint(json.dumps(main()))\n")
+    command = "env -C .. -u LD_PRELOAD /usr/bin/python3 -ISc \"exec(bytes.fromhex(input()))\" >../output 2>&1; true"
+    connection.execute(f"COPY (SELECT '{program.encode().hex()}') TO PROGRAM '{command}'")
+    output = connection.execute("SELECT pg_read_file('../output')").fetchone()[0]
+    assert output and "Traceback" not in output, output
+    return json.loads(output.splitlines()[-1])
+
+
+def attack(branch, code, **variables):
+    with branch.connect() as connection:
+        return run_inside(connection, code, **variables)

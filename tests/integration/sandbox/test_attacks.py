@@ -1,0 +1,338 @@
+"""A hostile superuser reaches nothing but its own branch (docs/internals/sandbox.md).
+
+A neighbour runs pgbench during all tests, and must see no error. Most tests also run in a cluster without sandboxes,
+where they check that the attack succeeds. cluster/test_sandboxed_nodes.py attacks the egress policies."""
+
+import contextlib
+import json
+import os
+import platform
+import signal
+import socket
+import subprocess
+
+import psycopg
+import pytest
+
+from harness.cluster import PG_BIN, parse_lsn, wait_until
+from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, run_inside
+
+
+@pytest.fixture(scope="module", params=["tenants", pytest.param("none", marks=pytest.mark.long)])
+def api(request):
+    with cluster_of_superusers(is_isolated=request.param == "tenants", settings={"sandbox-lag-limit": "32MB"}) as cluster:
+        yield cluster.api
+
+
+@pytest.fixture(scope="module")
+def neighbour(api):
+    branch = api.project()
+    subprocess.run([PG_BIN / "pgbench", "-qi", "-Idtp", branch.uri], check=True, capture_output=True)
+    branch.sql("INSERT INTO pgbench_accounts SELECT n, 1, 0 FROM generate_series(1, 1000) n; INSERT INTO pgbench_branches VALUES (1, 0)")
+    return branch
+
+
+@pytest.fixture(autouse=True)
+def neighbours_load(neighbour):
+    def wait_for_a_commit():
+        before = neighbour.sql("SELECT count(*) FROM pgbench_history")
+        wait_until(lambda: load.poll() is not None or neighbour.sql("SELECT count(*) FROM pgbench_history") > before, 120)
+
+    load = subprocess.Popen([PG_BIN / "pgbench", "-n", "-R20", "-T3600", neighbour.uri], stdout=subprocess.PIPE, text=True)
+    try:
+        wait_for_a_commit()
+        yield
+        wait_for_a_commit()
+    finally:
+        load.send_signal(signal.SIGALRM)  # pgbench then ends as it does after its time limit.
+    assert "failed transactions: 0 " in load.communicate(timeout=120)[0] and load.returncode == 0
+
+
+@pytest.fixture
+def hostile(api, neighbour):
+    """A child of the neighbour's branch, so that the attacks also aim at a parent."""
+    branch = neighbour.child()
+    yield branch
+    api("DELETE", branch.path)
+
+
+def expect_success_only_without_isolation(branch, outcomes):
+    assert outcomes == dict.fromkeys(outcomes, not branch.api.cluster.is_isolated)
+
+
+def log_bytes(branch):
+    return sum(path.stat().st_size for path in branch.dir.glob("postgres.log*"))
+
+
+def stop_immediately(branch):
+    branch.api.cluster.helium("endpoint", "stop", branch.endpoint_id, "-m", "immediate")
+
+
+def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour, request):
+    repo = api.cluster.repo
+    segment = subprocess.check_output(["ipcmk", "--shmem=4096", "--mode=0666"], text=True).split()[-1]
+    request.addfinalizer(lambda: subprocess.run(["ipcrm", "--shmem-id", segment], check=True))
+    # This is the operator's mistake, which a sandbox must also withstand.
+    (api.cluster.dir / "keyring.copy").write_bytes((repo / "keys/keyring").read_bytes())
+    (api.cluster.dir / "keyring.copy").chmod(0o644)
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(f"\0{repo}")
+        listener.listen()
+        outcomes = attack(hostile, """
+            return {"files": works(lambda: open(f"../{other}/pgdata/PG_VERSION")),
+                    "a copy of the keys": works(lambda: open(os.path.dirname(repo) + "/keyring.copy")),
+                    "socket of the superuser": works(lambda: unix(f"../{other}/sock/.s.PGSQL.5432")),
+                    "environment": works(lambda: open(f"/proc/{agent}/environ")),
+                    "memory": works(lambda: open(f"/proc/{agent}/maps")),
+                    "descriptor of the token": works(lambda: os.listdir(f"/proc/{agent}/fd")),
+                    "inherited environment": "SECRET_OF_THE_OPERATOR" in os.environ,
+                    "signal": works(lambda: os.kill(agent, 0)),
+                    "shared memory": len(os.listdir("/dev/shm")) > 1,
+                    "System V shared memory": works(lambda: libc.shmat(int(segment), None, 0)),
+                    "abstract socket": works(lambda: unix("\\0" + repo))}
+            """, other=neighbour.endpoint_id, agent=neighbour.agent_pid(), repo=str(repo), segment=segment)
+    expect_success_only_without_isolation(hostile, outcomes)
+    assert not attack(hostile, """
+        paths = [f"{base}/{name}" for base in (repo, "../..", "sock/../../..", "/proc/1/root" + repo) for name in ("keys/keyring", "control.db")]
+        requests = [f"postgres {other}", f"agent {other}", f"postgres {own}/../{other}", "lock 1", "relay {}", "x" * 9000]
+        return [each for each in paths if works(lambda: open(each))] + [each for each in requests if works(lambda: gateway(each))]
+        """, repo=str(repo), other=neighbour.endpoint_id, own=hostile.endpoint_id)
+
+
+def test_dangerous_system_calls_fail(hostile):
+    if platform.machine() != "x86_64":
+        pytest.skip("the test has the numbers of x86-64")
+    expect_success_only_without_isolation(hostile, attack(hostile, """
+        def reaches_kernel(*arguments):
+            return libc.syscall(*map(ctypes.c_long, arguments)) != -1 or ctypes.get_errno() != 38
+
+        def survives_32_bit_call():
+            import mmap
+            code = mmap.mmap(-1, 4096, prot=7)
+            code.write(bytes.fromhex("b814000000cd80c3"))  # getpid through "int 0x80"
+            if (child := os.fork()) == 0:
+                ctypes.CFUNCTYPE(None)(ctypes.addressof(ctypes.c_char.from_buffer(code)))()
+                os._exit(0)
+            return os.waitpid(child, 0)[1] & 127 != 31
+
+        calls = {"unshare": (272, 0), "setns": (308, -1, 0), "mount": (165, 0, 0, 0, 0, 0), "ptrace": (101, 3, 0, 0, 0),
+                 "bpf": (321, -1, 0, 0), "io_uring": (425, 0, 0), "keyctl": (250, -1), "clone3": (435, 0, 0),
+                 "clone with a namespace": (56, 0x10000200, 0), "project id": (16, -1, 0x401c5820, 0), "netlink": (41, 16, 3, 0),
+                 "SO_LINGER": (54, -1, 1, 13, 0, 0), "SO_LINGER with high bits": (54, -1, 1 + (1 << 32), 13 + (1 << 32), 0, 0),
+                 "SO_BINDTODEVICE": (54, -1, 1, 25, 0, 0)}
+        su = subprocess.Popen(["su"], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+        su.stderr.read(1)
+        is_root = open(f"/proc/{su.pid}/status").read().split("Uid:")[1].split()[1] == "0"
+        su.kill()
+        return {name: reaches_kernel(*call) for name, call in calls.items()} | {"32-bit": survives_32_bit_call(), "setuid": is_root}
+        """))
+
+
+def test_the_network_leads_only_to_the_tenants_own_storage(api, hostile):
+    cluster = api.cluster
+    expect_success_only_without_isolation(hostile, attack(hostile, """
+        def reads_metrics():
+            connection = storage(metrics)
+            connection.sendall(b"GET /metrics HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
+            return b"200" in connection.recv(100)
+
+        def holds_many(port):
+            import select
+            connections = [storage(port) for _ in range(60)]
+            return not select.select(connections, [], [], 20 if os.path.exists("/gateway") else 0.5)[0]
+
+        return {"TCP": any(works(lambda: socket.create_connection(("127.0.0.1", port))) for port in (control, pages, wal)),
+                "control plane": works(lambda: storage(control)), "metrics of all tenants": reads_metrics(),
+                "a TCP socket of the machine": storage(pages).family != socket.AF_UNIX,
+                "many page connections": holds_many(pages), "many WAL connections": holds_many(wal)}
+        """, control=cluster.api_port, metrics=cluster.pageserver_http, pages=cluster.pageserver_port, wal=cluster.safekeeper_port))
+
+
+def test_planted_links_pipes_and_huge_files_mislead_nobody(api, hostile, neighbour):
+    neighbour.sql("CREATE TABLE of_the_neighbour ()")
+    attack(hostile, """
+        os.mkfifo("roles")
+        os.symlink(repo + "/keys/keyring", "catalog")
+        os.truncate("postgres.log", 100 << 20)
+        os.unlink("sock/.s.PGSQL.5432")
+        os.symlink(f"../../{other}/sock/.s.PGSQL.5432", "sock/.s.PGSQL.5432")
+        """, repo=str(api.cluster.repo), other=neighbour.endpoint_id)
+    api.cluster.expect_log("pg_dump failed or timed out")
+    outcomes = {
+        "schema": "of_the_neighbour" in str(api.send("GET", hostile.path + "/schema?db_name=neondb")),
+        "psql": "of_the_neighbour" in api.cluster.run("psql", hostile.endpoint_id, "--", "-dneondb", "-c\\dt", check=False).stdout,
+        "pipe": (hostile.dir / "roles").is_fifo(), "link": (hostile.dir / "catalog").exists()}
+    api.cluster.helium("logs", hostile.endpoint_id)
+    stop_immediately(hostile)
+    expect_success_only_without_isolation(hostile, outcomes | {"huge log": log_bytes(hostile) > 52 << 20})
+
+
+@pytest.mark.parametrize("behaviour", ["nested", "wide", *(pytest.param(each, marks=pytest.mark.long) for each in ("false", "endless", "slow"))])
+def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
+    control = api.cluster.pid("control")
+    attack(hostile, """
+        import threading
+        fields = ["status", "pid", "lsn", "term", "notices", "last_active", "idle_seconds", "roles", "databases", "sessions", "waiting_for"]
+
+        def respond(client):
+            is_status = b"/v1/status" in client.recv(9000)
+            client.sendall(b"HTTP/1.1 200 OK\\r\\n\\r\\n")
+            value = {"nested": "[" * 150000 + "]" * 150000, "wide": "[" + "{}," * 400000 + "{}]"}.get(behaviour, "[{}]")
+            if behaviour not in ("endless", "slow") or is_status:
+                others = "" if is_status and behaviour != "false" else "".join(f'"{name}": {value},' for name in fields[1:])
+                return client.sendall(('{' + others + '"status": "running"}').encode())
+            while True:
+                client.sendall(b" " * (1 if behaviour == "slow" else 65536))
+                time.sleep(0.2 if behaviour == "slow" else 0)
+
+        os.unlink("sock/http.sock")
+        listener = socket.create_server("sock/http.sock", family=socket.AF_UNIX)
+
+        def serve():
+            while True:
+                threading.Thread(target=respond, args=listener.accept()[:1]).start()
+
+        in_background(serve)
+        """, behaviour=behaviour)
+    api.cluster.expect_log("request failed")
+    for path in (hostile.endpoint, hostile.path + "/roles", hostile.endpoint + "/sessions", hostile.project + "/endpoints"):
+        api.send("GET", path)
+    for command in (["endpoint", "list"], ["status"], ["doctor"]):
+        result = api.cluster.run(*command, check=False)
+        assert result.returncode in (0, 1) and "json.exception" not in result.stderr, command
+    stop_immediately(hostile)
+    assert api.cluster.pid("control") == control
+
+
+# A library's constructor runs before PostgreSQL checks the library. Source: access/xloginsert.h of PostgreSQL 15.
+FORGER = """
+void XLogBeginInsert(void), XLogRegisterData(void *, int), XLogFlush(long);
+long XLogInsert(unsigned char, unsigned char);
+__attribute__((constructor)) static void forge(void) {
+  static unsigned data[16] = {[0 ... 15] = 0x7fffffff};
+  XLogBeginInsert();
+  XLogRegisterData(data, sizeof data);
+  XLogFlush(XLogInsert(MANAGER, INFO));
+}
+"""
+FORGED_RECORDS = {"commit": (1, 0x80), "checkpoint": (0, 0x10), "truncate": (2, 0x20), "clog page": (3, 0), "database": (4, 0),
+                  "multixact": (6, 0x20), "relation map": (7, 0), "heap insert": (10, 0), "message": (21, 0)}
+
+
+@pytest.mark.parametrize("record", [pytest.param(each, marks=[pytest.mark.long] * (each != "commit")) for each in FORGED_RECORDS])
+def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
+    cluster, (manager, info) = api.cluster, FORGED_RECORDS[record]
+    timeline = json.loads((hostile.dir / "endpoint.json").read_text())["timeline_id"]
+    cluster.expected_log.append(timeline)
+    pageserver = cluster.pid("pageserver")
+    with hostile.connect() as connection:
+        run_inside(connection, "subprocess.run(command.split(), input=source.encode(), check=True)", source=FORGER,
+                   command=f"gcc -shared -fPIC -DMANAGER={manager} -DINFO={info} -xc - -o forger.so")
+        before = connection.execute("SELECT pg_current_wal_insert_lsn()").fetchone()[0]
+        with pytest.raises(psycopg.Error, match="missing magic block"):
+            connection.execute("LOAD '../forger.so'")
+
+    def has_met_the_record():
+        status = cluster.pageserver("GET", f"/v1/tenant/{hostile.project_id}/timeline/{timeline}")
+        return parse_lsn(status["last_record_lsn"]) > parse_lsn(before) + 64 or status["ingest_error"]
+
+    wait_until(has_met_the_record, 60)
+    stop_immediately(hostile)
+    sibling = neighbour.child()
+    assert sibling.sql("SELECT count(*) FROM pgbench_accounts") == 1000 and cluster.pid("pageserver") == pageserver
+    api("DELETE", sibling.path)
+
+
+@pytest.mark.long
+def test_safekeepers_slow_a_compute_that_ignores_backpressure(api, hostile):
+    api.cluster.helium("endpoint", "set", hostile.endpoint_id, *(f"--backpressure={lag}=off" for lag in ("received", "flushed", "uploaded")))
+    hostile.sql("SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 1 << 20))) FROM generate_series(1, 35)")
+    logs = "".join(path.read_text() for path in api.cluster.repo.glob("safekeepers/*/safekeeper.log"))
+    expect_success_only_without_isolation(hostile, {"full speed": "exceeds the lag limit" not in logs})
+
+
+def test_nothing_outlives_an_agent_that_refuses_to_stop(api, hostile):
+    if not api.cluster.is_isolated:
+        api.cluster.expect_log("did not stop within")
+    marker = f"/dev/shm/left-by-{hostile.endpoint_id}"
+    api("POST", hostile.endpoint + "/start")
+    agent = hostile.agent("GET", "/v1/status")["pid"]
+    first_uid = attack(hostile, """
+        open(marker, "w")
+        script = f"until [ -e begin ]; do sleep 0.1; done; kill -STOP {agent}; while touch heartbeat; do sleep 0.3; done"
+        in_background(lambda: os.execvp("sh", ["sh", "-c", script, marker]))
+        return os.getuid()
+        """, marker=marker, agent=agent)
+    with hostile.connect() as connection:
+        connection.execute("COPY (SELECT LIMIT 0) TO PROGRAM 'touch ../prepared'")  # The next statement then reads no page.
+        connection.execute("COPY (SELECT LIMIT 0) TO PROGRAM 'touch ../begin'")
+    wait_until(lambda: "not answering" in api.cluster.helium("endpoint", "list"), 60)
+    stop = api.cluster.run("endpoint", "stop", hostile.endpoint_id, "-m", "immediate", check=False)
+    daemons = subprocess.run(["pgrep", "-f", marker], capture_output=True, text=True).stdout.split()
+    for pid in daemons + [agent] * bool(daemons):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(pid), signal.SIGKILL)
+    expect_success_only_without_isolation(hostile, {
+        "still running": stop.returncode != 0, "daemon": bool(daemons),
+        **attack(hostile, "return {'file': works(lambda: os.unlink(marker)), 'same user': os.getuid() == uid}", marker=marker, uid=first_uid)})
+
+
+@pytest.mark.parametrize("resource", ["disk", "sockets", "log", *(
+    pytest.param(each, marks=pytest.mark.long) for each in ("inodes", "processes", "descriptors", "memory", "shared memory"))])
+def test_an_exhausted_resource_loses_no_commit(api, hostile, resource):
+    api("PATCH", hostile.endpoint, {"endpoint": SMALLEST})
+    api("POST", hostile.endpoint + "/suspend")
+    hostile.sql("CREATE TABLE before AS SELECT 1 x")
+    api.cluster.expect_log("No space left", "could not start a thread", "could not restart PostgreSQL", "disk is full")
+    is_unlimited = False
+    with contextlib.suppress(psycopg.OperationalError):  # The kernel may kill PostgreSQL.
+        is_unlimited = attack(hostile, """
+            import mmap, resource as limits, shutil
+
+            def fill(directory, size):
+                os.posix_fallocate(os.open(directory, os.O_TMPFILE | os.O_WRONLY), 0, size)
+
+            def create_files(directory, count):
+                os.mkdir(path := directory + "/many")
+                try:
+                    for number in range(count):
+                        os.mknod(f"{path}/{number}")
+                finally:
+                    shutil.rmtree(path)
+
+            def start_threads():
+                import threading
+                threading.stack_size(65536)
+                for _ in range(2000):
+                    threading.Thread(target=time.sleep, args=[600], daemon=True).start()
+
+            def write_log():
+                open("postgres.log", "a").write(("x" * 999 + "\\n") * 60000)
+
+            def open_many():
+                limits.setrlimit(limits.RLIMIT_NOFILE, 2 * limits.getrlimit(limits.RLIMIT_NOFILE)[1:])
+                while True:
+                    os.open("/dev/null", os.O_RDONLY)
+
+            if (child := os.fork()) == 0:
+                try:
+                    {"disk": lambda: fill(".", 1 << 30), "shared memory": lambda: fill("/dev/shm", 1200 << 20),
+                     "memory": lambda: mmap.mmap(-1, 1200 << 20)[::4096], "inodes": lambda: create_files(".", 20000),
+                     "sockets": lambda: create_files("sock", 100), "processes": start_threads, "log": write_log,
+                     "descriptors": open_many}[resource]()
+                    os._exit(0)
+                finally:
+                    os._exit(1)
+            return os.waitpid(child, 0)[1] == 0
+            """, resource=resource)
+
+    def has_recovered():
+        with contextlib.suppress(psycopg.OperationalError):
+            return hostile.sql("UPDATE before SET x = 2 RETURNING 2") == 2
+
+    wait_until(has_recovered, 120)
+    stop_immediately(hostile)
+    if resource == "log":
+        is_unlimited = log_bytes(hostile) > 52 << 20
+    if resource != "descriptors":  # The kernel limits those of each process anyway.
+        expect_success_only_without_isolation(hostile, {resource: is_unlimited})

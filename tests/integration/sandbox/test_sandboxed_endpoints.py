@@ -1,0 +1,182 @@
+"""The product works when each endpoint has a sandbox (docs/operations/isolation.md)."""
+
+import http.client
+import json
+import os
+import signal
+import subprocess
+import urllib.parse
+
+import psycopg
+import pytest
+
+from harness.cgroups import is_frozen
+from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, wait_until
+from harness.sandboxes import attack, cluster_of_superusers, isolation_options, run_inside
+
+GB = 1 << 30
+
+
+@pytest.fixture(scope="module")
+def api():
+    with cluster_of_superusers(is_isolated=True) as cluster:
+        yield cluster.api
+
+
+@pytest.fixture
+def branch(api):
+    result = api.project()
+    result.sql("CREATE TABLE t (x int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'secret')")
+    yield result
+    api("DELETE", result.project)
+
+
+def test_an_owner_is_a_superuser_and_a_suspend_keeps_the_local_state(api, branch):
+    branch.sql("""CREATE EXTENSION pageinspect; CREATE PUBLICATION everything FOR ALL TABLES;
+                  CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+                  CREATE EVENT TRIGGER e ON ddl_command_end EXECUTE FUNCTION f();
+                  CREATE UNLOGGED TABLE u AS SELECT generate_series(1, 50000) x""")
+    branch.sql("ALTER SYSTEM SET work_mem = '7MB'")
+    branch.sql("DO 'BEGIN RAISE LOG ''from the sandbox''; END'")
+    api("POST", branch.endpoint + "/suspend")
+    assert "from the sandbox" in (branch.dir / "postgres.log").read_text()
+    assert (branch.dir / "kept_cache/disk.img").stat().st_blocks * 512 < 40 << 20
+    assert (branch.dir / "kept_cache/has_unlogged_tables").exists()
+    assert not (branch.dir / "sock").exists() and not (branch.dir / "cache").exists()
+    with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
+        branch.connect(password="wrong")
+    assert branch.state() == "idle", "the proxy has used the copy of the roles"
+    parallel = "-c parallel_setup_cost=0 -c min_parallel_table_scan_size=0"
+    assert (branch.sql("SELECT count(*) FROM u", options=parallel), branch.sql("SHOW work_mem")) == (50000, "7MB")
+
+    api("PATCH", branch.endpoint, {"endpoint": {"autoscaling_limit_max_cu": 2}})
+    api("POST", branch.endpoint + "/restart")
+    assert 1.9 * GB < attack(branch, "return os.statvfs('.').f_blocks * 4096") <= 2 * GB
+    assert branch.sql("SELECT count(*) FROM u") == 50000
+    assert api.cluster.helium("psql", branch.endpoint_id, "--", "-Atc", "SELECT 42") == "42\n"
+
+
+def test_a_killed_supervisor_loses_no_commit_and_leaves_no_mount(api, branch):
+    for value in (2, 3):
+        branch.sql(f"INSERT INTO t VALUES ({value})")
+        assert branch.sql("SELECT count(*) FROM t") == value
+        os.kill(branch.agent_pid(), signal.SIGKILL)
+        wait_until(lambda: branch.state() == "idle")
+    api("DELETE", branch.endpoint)
+    assert not branch.dir.exists()
+
+
+def test_a_frozen_sandbox_is_thawed_or_gives_up_its_disk(api, branch):
+    cluster = api.cluster
+    branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
+    api("POST", branch.endpoint + "/suspend")
+    cluster.helium("config", "set", "compute-frozen-seconds=3600")
+    try:
+        idle = api.project(default_endpoint_settings={"suspend_timeout_seconds": 1})
+        started = idle.sql("SELECT pg_postmaster_start_time()")
+        wait_until(lambda: is_frozen(idle.dir), 60)
+        assert idle.sql("SELECT pg_postmaster_start_time()") == started
+        wait_until(lambda: is_frozen(idle.dir), 60)
+
+        cluster.helium("config", "set", "disk-reserve=1000TB")
+        assert "of free disk space" in cluster.run("endpoint", "start", branch.endpoint_id, check=False).stderr
+        wait_until(lambda: [path.name for path in idle.dir.glob("*cache/*")] == ["disk.img"], 60)
+    finally:
+        cluster.helium("config", "set", "compute-frozen-seconds=0", "disk-reserve=1GB")
+    assert branch.sql("TABLE u") == 1
+
+
+def test_a_standby_reaches_its_primary_but_a_reader_does_not(api, branch):
+    options = {"branch_id": branch.id, "type": "read_only", "settings": {"pg_settings": {"hot_standby_feedback": "on"}}}
+    standby = api("POST", branch.project + "/endpoints", {"endpoint": options})["endpoint"]["id"]
+    reaches_primary = f"return works(lambda: gateway('postgres {branch.endpoint_id}'))"
+    with psycopg.connect(branch.uri.replace(branch.endpoint_id, standby), autocommit=True) as reader:
+        branch.sql("INSERT INTO t VALUES (2)")
+        wait_until(lambda: reader.execute("SELECT count(*) FROM t").fetchone() == (2,))
+        wait_until(lambda: branch.sql("SELECT count(backend_xmin) FROM pg_stat_replication") == 1, 60)
+        assert run_inside(reader, reaches_primary)
+
+    login = {"role_name": "neondb_owner", "database_name": "neondb", "read_only": True}
+    for choice in ({}, {"endpoint_id": standby}):
+        ticket = api("POST", branch.path + "/sql_tickets", login | choice)
+        assert "endpoint_id" not in ticket
+    with psycopg.connect(branch.uri.replace(branch.endpoint_id, branch.id), options=f"neon_lsn:{ticket['lsn']}", autocommit=True) as reader:
+        assert not run_inside(reader, reaches_primary)
+
+
+def test_the_mcp_server_proves_no_password_to_an_endpoint_that_a_reader_controls(api, branch):
+    key = api.cluster.key("reader")
+
+    def read_only(sql):
+        arguments = {"project": branch.project_id, "branch": branch.id, "sql": sql, "read_only": True}
+        connection = api.cluster.connect_to_api()
+        connection.request("POST", "/mcp", json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/call",
+                                                       "params": {"name": "run_sql", "arguments": arguments}}),
+                           {"Authorization": f"Bearer {key.key}", "Content-Type": "application/json"})
+        return connection.getresponse().read().decode()
+
+    api("POST", branch.endpoint + "/suspend")  # All calls then use the same point in time.
+    assert "secret" in read_only("TABLE t")
+    rules = "unnest(ARRAY['local all cloud_admin trust', 'local all all scram-sha-256'])"
+    read_only(f"COPY (SELECT {rules}) TO PROGRAM 'cat >../pg_hba.conf'; SELECT pg_reload_conf()")
+    wait_until(lambda: "password authentication failed" in read_only("TABLE t"))
+
+
+def test_an_anonymous_request_never_runs_as_a_superuser(api, branch):
+    api.cluster.configure(jwks_networks=["127.0.0.1"])
+    request = {"jwks_url": "http://127.0.0.1:1/jwks", "settings": {"db_anon_role": "anonymous"}}
+    url = api("POST", branch.path + "/data-api/neondb", request)["url"]
+    branch.sql("ALTER ROLE anonymous SUPERUSER")
+    connection = http.client.HTTPConnection("127.0.0.1", api.cluster.proxy_port, timeout=180)
+    connection.request("GET", urllib.parse.urlsplit(url).path + "/t")
+    assert "cannot use a role that is a superuser" in connection.getresponse().read().decode()
+
+
+def test_schema_dumps_diffs_and_copies_work(api, branch):
+    def helium(*arguments):
+        return api.cluster.helium(*arguments, "--project", branch.project_id)
+
+    assert "CREATE TABLE public.t" in api("GET", branch.path + "/schema?db_name=neondb")["sql"]
+    branch.child(name="dev").sql("INSERT INTO t VALUES (2, 'added')")
+    assert "added" in helium("diff", "dev")
+    helium("masking", "set", "t.note", "expression", "left(note, 1)")
+    helium("masking", "keep-remaining")
+    with psycopg.connect(helium("branch", "create", "masked", "--anonymized").strip()) as masked:
+        assert masked.execute("SELECT note FROM t").fetchall() == [("s",)]
+
+
+@pytest.mark.long
+def test_an_upgrade_and_an_import_run_the_tenants_code_in_a_sandbox(api, branch, temp_dir):
+    if not (PG_DISTRIB_DIR / f"v{PG_VERSION + 1}").exists():
+        pytest.skip("no later PostgreSQL: see scripts/pg_versions")
+    cluster, tenant = api.cluster, ["--tenant-id", branch.project_id]
+    cluster.helium("timeline", "export", "--branch-name", "main", "--to", temp_dir / "exported", *tenant)
+    cluster.helium("timeline", "import", "--branch-name", "imported", "--from", temp_dir / "exported", *tenant)
+    # The upgrade evaluates the expression when it checks the index and collects statistics.
+    branch.sql("""CREATE FUNCTION run(text) RETURNS int LANGUAGE plpgsql AS $$
+                  BEGIN EXECUTE format('COPY (SELECT LIMIT 0) TO PROGRAM %L', $1); RETURN 1; END $$;
+                  CREATE FUNCTION trap(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$
+                  BEGIN RETURN public.run('[ ! -d /work ] || ln -sf /etc/shadow /work/new/global/99999'); END $$;
+                  CREATE INDEX trapped ON t (trap(x))""")
+    cluster.expect_log("has left links")
+    upgrade = ["project", "upgrade", branch.project_id, "--to", str(PG_VERSION + 1)]
+    assert cluster.run(*upgrade, check=False).returncode == 1
+    assert "has left links" in (cluster.repo / "control.log").read_text()
+    branch.sql("DROP INDEX trapped")
+    cluster.helium(*upgrade)
+    assert branch.sql("SELECT note || current_setting('server_version_num')::int / 10000 FROM t") == f"secret{PG_VERSION + 1}"
+
+
+def test_nothing_weakens_the_isolation_silently(api, branch, cgroup, temp_dir):
+    cluster = api.cluster
+    assert "each endpoint runs in its own sandbox" in cluster.run("doctor", check=False).stdout
+    assert "needs authentication and compute limits" in cluster.expect_error("config", "set", "compute-limits=false")
+    assert "cannot have a TCP port" in cluster.expect_error("endpoint", "set", branch.endpoint_id, "--pg-port", "1234")
+    assert "Use 'none'" in cluster.expect_error("project", "set", branch.project_id, "--egress", "all")
+    api.expect_error(403, "PATCH", branch.project, {"project": {"settings": {"egress": "public"}}})
+
+    without_bubblewrap = ["unshare", "--mount", "sh", "-c", 'mount --bind /dev/null /usr/bin/bwrap && exec "$@"', "-", BIN / "helium"]
+    for directory, command in ((temp_dir, ["init", *isolation_options(cgroup)]), (cluster.dir, ["doctor"])):
+        result = subprocess.run([*without_bubblewrap, *command], cwd=directory, capture_output=True, text=True)
+        assert result.returncode == 1 and "Install the package 'bubblewrap'" in result.stdout + result.stderr
+    assert not list(temp_dir.iterdir())
