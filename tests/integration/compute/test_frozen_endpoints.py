@@ -162,14 +162,19 @@ def test_frozen_time_is_not_charged_and_a_killed_frozen_endpoint_starts_again(ap
 
 
 @pytest.mark.long
-def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
+def test_a_new_branch_has_the_asynchronous_commits_of_a_frozen_endpoint(api, main, neighbour):
     api.cluster.helium("config", "set", "postgres.wal_writer_delay", "10s")
     api("POST", main.endpoint + "/restart")
-    main.sql("SET synchronous_commit = off; UPDATE t SET x = 0")
-    pid = freeze(main)
-    freezer = freezer_of(main)
-    assert main.child().sql("TABLE t") == 0
+    with main.connect(options="-c synchronous_commit=off") as session:
+        for value in (2, 3, 4):  # The first commits may wake the WAL writer.
+            session.execute("UPDATE t SET x = %s FROM pg_sleep(0.3)", [value])
+    freeze(main)
+    assert main.child().sql("TABLE t") == 4
 
+
+@pytest.mark.long
+def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
+    pid, freezer = freeze(main), freezer_of(main)
     # Commits arrive during each step of a suspension. Then the kernel freezes the endpoint in the middle of commits.
     set_timeout(main, 1)
     with psycopg.connect(main.pooled_uri(), autocommit=True) as pooled, concurrent.futures.ThreadPoolExecutor() as pool:
@@ -185,7 +190,7 @@ def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
         commits.result()
     assert main.agent_pid() == pid
     api.cluster.helium("endpoint", "stop", main.endpoint_id, "-m", "immediate")
-    assert main.sql("TABLE t") == 512
+    assert main.sql("TABLE t") == 513
 
 
 @pytest.mark.long
