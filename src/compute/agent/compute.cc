@@ -28,7 +28,6 @@ namespace {
 using std::chrono::milliseconds;
 using Clock = std::chrono::steady_clock;
 
-constexpr milliseconds kReadinessPoll{2};
 constexpr milliseconds kIdlePoll{1000};
 constexpr milliseconds kStorageCheckInterval{500};
 constexpr milliseconds kImmediateStopTimeout{2000};
@@ -504,7 +503,7 @@ Compute::Outcome Compute::supervise(pid_t pid) {
     }
     if (!ready_ && stop_sent_ == StopMode::kNone) check_readiness();
     milliseconds timeout = kIdlePoll;
-    if (!ready_) timeout = kReadinessPoll;
+    if (!ready_) timeout = start_poll_interval(Clock::now() - run_started_);
     if (stop_sent_ != StopMode::kNone || current->fenced()) timeout = milliseconds(20);
     wait_for_event(timeout);
   }

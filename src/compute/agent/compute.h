@@ -12,6 +12,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <memory>
@@ -37,6 +38,13 @@ inline constexpr int kExitUnclean = 4;
 // After a clean stop the main thread writes the cache to disk, and does not run its loop meanwhile. For up to this
 // long, the agent still counts as making progress, so that it is not killed as hung.
 inline constexpr std::chrono::minutes kSaveTimeout{10};
+
+// Returns how long to wait for the next check of a start that has taken `elapsed` so far. The interval grows, because
+// frequent checks would slow down a machine on which many endpoints start at once.
+inline std::chrono::milliseconds start_poll_interval(std::chrono::steady_clock::duration elapsed) {
+  using std::chrono::milliseconds;
+  return std::clamp(std::chrono::duration_cast<milliseconds>(elapsed / 40), milliseconds(2), milliseconds(50));
+}
 
 enum class StopMode : uint8_t { kNone, kFast, kImmediate };
 enum class ComputeStatus : uint8_t { kStarting, kRunning, kStopping, kFailed };

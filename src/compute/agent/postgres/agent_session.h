@@ -32,6 +32,13 @@ class AgentSession {
     if (!result) connection_.reset();
     return result;
   }
+  // Uses a connection from connect_without_logging(), unless the session is open.
+  void adopt(PgConnection connection) {
+    const MutexLock lock(mutex_);
+    if (connection_) return;
+    connection_ = std::move(connection);
+    opened_at_ = std::chrono::steady_clock::now();
+  }
   Result<Activity> read_activity() {
     return run([this](PgConnection& connection) {
       mutex_.assume_held();  // run() holds it.

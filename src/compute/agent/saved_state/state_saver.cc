@@ -92,6 +92,7 @@ void StateSaver::run(const std::stop_token& stop) {
   int password_tries = 30, rights_tries = 30;
   auto saved = std::chrono::steady_clock::now(), listed = saved;
   do {
+    take_connection();  // Closes the session if nobody has taken it.
     if (password_tries > 0 && may_lack_password()) {
       const Status password_set = set_admin_password(spec_.pg_address);
       log_failure("cloud_admin's password", password_set);
@@ -123,9 +124,17 @@ void StateSaver::run(const std::stop_token& stop) {
   } while (sleep_unless_stopped(stop, kChangesInterval));
 }
 
-Status StateSaver::update_owner_rights() const {
+Status StateSaver::update_owner_rights() {
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(spec_.pg_address));
-  return apply_owner_rights(connection, spec_);
+  HELIUM_TRY(apply_owner_rights(connection, spec_));
+  const MutexLock lock(mutex_);
+  connection_ = std::move(connection);
+  return {};
+}
+
+std::optional<PgConnection> StateSaver::take_connection() {
+  const MutexLock lock(mutex_);
+  return std::exchange(connection_, std::nullopt);
 }
 
 bool StateSaver::may_lack_password() const { return auth::is_enabled() && !has_password_; }

@@ -22,6 +22,7 @@
 #include "compute/agent/postgres/free_space_maps.h"
 #include "compute/agent/postgres/local_files.h"
 #include "compute/agent/wal/wal_summaries.h"
+#include "compute/agent/postgres/pg_connection.h"
 
 namespace helium::agent {
 
@@ -43,11 +44,14 @@ class StateSaver {
   std::vector<Bytes> shutdown_messages(Lsn end_of_wal);
   // Returns the random number that is stored both in WAL and in the saved cache, to show that they belong together.
   uint64_t cache_token() const { return cache_token_; }
+  // Returns the session that the start has used, if any, so that the first login needs no further one for the agent.
+  // Any thread may call it.
+  std::optional<PgConnection> take_connection();
 
  private:
   void run(const std::stop_token& stop);
   bool may_lack_password() const;
-  Status update_owner_rights() const;
+  Status update_owner_rights();
   FileChanges pending_changes() const;
   FileChanges hot_blocks() const;
   Status write_to_wal(const FileChanges& changes, const std::stop_token& stop);
@@ -75,6 +79,8 @@ class StateSaver {
 
   bool has_served_ = false;  // PostgreSQL has accepted connections.
   std::atomic<bool> ready_{false};
+  Mutex mutex_;
+  std::optional<PgConnection> connection_ GUARDED_BY(mutex_);
   std::jthread thread_;
 };
 

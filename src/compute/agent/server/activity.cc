@@ -33,6 +33,7 @@ Result<Activity> query_activity(PgConnection& connection, uint64_t own_sessions)
     if (!row[0].empty()) activity.keeps_awake.push_back(row[0]);
     activity.fingerprint += row[1];
   }
+  activity.has_sessions = activity.fingerprint.contains(' ');  // Without any, it has only the count of past sessions.
   return activity;
 }
 

@@ -4,6 +4,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <string>
 #include <vector>
@@ -15,6 +16,7 @@ namespace helium::agent {
 struct Activity {
   std::vector<std::string> keeps_awake;  // Reasons not to suspend, such as "open transaction".
   std::string fingerprint;               // Changes between two polls if a session started, ended or ran a statement.
+  bool has_sessions = false;
 };
 
 // Polls PostgreSQL's activity. `own_sessions` is the number of sessions that the caller has opened so far, which do not
@@ -37,6 +39,14 @@ class IdleTracker {
   }
   Clock::duration idle() const { return polled_at_ - active_at_; }  // Measured up to the last poll.
   const std::vector<std::string>& keeps_awake() const { return last_.keeps_awake; }
+  // Returns the seconds between the last poll and the next one. Each poll starts a backend, so polls become rare while
+  // no client is connected. They miss no activity, because the fingerprint shows it afterwards.
+  double poll_interval_seconds(double timeout_seconds, bool expects_client) const {
+    const double shortest = std::clamp(timeout_seconds / 4, 0.01, 10.0);
+    if (expects_client || last_.has_sessions) return shortest;
+    const double idle_seconds = std::chrono::duration<double>(idle()).count();
+    return std::max(shortest, std::min({2 * idle_seconds, timeout_seconds - idle_seconds, timeout_seconds / 4, 60.0}));
+  }
 
  private:
   Activity last_;

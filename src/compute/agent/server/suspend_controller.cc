@@ -21,7 +21,6 @@ namespace helium::agent {
 namespace {
 
 constexpr std::chrono::milliseconds kMaxPollInterval{1000};
-constexpr std::chrono::milliseconds kOpeningPoll{2};  // Used while a proxy is waiting for PostgreSQL to start.
 constexpr std::chrono::milliseconds kVoteTimeout{2000};
 // The agent closes its own PostgreSQL session after this time. An open session blocks CREATE DATABASE or DROP DATABASE
 // from copying or dropping the session's database, and those statements wait only five seconds.
@@ -89,11 +88,13 @@ void SuspendController::run(const std::stop_token& stop) {
     const ComputeStatus status = compute_.state().status;
     if (status == ComputeStatus::kStarting) {
       session_.close_if_older({});
-      serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; }) ? kMaxPollInterval
-                                                                                              : kOpeningPoll);
+      serve(std::ranges::all_of(links_, [](const auto& link) { return link.second.is_open; })
+                ? kMaxPollInterval
+                : start_poll_interval(Clock::now() - polled_at_));
       continue;
     }
     if (status != ComputeStatus::kRunning) break;
+    adopt_session_of_start();
     open_links();
     // The client that has woken the endpoint needs this thread and the session, so it waits for neither.
     if (std::exchange(removed_copy_, false)) dir_sync_ = std::jthread([] { (void)sync_dir("."); });
@@ -198,7 +199,15 @@ void SuspendController::open_links() {
   }
 }
 
+void SuspendController::adopt_session_of_start() {
+  const std::shared_ptr<ComputeRun> current = compute_.current_run();
+  if (!current || current->primary() == nullptr) return;
+  if (std::optional<PgConnection> connection = current->primary()->take_connection())
+    session_.adopt(std::move(*connection));
+}
+
 wire::LinkMessage SuspendController::read_role(const std::string& name) {
+  role_read_at_ = Clock::now();
   const auto roles =
       session_.run([&](PgConnection& connection) { return read_roles(compute_.spec(), connection, name); });
   if (roles) return roles->empty() ? wire::LinkRole{name} : roles->front();
@@ -217,7 +226,7 @@ bool SuspendController::poll_activity() {
 SuspendController::Clock::duration SuspendController::time_until_next_poll() const {
   const double timeout = timeout_seconds_;
   if (timeout == 0) return Clock::duration::max();
-  const std::chrono::duration<double> interval(std::clamp(timeout / 4, 0.01, 10.0));
+  const std::chrono::duration<double> interval(activity().poll_interval_seconds(timeout, role_read_at_ > polled_at_));
   return polled_at_ + std::chrono::duration_cast<Clock::duration>(interval) - Clock::now();
 }
 

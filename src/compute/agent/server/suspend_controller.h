@@ -56,6 +56,7 @@ class SuspendController {
   bool receive_messages(Link& link);  // Receives and handles messages. Returns false if the link has ended.
   void send_message(Link& link, const wire::LinkMessage& message);
   void open_links();
+  void adopt_session_of_start();
   wire::LinkMessage read_role(const std::string& name);
   bool poll_activity();  // Polls PostgreSQL. Returns true if there was activity.
   Clock::duration time_until_next_poll() const;
@@ -78,7 +79,7 @@ class SuspendController {
   std::map<int, Link> links_;  // Keyed by file descriptor.
   wire::Quiesce quiesce_;
   Clock::time_point polled_at_ = Clock::now();
-  Clock::time_point resumed_at_;
+  Clock::time_point resumed_at_, role_read_at_;
   std::jthread dir_sync_;
 
   mutable Mutex mutex_;

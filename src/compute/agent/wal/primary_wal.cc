@@ -22,6 +22,9 @@ constexpr milliseconds kElectionTimeout{5000};  // Timeout of one attempt.
 // election takes.
 constexpr milliseconds kAbandonedTimeout{10000};
 constexpr milliseconds kWalWait{200};  // WAL that is written but not synced is shipped after this time.
+// After this many waits in a row without new WAL, the thread wakes only for the heartbeats to the safekeepers.
+constexpr uint64_t kWaitsUntilIdle = 25;
+constexpr milliseconds kIdleWalWait{1000};
 constexpr size_t kLargePieceBytes = 256 * 1024;
 constexpr milliseconds kShutdownWalTimeout{5000};
 // kShutdownWalTimeout is extended by 1 ms for every this many bytes of WAL that the agent appends at shutdown.
@@ -168,12 +171,14 @@ Status PrimaryWal::start(const LocalFiles& files, vfs::CacheServer& cache, PageC
 void PrimaryWal::ship() {
   vfs::WalChannel& channel = cache_->wal();
   loop_.emplace(elected_proposer(), channel.wakeup_fd());
-  for (uint64_t seen_seq = 0; !stop_shipping_;) {
-    if (!channel.sleep(seen_seq, [this] { loop_->run_once(kWalWait); })) loop_->run_once(Timeout(0));
+  for (uint64_t seen_seq = 0, empty_waits = 0; !stop_shipping_;) {
+    const milliseconds wait = ++empty_waits > kWaitsUntilIdle ? kIdleWalWait : kWalWait;
+    if (!channel.sleep(seen_seq, [this, wait] { loop_->run_once(wait); })) loop_->run_once(Timeout(0));
     throttle_->poll_pageserver();
     update_spin_time();
     const vfs::WalChannel::WriteState written = channel.write_state();
     if (written.seq == std::exchange(seen_seq, written.seq)) continue;
+    empty_waits = 0;
     const Status shipped = shipper_->ship({written.seq, written.written_upto, written.insert_upto});
     if (shipped) continue;
     if (!canceled()) {

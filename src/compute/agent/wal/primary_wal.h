@@ -72,6 +72,10 @@ class PrimaryWal final : public WalRole {
   // throttle() and proposer() return null until start() has succeeded.
   WalThrottle* throttle() const { return started_ ? throttle_.get() : nullptr; }
   walclient::WalProposer* proposer() const { return started_ ? &elected_proposer() : nullptr; }
+  // See StateSaver::take_connection().
+  std::optional<PgConnection> take_connection() const {
+    return started_ ? state_saver_->take_connection() : std::nullopt;
+  }
 
  private:
   // Call it only after claim() has succeeded. It needs no lock, because proposer_ does not change after the election.

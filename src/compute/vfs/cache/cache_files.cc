@@ -44,8 +44,18 @@ Status CacheFiles::make_database_dir(uint32_t spcnode, uint32_t dbnode) {
   return {};
 }
 
+// Creates the empty file of a system catalog as a hard link to that of the previous one. Each start needs about a
+// hundred, and a link costs much less than a new inode. Returns false if the caller must create the file.
+bool CacheFiles::link_catalog_file(const std::string& name) {
+  const MutexLock lock(link_mutex_);
+  const std::string previous = std::exchange(last_catalog_file_, name);
+  return !previous.empty() && linkat(cache_dir_fd_, previous.c_str(), cache_dir_fd_, name.c_str(), 0) == 0;
+}
+
 Status CacheFiles::create_empty_file(const EntryKey& key) {
   const std::string name = cache_path_of(key);
+  constexpr uint32_t kFirstUserRelnode = 16384;  // FirstNormalObjectId in PostgreSQL's access/transam.h.
+  if (key.kind == EntryKind::kRelFile && key.relnode < kFirstUserRelnode && link_catalog_file(name)) return {};
   const auto create = [&] {
     return static_cast<bool>(Fd(openat(cache_dir_fd_, name.c_str(), O_RDONLY | O_CREAT | O_CLOEXEC, 0600)));
   };

@@ -80,6 +80,7 @@ class CacheFiles {
 
  private:
   void free_relation_entry(EntryRef relation) REQUIRES(relations_mutex_);
+  bool link_catalog_file(const std::string& name);
   Status create_empty_file(const EntryKey& key);
   std::optional<uint32_t> allocate_slot(SlotPriority need, BlockSlots::Owner owner, Heat heat);
   bool claim(const FillTicket& ticket);  // Returns false if the block has changed since the ticket was taken.
@@ -100,6 +101,8 @@ class CacheFiles {
   DiskSpaceManager& disk_space_;
   SavedCache& saved_cache_;
   Mutex relations_mutex_;  // Serializes make_relation_known() and mark_database_known().
+  Mutex link_mutex_;
+  std::string last_catalog_file_ GUARDED_BY(link_mutex_);  // The path that link_catalog_file() last got.
 };
 
 }  // namespace helium::vfs

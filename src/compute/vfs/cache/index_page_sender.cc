@@ -16,6 +16,8 @@ constexpr uint32_t kMaxPagesPerBatch = 512;
 // again. Sending stops when the pages sent for a file reach this multiple of its size, because growing the cache is
 // then cheaper than writing more WAL.
 constexpr uint64_t kMaxSendsPerBlock = 4;
+// While the cache can grow by this many slots (1 GB), no page has to be sent soon.
+constexpr uint64_t kAmpleSlots = (1 << 30) / kBlockSize;
 
 bool is_index_build_page(ByteView page, uint32_t blkno) {
   return pg::page_class(page, blkno) == pg::PageClass::kNeverLogged &&
@@ -37,7 +39,9 @@ void IndexPageSender::run(const std::stop_token& stop) {
   for (auto pause = 0ms; sleep_unless_stopped(stop, pause);) {
     const bool has_wal_writer = arena_.header().task_runner_pids[0].load() != 0;
     evictor_.set_sender_active(has_wal_writer);
-    pause = is_eager_ || !has_wal_writer || evictor_.sweep_stats().to_send > 0 ? 20ms : 200ms;
+    const bool has_ample_space = file_.size() + kAmpleSlots < disk_space_.budget() && disk_space_.waits() == 0;
+    pause = has_ample_space ? 1000ms : 200ms;
+    if (is_eager_ || !has_wal_writer || evictor_.sweep_stats().to_send > 0) pause = 20ms;
     const Batch batch = has_wal_writer && is_needed() ? choose_batch() : Batch();
     if (batch.empty()) continue;
     const Status sent = send_batch(batch, stop);

@@ -10,7 +10,8 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::chrono::milliseconds kIdleSleep{500};
+// Requests wake the workers. Without any, one worker is enough for the maintenance, so the others sleep longer.
+constexpr std::chrono::milliseconds kIdleSleep{500}, kSpareWorkerSleep{4000};
 constexpr std::chrono::milliseconds kMaintenanceInterval{2000};
 constexpr std::chrono::milliseconds kMaintenanceIntervalWhenFull{200};
 
@@ -23,7 +24,7 @@ int errno_of(SpaceStatus status) {
 void RequestServer::start(PageSource* source) {
   resolver_.start(source);
   fetcher_.start(source);
-  for (int i = 0; i < workers_; ++i) threads_.emplace_back([this] { run_worker(); });
+  for (int i = 0; i < workers_; ++i) threads_.emplace_back([this, i] { run_worker(i == 0); });
 }
 
 void RequestServer::stop() {
@@ -36,14 +37,15 @@ void RequestServer::stop() {
   while (!resolver_.is_idle() || !fetcher_.is_idle()) std::this_thread::sleep_for(std::chrono::milliseconds(1));
 }
 
-void RequestServer::run_worker() {
+void RequestServer::run_worker(bool is_first) {
   ArenaHeader& header = arena_.header();
   auto last_maintenance = std::chrono::steady_clock::now(), last_release = last_maintenance;
   while (!stopping_.load()) {
     iterations_.fetch_add(1, std::memory_order_relaxed);
     const uint32_t last_seq = header.request_seq.load();
     const auto now = std::chrono::steady_clock::now();
-    if (now - last_maintenance > (header.disk_full.load() != 0 ? kMaintenanceIntervalWhenFull : kMaintenanceInterval)) {
+    const bool is_disk_full = header.disk_full.load() != 0;
+    if (now - last_maintenance > (is_disk_full ? kMaintenanceIntervalWhenFull : kMaintenanceInterval)) {
       last_maintenance = now;
       mailboxes_.reap_dead_processes();
       disk_space_.run_maintenance();
@@ -57,7 +59,8 @@ void RequestServer::run_worker() {
     if (request) handle(*request);
     dispatch_hints();
     if (run_job() || request) continue;
-    const std::chrono::microseconds sleep = fetcher_.is_idle() ? kIdleSleep : BlockFetcher::kOverdue;
+    const auto idle_sleep = is_first || is_disk_full ? kIdleSleep : kSpareWorkerSleep;
+    const std::chrono::microseconds sleep = fetcher_.is_idle() ? idle_sleep : BlockFetcher::kOverdue;
     header.workers_asleep.fetch_add(1);
     if (!stopping_.load()) futex_wait(header.request_seq, last_seq, static_cast<uint32_t>(sleep.count()));
     header.workers_asleep.fetch_sub(1);

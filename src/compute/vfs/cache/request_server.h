@@ -36,7 +36,7 @@ class RequestServer {
   void add_metrics(CacheMetrics& metrics) const;
 
  private:
-  void run_worker();
+  void run_worker(bool is_first);
   void handle(const MailRequest& request);
   void dispatch_hints();
   void post(RelationResolver::Job job);

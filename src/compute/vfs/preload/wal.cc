@@ -33,7 +33,7 @@ ssize_t write_at(int fd, const iovec* iov, int count, off_t offset) {
   return REAL(pwritev)(fd, iov, count, offset);
 }
 
-// Wakes the agent if it sleeps. If other code has closed the eventfd, the agent still polls several times a second.
+// Wakes the agent if it sleeps. If other code has closed the eventfd, the agent still polls at least once a second.
 void wake_agent(const ArenaHeader& header) {
   constexpr uint64_t kOnce = 1;
   if (header.wal_seq_waiters.load() != 0 && g_process.file(g_process.wakeup_fd).kind == FdKind::kWakeup)

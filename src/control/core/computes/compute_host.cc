@@ -171,7 +171,9 @@ Result<ComputeReply> change_assignment(const state::Cluster& cluster, const Comp
 // Returns kRunning, or kStarting after `timeout`. If the start fails, the error has the end of the agent's log.
 Result<ComputeState> wait_until_ready_for(const state::Cluster& cluster, const Endpoint& endpoint,
                                           const LaunchedCompute& launched, Timeout timeout) {
-  for (const auto deadline = std::chrono::steady_clock::now() + timeout;; std::this_thread::sleep_for(Timeout(5))) {
+  // Each check is a request to the agent, so the interval grows when many endpoints start at once.
+  const auto begin = std::chrono::steady_clock::now(), deadline = begin + timeout;
+  for (;; std::this_thread::sleep_for(Timeout(5) + (std::chrono::steady_clock::now() - begin) / 40)) {
     const ComputeState state = compute_state(cluster, endpoint);
     if (state == ComputeState::kRunning) return state;
     // A leader of an earlier release sends no order to thaw. It starts the endpoint again after this stop.
