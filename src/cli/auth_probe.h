@@ -6,6 +6,7 @@
 #include "cli/commands/commands.h"
 #include "common/http/client.h"
 #include "control/core/computes/saved_assignments.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::cli {
 
@@ -27,7 +28,7 @@ inline std::vector<AuthProbe> probe_authentication(const state::Cluster& cluster
     if (node::find_daemon(daemon)) probe(daemon.name, daemon.status);
   }
   for (const control::Endpoint& endpoint : control::local_endpoints(cluster)) {
-    if (control::find_compute(cluster, endpoint))
+    if (control::find_compute(cluster, endpoint) && !control::is_frozen(cluster, endpoint.name))
       probe("endpoint " + endpoint.name, control::agent_address(cluster, endpoint));
   }
   return probes;

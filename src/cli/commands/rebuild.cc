@@ -10,6 +10,7 @@
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::cli {
 namespace {
@@ -31,6 +32,8 @@ Status rebuild_timeline(const std::string& branch_name, const std::string& tenan
   HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, tenant_id));
   HELIUM_ASSIGN(const state::TimelineConfig* root, clients::find_branch(*tenant, branch_name));
   const std::vector<const state::TimelineConfig*> branches = branch_and_descendants(*tenant, *root);
+  for (const state::TimelineConfig* branch : branches)
+    HELIUM_TRY(control::stop_frozen(cluster, control::endpoints_on(cluster, {tenant->id, branch->id})));
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster))
     for (const state::TimelineConfig* branch : branches)
       if (endpoint.timeline == branch->id &&

@@ -146,6 +146,13 @@ Status Housekeeper::tick() {
 
 Status Housekeeper::check_some_routes(state::Cluster& cluster) {
   if (unchecked_routes_.empty()) return {};
+  // The start of a large cluster skips the ALTER SYSTEM settings of endpoints that stopped without a control plane.
+  if (cluster.config.nodes.empty() && cluster.config.tenants.size() > kTenantsCheckedAtStartMax) {
+    for (const TenantId& id :
+         std::span(unchecked_routes_).last(std::min(unchecked_routes_.size(), kRouteChecksPerTick))) {
+      for (const Endpoint& endpoint : endpoints_on(cluster, {id, {}})) (void)import_system_settings(cluster, endpoint);
+    }
+  }
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(TenantId()));
   for (size_t i = 0; i < kRouteChecksPerTick && !unchecked_routes_.empty(); ++i) {

@@ -132,6 +132,8 @@ AncestorGroup::AncestorGroup(std::vector<VisibleAncestor> members, BlockCache& c
 
 BlockCache::Block AncestorGroup::find_or_build_summary() const {
   BlockCache::Block cached = cache_.find(kSummariesFileId, cache_offset_);
+  // A summary that has been used this often was worth its cost, even if the cache drops it later.
+  if (cached && reads_since_build_ == 256) reads_before_build_ = kReadsBeforeSummary;
   if (++reads_since_build_ < (cached ? kReadsPerSummary : reads_before_build_.load())) return cached;
   const uint32_t reads = reads_since_build_.exchange(0);
   SummaryBuilder builder{};

@@ -44,23 +44,22 @@ Status LayerTemplate::link_into(const std::filesystem::path& layers_dir) const {
   return {};
 }
 
-// Replaces the objects of an earlier process, because nothing has checked them since.
+// Replaces the objects that are missing or damaged. In a directory, each shares its content with those of projects.
 Status LayerTemplate::upload(ObjectStore& store) const {
   for (const File& file : files_) {
+    const Result<Bytes> stored = store.get(file.object_key);
+    if (stored && stored->size() == file.size_bytes && crc32c(*stored) == file.crc) continue;
     HELIUM_ASSIGN(const Bytes content, read(file));
     HELIUM_TRY(store.put(file.object_key, content, PutMode::kReplace));
   }
-  is_uploaded_ = true;
   return {};
 }
 
 Result<RemoteObjects> LayerTemplate::copy_to(RemoteTenant& remote, const TimelineId& timeline) const {
-  if (!is_uploaded_) HELIUM_TRY(upload(*remote.store()));
+  HELIUM_TRY(upload(*remote.store()));
   RemoteObjects copies;
   for (const File& file : files_) {
-    const Status copied = remote.store()->copy(file.object_key, remote.layer_prefix(timeline) + file.name);
-    if (!copied) is_uploaded_ = false;
-    HELIUM_TRY(copied);
+    HELIUM_TRY(remote.store()->copy(file.object_key, remote.layer_prefix(timeline) + file.name));
     copies.layers[file.name] = file.size_bytes;
   }
   // This detects a copy to the wrong location, such as an empty mount point, before the local file may be evicted.

@@ -50,7 +50,6 @@ class LayerTemplate {
   const Lsn lsn_;
   Layout layout_;
   std::vector<File> files_;
-  mutable std::atomic<bool> is_uploaded_{false};
 };
 
 }  // namespace helium::layer

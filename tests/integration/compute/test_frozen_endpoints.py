@@ -248,3 +248,11 @@ def test_a_replaced_primary_serves_no_old_row_after_its_thaw(api, main, neighbou
 
     cluster.start()
     assert main.sql("TABLE t") == 2 and not pid_alive(pid)
+
+
+@pytest.mark.long
+def test_a_rebuild_stops_a_frozen_primary_and_a_probe_skips_it(api, main):
+    agent = freeze(main)
+    assert "not answering" not in api.cluster.helium("auth", "status")
+    api.cluster.run("timeline", "rebuild", "main", "--tenant-id", main.project_id)
+    assert not pid_alive(agent) and main.sql("TABLE t") == 1

@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from harness.cgroups import is_frozen
-from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, wait_until
+from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, pid_alive, wait_until
 from harness.sandboxes import attack, cluster_of_superusers, isolation_options, run_inside
 
 GB = 1 << 30
@@ -76,6 +76,11 @@ def test_a_frozen_sandbox_is_thawed_or_gives_up_its_disk(api, branch):
         started = idle.sql("SELECT pg_postmaster_start_time()")
         wait_until(lambda: is_frozen(idle.dir), 60)
         assert idle.sql("SELECT pg_postmaster_start_time()") == started
+        wait_until(lambda: is_frozen(idle.dir), 60)
+        supervisor = idle.agent_pid()
+        api("PATCH", idle.endpoint, {"endpoint": {"suspend_timeout_seconds": 2}})
+        wait_until(lambda: not pid_alive(supervisor), 60, "a change to end the time that is not charged")
+        idle.sql("SELECT 1")
         wait_until(lambda: is_frozen(idle.dir), 60)
 
         cluster.helium("config", "set", "disk-reserve=1000TB")

@@ -80,6 +80,13 @@ def test_a_damaged_or_removed_template_harms_no_project(api):
         assert "problems: 0" in cluster.helium("fsck", "--tenant-id", project.project_id)
     assert any((cluster.repo / "object_store" / "templates").iterdir())
 
+    (stored,) = (cluster.repo / "object_store" / "templates").iterdir()
+    content = stored.read_bytes()
+    stored.unlink()
+    stored.write_bytes(bytes(len(content)))
+    api.project()
+    assert stored.read_bytes() == content
+
 
 class TwoPageserverCluster(ControlPlaneCluster):
     def port_options(self):

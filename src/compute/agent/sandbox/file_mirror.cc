@@ -34,6 +34,7 @@ constexpr MirroredFile kMirroredFiles[] = {{kDisabledSettingsFile, 1 << 20, true
                                            {"fenced", 4096, false},
                                            {"elected", 4096, false}};
 constexpr const char* kMirroredLog = "postgres.log";
+constexpr size_t kCostOfSyncBytes = 64 << 10;
 constexpr off_t kLogStepBytes = 1 << 20;
 
 Result<Fd> create_for_tenant(const std::filesystem::path& path, std::string_view content, uid_t owner) {
@@ -88,15 +89,15 @@ void FileMirror::read_events() {
 Result<size_t> FileMirror::copy_out(const std::string& name, size_t bytes_max) const {
   const Result<std::string> text = read_untrusted_file(inside_ / name, bytes_max);
   if (!text) {
-    ::unlink(name.c_str());
-    return 0;
+    if (::unlink(name.c_str()) != 0 || bytes_max == 0) return 0;
+    HELIUM_TRY(sync_dir("."));  // Outdated roles must not return after a power failure.
+    return kCostOfSyncBytes;
   }
   if (text->empty()) {  // The heartbeat changes only its time, and need not be durable.
     HELIUM_TRY(open_file(name, O_CREAT | O_TRUNC | O_WRONLY));
     return 0;
   }
   HELIUM_TRY(write_durable(name, as_bytes(*text)));
-  constexpr size_t kCostOfSyncBytes = 64 << 10;
   return text->size() + kCostOfSyncBytes;
 }
 

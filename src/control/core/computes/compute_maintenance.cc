@@ -84,7 +84,10 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     // The storage nodes refuse the computes of a removed node.
     if (!node::check_not_removed(cluster)) signal_agent(cluster, name, SIGINT);
     (void)update_compute_trust(cluster, name);
-    if (is_frozen(cluster, name)) continue;
+    if (is_frozen(cluster, name)) {
+      watches_[name] = {};  // A thaw is no launch, so the name must stay.
+      continue;
+    }
     const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
     HeartbeatWatch& watch = watches_[name] = before[name];
     if (!saved) continue;

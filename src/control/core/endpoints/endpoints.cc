@@ -421,7 +421,11 @@ Result<http::Response> call_agent(const state::Cluster& cluster, const Endpoint&
     thaw_processes(cluster, endpoint.name);
   }
   HELIUM_ASSIGN(const auth::ClientToken token, agent_credentials(cluster, endpoint.name));
-  return http::request(token, agent_address(cluster, endpoint), method, path, body, timeout);
+  Result<http::Response> response = http::request(token, agent_address(cluster, endpoint), method, path, body, timeout);
+  // A hostile tenant could otherwise repeat changes to keep running without being charged.
+  if (stays_thawed && cluster.config.isolation.enabled && is_frozen(cluster, endpoint.name))
+    signal_agent(cluster, endpoint.name, SIGTERM);
+  return response;
 }
 
 Result<std::string> fetch_agent_status(const state::Cluster& cluster, const Endpoint& endpoint) {
