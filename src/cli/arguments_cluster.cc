@@ -83,7 +83,7 @@ void add_cluster_commands(CommandLine& line) {
       ->type_name("SIZE");
   command->add_flag("--superuser", init.config.postgres.superuser,
                     "Make the owners of all projects superusers, unless a project has its own setting. They can then "
-                    "run programs on the server and reach all projects.");
+                    "run programs on the server. Without sandboxes, they can reach all projects.");
   command->add_flag("--compute-limits", init.config.compute_limits.enabled,
                     "Limit the processor time and memory of each endpoint to its compute units. Needs root.");
   command->add_option("--compute-cgroup", init.config.compute_limits.cgroup,

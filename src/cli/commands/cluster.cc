@@ -249,6 +249,7 @@ Status init_cluster(InitOptions options) {
   warn_of_taken_ports(cluster);
   note_other_backup(cluster);
   HELIUM_TRY(create_cluster_key(cluster));
+  if (cluster.config.isolation.enabled) print_line("Each endpoint will run in its own sandbox.");
   print_line("Next, run 'helium start' to start the cluster.");
   return {};
 }

@@ -72,7 +72,8 @@ void add_project_settings(CLI::App* command, ProjectOptions& options) {
                     "be undone.");
   CLI::Option* superuser = command->add_flag_callback(
       "--superuser", [&options] { options.superuser = true; },
-      "Make the project's owner a superuser, who can run programs on the server and reach all projects. Restarts the "
+      "Make the project's owner a superuser, who can run programs on the server. Without sandboxes, "
+      "that reaches all projects. Restarts the "
       "running endpoints.");
   command
       ->add_flag_callback(

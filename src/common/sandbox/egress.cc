@@ -34,12 +34,15 @@ std::string match(const Egress::Destination& destination) {
 Result<Egress::Destination> parse_destination(std::string_view text) {
   HostPort parts{std::string(text), 0};
   if (text.starts_with('[') || std::ranges::count(text, ':') == 1) {
-    HELIUM_ASSIGN(parts, parse_host_port(text));
-    if (parts.port == 0) return fail(ErrorCode::kInvalid, fmt::format("'{}' has the port 0", text));
+    parts = parse_host_port(text).value_or(HostPort());
+    if (parts.port == 0)
+      return fail(ErrorCode::kInvalid, fmt::format("'{}' does not end with a port from 1 to 65535", text));
   }
   HELIUM_ASSIGN(const wire::IpRange range, wire::parse_ip_range(parts.host));
   if (is_ipv4(range.first) != is_ipv4(range.last))
     return fail(ErrorCode::kInvalid, fmt::format("'{}' mixes IPv4 and IPv6", text));
+  if (is_ipv4(range.first) ? range.first[12] == 127 : address_text(range.first) == "::1")
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is a loopback address, which a sandbox can never reach", text));
   return Egress::Destination{range, parts.port};
 }
 
@@ -52,6 +55,7 @@ Result<Egress> parse_egress(std::string_view text) {
     end = std::min(text.find(',', begin), text.size());
     std::string_view item = text.substr(begin, end - begin);
     while (item.starts_with(' ')) item.remove_prefix(1);
+    if (item == "none") return fail(ErrorCode::kInvalid, "'none' cannot be combined with other entries");
     if (item == "public") {
       egress.allows_public = true;
     } else if (const auto destination = parse_destination(item)) {

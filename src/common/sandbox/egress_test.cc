@@ -18,8 +18,8 @@ TEST(Egress, ParsesNetworksAndPorts) {
 }
 
 TEST(Egress, RefusesMalformedPolicies) {
-  for (const char* text : {"", "all", "none,public", "public,", "example.org:443", "10.0.0.1:0", "10.0.0.1:65536",
-                           "10.0.0.0/33", "::1-10.0.0.1", "10.0.0.1 accept"})
+  for (const char* text : {"", "all", "127.0.0.1:80", "::1", "none,public", "public,", "example.org:443", "10.0.0.1:0",
+                           "10.0.0.1:65536", "10.0.0.0/33", "::1-10.0.0.1", "10.0.0.1 accept"})
     EXPECT_FALSE(parse_egress(text)) << text;
 }
 
