@@ -4,18 +4,21 @@ A neighbour runs pgbench during all tests, and must see no error. Most tests als
 where they check that the attack succeeds. cluster/test_sandboxed_nodes.py attacks the egress policies."""
 
 import contextlib
+import itertools
 import json
 import os
 import platform
 import signal
 import socket
 import subprocess
+import types
 
 import psycopg
 import pytest
 
-from harness.cluster import PG_BIN, parse_lsn, wait_until
+from harness.cluster import PG_BIN, parse_lsn, pid_alive, wait_until
 from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, run_inside
+from harness.storage_clients import PageServiceClient, Refused, WalServiceClient
 
 
 @pytest.fixture(scope="module", params=["tenants", pytest.param("none", marks=pytest.mark.long)])
@@ -58,6 +61,10 @@ def hostile(api, neighbour):
 
 def expect_success_only_without_isolation(branch, outcomes):
     assert outcomes == dict.fromkeys(outcomes, not branch.api.cluster.is_isolated)
+
+
+def timeline_of(branch):
+    return json.loads((branch.dir / "endpoint.json").read_text())["timeline_id"]
 
 
 def log_bytes(branch):
@@ -148,6 +155,55 @@ def test_the_network_leads_only_to_the_tenants_own_storage(api, hostile):
         """, control=cluster.api_port, metrics=cluster.pageserver_http, pages=cluster.pageserver_port, wal=cluster.safekeeper_port))
 
 
+@pytest.mark.long
+def test_a_token_opens_only_its_own_timeline_until_the_next_start(api, hostile, neighbour):
+    def opens(branch, token, term):
+        storage = types.SimpleNamespace(**vars(api.cluster), tenant_id=branch.project_id, main_id=timeline_of(branch))
+        lsn, opened = branch.sql("SELECT pg_current_wal_flush_lsn()"), []
+        with contextlib.suppress(Refused):
+            opened.append(PageServiceClient(storage, token, term))
+        with contextlib.suppress(Refused):
+            opened.append(WalServiceClient(storage, token, f"START_REPLICATION {lsn}"))
+        return len(opened)
+
+    hostile.sql("CREATE TABLE first_start ()")
+    stolen = api.cluster.token(f"endpoint-{hostile.endpoint_id}"), hostile.agent("GET", "/v1/status")["term"]
+    wait_until(lambda: opens(hostile, *stolen) == 2)
+    assert opens(neighbour, *stolen) == 0
+    api("POST", hostile.endpoint + "/restart")
+    wait_until(lambda: opens(hostile, *stolen) == 0)  # One safekeeper may learn the new term late.
+
+
+@pytest.mark.long
+def test_a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step(api, hostile):
+    cluster = api.cluster
+    hostile.sql("CREATE TABLE steps (n int)")
+    for step in itertools.count(1):
+        cluster.kill("control")
+        cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": str(step)})
+        pid = cluster.pid("control")
+        with contextlib.suppress(OSError):
+            api("PATCH", hostile.endpoint, {"endpoint": SMALLEST | {"autoscaling_limit_max_cu": (0.5, 1)[step % 2]}})
+            api("POST", hostile.endpoint + "/restart")
+            break
+        wait_until(lambda: not pid_alive(pid))
+        cluster.helium("control", "start")
+        api.finish(api("GET", hostile.project + "/operations"))
+        assert hostile.sql("INSERT INTO steps VALUES (1) RETURNING (SELECT count(*) FROM steps)") == step - 1
+        expect_success_only_without_isolation(hostile, {"shared user": attack(hostile, "return os.getuid()") < 2_000_000_000})
+    cluster.restart("control")
+    assert step > 3
+
+
+@pytest.mark.long
+def test_a_full_machine_refuses_a_start(api, hostile):
+    api("POST", hostile.endpoint + "/suspend")
+    api.cluster.helium("config", "set", "compute-memory=1GB")  # The neighbour has all of it.
+    start = api.cluster.run("endpoint", "start", hostile.endpoint_id, check=False)
+    api.cluster.helium("config", "unset", "compute-memory")
+    expect_success_only_without_isolation(hostile, {"start": "too little free memory" not in start.stderr})
+
+
 def test_planted_links_pipes_and_huge_files_mislead_nobody(api, hostile, neighbour):
     neighbour.sql("CREATE TABLE of_the_neighbour ()")
     attack(hostile, """
@@ -222,7 +278,7 @@ FORGED_RECORDS = {"commit": (1, 0x80), "checkpoint": (0, 0x10), "truncate": (2, 
 @pytest.mark.parametrize("record", [pytest.param(each, marks=[pytest.mark.long] * (each != "commit")) for each in FORGED_RECORDS])
 def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
     cluster, (manager, info) = api.cluster, FORGED_RECORDS[record]
-    timeline = json.loads((hostile.dir / "endpoint.json").read_text())["timeline_id"]
+    timeline = timeline_of(hostile)
     cluster.expected_log.append(timeline)
     pageserver = cluster.pid("pageserver")
     with hostile.connect() as connection:
