@@ -55,7 +55,7 @@ def users_of_pg_dump(branch):
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if re.match(rb"[^\0]*/pg_dump\0", (process / "cmdline").read_bytes()) and \
-                    (process / "fd" / "3").samefile(branch.dir / "sock"):
+                    any(each.samefile(branch.dir / "sock") for each in (process / "fd").iterdir()):
                 users.append(process.stat().st_uid)
     return users
 

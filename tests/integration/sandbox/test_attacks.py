@@ -178,21 +178,18 @@ def test_a_token_opens_only_its_own_timeline_until_the_next_start(api, hostile, 
 def test_a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step(api, hostile):
     cluster = api.cluster
     hostile.sql("CREATE TABLE steps (n int)")
-    for step in itertools.count(1):
+    for count, (step, when) in enumerate(itertools.product(("put_endpoint", "suspend", "start"), ("before", "after"))):
         cluster.kill("control")
-        cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": str(step)})
+        cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": f"{when} {step}"})
         pid = cluster.pid("control")
         with contextlib.suppress(OSError):
-            api("PATCH", hostile.endpoint, {"endpoint": SMALLEST | {"autoscaling_limit_max_cu": (0.5, 1)[step % 2]}})
+            api("PATCH", hostile.endpoint, {"endpoint": SMALLEST | {"autoscaling_limit_max_cu": (0.5, 1)[count % 2]}})
             api("POST", hostile.endpoint + "/restart")
-            break
         wait_until(lambda: not pid_alive(pid))
         cluster.helium("control", "start")
         api.finish(api("GET", hostile.project + "/operations"))
-        assert hostile.sql("INSERT INTO steps VALUES (1) RETURNING (SELECT count(*) FROM steps)") == step - 1
+        assert hostile.sql("INSERT INTO steps VALUES (1) RETURNING (SELECT count(*) FROM steps)") == count
         expect_success_only_without_isolation(hostile, {"shared user": attack(hostile, "return os.getuid()") < 2_000_000_000})
-    cluster.restart("control")
-    assert step > 3
 
 
 @pytest.mark.long
