@@ -252,7 +252,9 @@ def test_a_replaced_primary_serves_no_old_row_after_its_thaw(api, main, neighbou
 
 @pytest.mark.long
 def test_a_rebuild_stops_a_frozen_primary_and_a_probe_skips_it(api, main):
-    agent = freeze(main)
+    dev = main.child(name="dev")
+    dev.sql("UPDATE t SET x = 2")
+    agent = freeze(dev)
     assert "not answering" not in api.cluster.helium("auth", "status")
-    api.cluster.run("timeline", "rebuild", "main", "--tenant-id", main.project_id)
-    assert not pid_alive(agent) and main.sql("TABLE t") == 1
+    api.cluster.run("timeline", "rebuild", "dev", "--tenant-id", main.project_id)
+    assert not pid_alive(agent) and dev.sql("TABLE t") == 2

@@ -54,7 +54,7 @@ def users_of_pg_dump(branch):
     users = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if re.match(rb"[^\0]*/pg_dump\0", (process / "cmdline").read_bytes()) and \
+            if re.match(rb"([^\0]*/ld-linux.*)?[^\0]*/pg_dump\0", (process / "cmdline").read_bytes()) and \
                     any(each.samefile(branch.dir / "sock") for each in (process / "fd").iterdir()):
                 users.append(process.stat().st_uid)
     return users

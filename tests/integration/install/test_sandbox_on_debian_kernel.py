@@ -25,7 +25,7 @@ ip link set lo up
 exec switch_root /new /bin/bash -ex {script}
 """
 SCRIPT = """
-export PATH={path}:/usr/sbin:/usr/bin HOME=/mnt TMPDIR=/dev/shm
+export PATH={path}:/usr/sbin:/usr/bin HOME=/mnt PAGER=cat TMPDIR=/dev/shm
 cd /mnt
 trap 'tail -n 8 .helium/control.log .helium/endpoints/*/*.log' EXIT
 eventually() {{ for _ in $(seq 120); do "$@" && return; sleep 1; done; false; }}
@@ -33,7 +33,7 @@ is_frozen() {{ grep -qx 'frozen 1' /sys/fs/cgroup/helium-*/ep-*/cgroup.events; }
 helium init --isolation tenants --no-pgpass --num-safekeepers 1
 helium config set sandbox-disk 1GB
 mkdir -m 700 .helium/pageserver_1/initdb_cache
-cp -a {images}/initdb_* .helium/pageserver_1/initdb_cache || true
+ln -s {images}/initdb_* .helium/pageserver_1/initdb_cache || true
 helium start
 url=$(helium project create shop)
 endpoint=$(ls .helium/endpoints)
