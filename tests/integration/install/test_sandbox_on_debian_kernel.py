@@ -30,6 +30,7 @@ cd /mnt
 trap 'tail -n 8 .helium/control.log .helium/endpoints/*/*.log' EXIT
 eventually() {{ for _ in $(seq 120); do "$@" && return; sleep 1; done; false; }}
 is_frozen() {{ grep -qx 'frozen 1' /sys/fs/cgroup/helium-*/ep-*/cgroup.events; }}
+wake() {{ eventually psql "$url" -c SELECT; }}  # An emulated start can take longer than the proxy waits.
 helium init --isolation tenants --no-pgpass --num-safekeepers 1
 helium config set sandbox-disk 1GB
 mkdir -m 700 .helium/pageserver_1/initdb_cache
@@ -37,10 +38,12 @@ ln -s {images}/initdb_* .helium/pageserver_1/initdb_cache || true
 helium start
 url=$(helium project create shop)
 endpoint=$(ls .helium/endpoints)
+wake
 psql "$url" -c "CREATE UNLOGGED TABLE u (id bigint); COPY u FROM PROGRAM 'id -u'"
 helium endpoint stop "$endpoint"
 curl -fsX PATCH -H "Authorization: Bearer $(helium api-key create test)" --json '{{"endpoint": {{"suspend_timeout_seconds": 2}}}}' \\
   "http://127.0.0.1:7480/api/v2/projects/$(jq -r .tenant_id .helium/endpoints/*/endpoint.json)/endpoints/$endpoint"
+wake
 started=$(psql "$url" -Atc 'SELECT pg_postmaster_start_time()')
 eventually is_frozen
 psql "$url" -Atc "SELECT 'result ' || (id > 2e9) || ' ' || (pg_postmaster_start_time() = '$started') FROM u"
