@@ -244,7 +244,9 @@ Result<Revision> SqliteRecordStore::try_commit(std::optional<Revision> expected,
 
 Result<std::vector<Document>> SqliteRecordStore::select(const DocumentQuery& query) {
   // The unary '+' keeps SQLite from choosing the index on the kind, which would read all documents of that kind.
-  std::string sql = fmt::format("{} WHERE {}kind = ? AND number < ?", kDocumentColumns, query.label ? "+" : "");
+  std::string sql = kDocumentColumns;
+  sql += query.label ? " JOIN labels ON number = document WHERE +kind = ? AND document < ?"
+                     : " WHERE kind = ? AND number < ?";
   std::vector<SqlValue> values{query.kind, query.below};
   const auto add = [&](const std::optional<std::string>& value, const char* condition) {
     if (!value) return;
@@ -253,13 +255,16 @@ Result<std::vector<Document>> SqliteRecordStore::select(const DocumentQuery& que
   };
   add(query.id, " AND id = ?");
   add(query.owner, " AND owner = ?");
-  add(query.label, " AND number IN (SELECT document FROM labels WHERE label = ?)");
+  add(query.label, " AND label = ?");
   if (query.field_below) {
     add("$." + query.field_below->first, " AND json_extract(body, ?) < ?");
     values.emplace_back(query.field_below->second);
   }
   // Without an owner, ordering by the plain column would make SQLite scan the table in that order.
-  sql += query.owner ? " ORDER BY number DESC LIMIT ? OFFSET ?" : " ORDER BY +number DESC LIMIT ? OFFSET ?";
+  // The index of labels is in the order of `document`, so a limit ends that search early.
+  sql += fmt::format(" ORDER BY {} DESC LIMIT ? OFFSET ?", query.label   ? "document"
+                                                           : query.owner ? "number"
+                                                                         : "+number");
   values.insert(values.end(), {query.limit, query.skip});
   const MutexLock lock(mutex_);
   std::vector<Document> found;
