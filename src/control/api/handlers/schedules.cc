@@ -65,16 +65,16 @@ void put_schedule(Call& call) {
   });
 }
 
-// Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit.
-void take_if_due(Call& call) {
+// Takes a snapshot if one is due. The snapshot and the updated schedule are stored in one commit. Returns
+// true if nothing can become due before the next full hour.
+bool take_if_due(Call& call) {
   state::TenantConfig& project = call.project(true);
   const state::TimelineConfig* timeline = control::find_branch_by_id(project, call.path["branch"]);
   // The branch was purged, so remove its schedule.
-  if (timeline == nullptr) return or_throw(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
-  if (project.project.deleted || timeline->branch.deleted) return;
-  if (const control::Schedule stored = load_schedule(call);
-      !control::due_item(stored, state::unix_millis()) || must_wait(call, stored))
-    return;
+  if (timeline == nullptr) or_throw(call.cluster.state().put({{kScheduleKind, call.path["branch"]}}));
+  if (timeline == nullptr || project.project.deleted || timeline->branch.deleted) return true;
+  if (must_wait(call, load_schedule(call))) return false;
+  if (!control::due_item(load_schedule(call), state::unix_millis())) return true;
   or_throw(control::check_may_have_children(*timeline));
   const BranchSource source = choose_source(call, *timeline, call.body, call.body);
   call.submit([&](control::Operation& operation, state::Instant now) {
@@ -89,6 +89,7 @@ void take_if_due(Call& call) {
     schedule.operation_id = operation.id;
     stage_schedule(call, schedule);
   });
+  return false;
 }
 
 }  // namespace
@@ -104,23 +105,35 @@ control::ScheduleItem read_schedule_item(const Input& input) {
 
 Status Scheduler::tick() {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-  HELIUM_ASSIGN(const std::vector<state::Document> schedules, cluster->state().list_all(kScheduleKind));
+  const int64_t hour = state::unix_millis() / 3'600'000;
+  MutexLock lock(mutex_);
+  if (hour != scanned_hour_ || scan_.is_due()) {
+    HELIUM_ASSIGN(const std::vector<state::Document> schedules, cluster->state().list_all(kScheduleKind));
+    pending_.clear();
+    for (const state::Document& each : schedules) pending_[each.id] = each.owner;
+    scan_.on_scanned(schedules.size());
+    scanned_hour_ = hour;
+  }
   std::map<std::string, std::vector<std::string>> branches_by_project;
-  for (const state::Document& each : schedules) branches_by_project[each.owner].push_back(each.id);
+  for (const auto& [branch, project] : pending_) branches_by_project[project].push_back(branch);
+  lock.unlock();
   for (const auto& [project, branches] : branches_by_project) {
-    jobs_.start(project, [this, project, branches](state::Cluster& own) {
-      for (const std::string& branch : branches) serve_schedule(own, project, branch);
+    jobs_.start(project, [this, project, branches, hour](state::Cluster& own) {
+      for (const std::string& branch : branches) serve_schedule(own, project, branch, hour);
     });
   }
   return {};
 }
 
-void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch) {
+void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch,
+                               int64_t hour) {
   std::optional<std::string> failure;
   try {
     or_throw(cluster.refresh());
     Call call{engine_, cluster, {}, {{"project", project}, {"branch", branch}}, {nullptr, ""}, {nullptr, ""}};
-    take_if_due(call);
+    const bool is_done = take_if_due(call);
+    const MutexLock lock(mutex_);
+    if (is_done && hour == scanned_hour_) pending_.erase(branch);
   } catch (const Error& error) {
     failure = error.full_text();
   } catch (const std::exception& exception) {

@@ -8,6 +8,7 @@
 #include "control/api/call.h"
 #include "control/core/schedule.h"
 #include "control/core/shares/background_work.h"
+#include "common/base/threads/slow_scan.h"
 
 namespace helium::api {
 
@@ -20,10 +21,14 @@ class Scheduler {
   Status tick();
 
  private:
-  void serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch);
+  void serve_schedule(state::Cluster& cluster, const std::string& project, const std::string& branch, int64_t hour);
 
   control::Engine& engine_;
   Mutex mutex_;
+  // Snapshots become due at full hours. In between, only these branches are checked. The values are their projects.
+  std::map<std::string, std::string> pending_ GUARDED_BY(mutex_);
+  int64_t scanned_hour_ GUARDED_BY(mutex_) = 0;                // Hours since the Unix epoch.
+  SlowScan scan_ GUARDED_BY(mutex_){std::chrono::seconds(0)};  // It finds recovered and purged branches.
   std::set<std::string> failing_branches_ GUARDED_BY(mutex_);  // Ids of the branches whose failure was already logged.
   control::BackgroundWork jobs_{engine_};
 };
