@@ -15,40 +15,6 @@ namespace {
 constexpr auto kStallTimeout = std::chrono::seconds(5);
 constexpr Timeout kHealthRequestTimeout = std::chrono::seconds(3);
 
-WalCopy decode_copy(const nlohmann::json& entry) {
-  const std::string state = entry.value("state", "");
-  if (state == "broken") return {.state = WalCopy::State::kDamaged};
-  if (state != "active" || entry.value("filling", false)) return {.state = WalCopy::State::kNotReady};
-  return {WalCopy::State::kPresent, number_field(entry, "log_term"), lsn_field(entry, "flush_lsn").value_or(Lsn()),
-          lsn_field(entry, "commit_lsn").value_or(Lsn())};
-}
-
-// Returns false, and leaves the listing unchanged, if the safekeeper does not respond.
-bool update_listing(const state::ClusterConfig& config, uint64_t safekeeper_id, SafekeeperListing& listing) {
-  Result<nlohmann::json> response =
-      get_json_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=true&cursor=" + listing.cursor);
-  if (!response) return false;
-  // An earlier release ignores the parameters, and returns an array of all timelines.
-  const bool has_cursor = response->is_object() && (*response)["cursor"].is_string();
-  const nlohmann::json& entries = has_cursor ? (*response)["timelines"] : *response;
-  if (!entries.is_array()) return false;
-  if (has_cursor) listing.cursor = (*response)["cursor"].get<std::string>();
-  if (!has_cursor || (*response)["is_complete"] == true) {
-    for (const auto& [id, entry] : std::exchange(listing.timelines, {})) listing.changed.insert(id);
-  }
-  for (const nlohmann::json& entry : entries) {
-    if (!entry.is_object()) continue;
-    const TenantTimelineId id{parse_tenant_id(entry.value("tenant_id", "")).value_or(TenantId()),
-                              parse_timeline_id(entry.value("timeline_id", "")).value_or(TimelineId())};
-    listing.changed.insert(id);
-    if (entry.value("state", "") == "deleted")
-      listing.timelines.erase(id);
-    else
-      listing.timelines[id] = {decode_copy(entry), lsn_field(entry, "remote_consistent_lsn").value_or(Lsn())};
-  }
-  return true;
-}
-
 // One round of requests. It queries each safekeeper once, and a pageserver once for each timeline that it must ingest.
 class HealthSampler {
  public:
@@ -58,7 +24,7 @@ class HealthSampler {
     for (const state::SafekeeperConfig& safekeeper : config.safekeepers) {
       if (safekeeper.role == state::SafekeeperRole::kRetired) continue;
       requests[safekeeper.id] =
-          std::async(update_listing, std::cref(config), safekeeper.id, std::ref(listings[safekeeper.id]));
+          std::async(&SafekeeperListing::update, &listings[safekeeper.id], std::cref(config), safekeeper.id);
     }
     for (const state::PageserverConfig& pageserver : config.pageservers)
       pageservers_up[pageserver.id] = check_pageserver(config, pageserver.id).has_value();
@@ -73,7 +39,8 @@ class HealthSampler {
       if (!safekeepers_up.contains(id) || !safekeepers_up[id]) {
         sample.copies[id].state = WalCopy::State::kUnreachable;
       } else if (const auto entry = listed.find({tenant.id, timeline.id}); entry != listed.end()) {
-        sample.copies[id] = entry->second.copy;
+        const WalCopy& copy = entry->second.copy;
+        sample.copies[id] = copy.state == WalCopy::State::kPresent ? copy : WalCopy{.state = copy.state};
         uploaded_lsn = std::max(uploaded_lsn, entry->second.remote_consistent_lsn);
       } else {
         const bool had_copy = std::ranges::count(timeline.confirmed_by, id) > 0;

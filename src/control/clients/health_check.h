@@ -9,6 +9,7 @@
 
 #include "control/state/config.h"
 #include "control/clients/health.h"
+#include "control/clients/safekeeper_listing.h"
 #include "control/state/state_store.h"
 
 namespace helium::clients {
@@ -35,17 +36,6 @@ struct StorageHealth {
 // Never fails: a daemon that does not respond is part of the result. The call blocks for a few seconds if a daemon
 // hangs, and for up to five more while a daemon that lacks committed WAL makes no progress. Safe from any thread.
 StorageHealth check_storage_health(const state::ClusterConfig& config);
-
-// The timelines of one safekeeper, as of its last response.
-struct SafekeeperListing {
-  struct Entry {
-    WalCopy copy;
-    Lsn remote_consistent_lsn{};
-  };
-  std::map<TenantTimelineId, Entry> timelines;
-  std::set<TenantTimelineId> changed;  // The timelines whose health must be evaluated again.
-  std::string cursor = "none";         // Makes the next response omit the timelines that have stayed dormant.
-};
 
 // Repeats check_storage_health() without any work for the branches that stay dormant and healthy. Not thread safe.
 class StorageHealthMonitor {

@@ -20,8 +20,6 @@ namespace {
 using control::Assignment;
 using control::ComputeAction;
 
-constexpr uint64_t kPollsPerCompleteList = 60;
-
 // Ends a compute that no assignment covers. Its node was unreachable when the endpoint was moved, reset or deleted.
 Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const control::ListedCompute& listed) {
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
@@ -77,7 +75,7 @@ Status ComputeWatch::tick(state::Cluster& cluster) {
   for (const state::NodeConfig& node : cluster.config.nodes) {
     if (!control::may_run_endpoints(node)) continue;
     work_.start(fmt::format("poll {}", node.id), [this, node, &polled = polled_[node.id]](state::Cluster& own) {
-      if (!poll(own, node, polled)) polled.polls = 0;  // The next list is complete.
+      if (!poll(own, node, polled)) polled.complete_list.make_due();
     });
   }
   HELIUM_TRY(find_changed_registrations(cluster));
@@ -95,11 +93,15 @@ std::optional<std::map<int, std::string>> ComputeWatch::platforms_of(state::Node
 }
 
 Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node, PolledNode& polled) {
-  const bool is_complete = polled.polls++ % kPollsPerCompleteList == 0;
+  // A node that counts as down gets no orders, although it may respond to these polls.
+  const bool is_down = control::load_compute_nodes(cluster)[node.id].is_down;
+  if (std::exchange(polled.is_down, is_down) && !is_down) polled.complete_list.make_due();
+  const bool is_complete = polled.complete_list.is_due();
   HELIUM_ASSIGN(const control::ComputeReply reply, control::list_computes_on(node, is_complete));
   const bool has_restarted = reply.instance != polled.instance;
   if (has_restarted && !is_complete) return fail(ErrorCode::kUnavailable, "the node has restarted");
-  if (is_complete) {
+  if (is_complete) polled.complete_list.on_scanned(reply.computes.size());
+  if (is_complete || !reply.platforms.empty()) {
     const MutexLock lock(mutex_);
     platforms_[node.id] = reply.platforms;
   }

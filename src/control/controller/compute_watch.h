@@ -10,6 +10,7 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/threads/slow_scan.h"
 #include "control/core/computes/assignments.h"
 #include "control/core/computes/compute_messages.h"
 #include "control/core/shares/background_work.h"
@@ -30,7 +31,8 @@ class ComputeWatch {
   // Only the job that polls a node uses its entry.
   struct PolledNode {
     std::string instance;
-    uint64_t polls = 0;
+    bool is_down = false;
+    SlowScan complete_list{std::chrono::seconds(30)};
     std::map<std::string, int64_t> settings_written_ns;  // By endpoint, at the last import.
   };
 

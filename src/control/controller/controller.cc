@@ -120,12 +120,21 @@ Status Controller::detect(state::Cluster& cluster) {
   });
 }
 
+Status Controller::StateReader::read(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::shared_ptr<const Records> latest, cache.load(cluster));
+  HELIUM_TRY(cluster.refresh());
+  changed_tenants = watch.take_changes(cluster);
+  has_changed = std::exchange(records, latest) != latest || !changed_tenants || !changed_tenants->empty();
+  return {};
+}
+
 Status Controller::survey(state::Cluster& cluster) {
-  HELIUM_ASSIGN(const Records records, load_records(cluster));
-  Survey result = survey_safekeepers(cluster.config, records, detector());
+  HELIUM_TRY(survey_state_.read(cluster));
+  const Listings listings =
+      surveyor_.request_listings(cluster.config, daemons_up(detector(), placement::Subject::Kind::kSafekeeper));
+  auto result = surveyor_.update(cluster.config, *survey_state_.records, survey_state_.changed_tenants, listings);
   const MutexLock lock(mutex_);
-  find_members_behind(*survey_, result);
-  survey_ = std::make_shared<const Survey>(std::move(result));
+  survey_.swap(result);
   return {};
 }
 
@@ -135,26 +144,49 @@ Status Controller::maintain(state::Cluster& cluster) {
   HELIUM_TRY(clients::resume_missed_deletions(cluster, [&](uint64_t id) {
     return !down.contains(id) && agreed_health(health, {placement::Subject::Kind::kSafekeeper, id}).is_up();
   }));
-  // Read the records first, so that a timeline which they name and the state lacks has really been deleted.
-  HELIUM_ASSIGN(const Records records, load_records(cluster));
-  HELIUM_TRY(cluster.refresh());
-  HELIUM_TRY(remove_outdated_records(cluster, records));
-  return configure_secondaries(cluster.config, records, health);
+  StateReader& stored = maintenance_state_;
+  HELIUM_TRY(stored.read(cluster));
+  const Status removed = stored.has_changed ? remove_outdated_records(cluster, *stored.records) : Status();
+  if (!removed) stored.cache = {};  // The next run then sees a change, and retries.
+  HELIUM_TRY(secondary_orders_.send(cluster, *stored.records, stored.has_changed,
+                                    daemons_up(health, placement::Subject::Kind::kPageserver)));
+  return removed;
 }
 
 Status Controller::plan_and_act(state::Cluster& cluster) {
   const MutexLock jobs_lock(jobs_mutex_);
   HELIUM_ASSIGN(const state::Revision revision, cluster.state().records().revision());
-  HELIUM_TRY(cluster.refresh());
-  HELIUM_ASSIGN(Records records, load_records(cluster));
-  std::set<TenantTimelineId> running;
-  for (const control::Endpoint& each : running_endpoints_.list(cluster)) running.insert({each.tenant, each.timeline});
+  HELIUM_TRY(plan_state_.read(cluster));
   const std::shared_ptr<const Survey> survey = [&] {
     const MutexLock lock(mutex_);
     return survey_;
   }();
-  placement::ClusterView view = build_view(cluster.config, records, detector(), *survey, running);
-  (void)restarts_.mark_stopping_nodes(cluster, view);  // The next plan repeats it.
+  placement::ClusterView daemons = view_daemons(cluster.config, *plan_state_.records, detector());
+  (void)restarts_.mark_stopping_nodes(cluster, daemons);  // The next plan repeats it.
+  const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
+  const bool is_still_settled = settled_ && !plan_state_.has_changed && settled_->survey == survey &&
+                                settled_->policy == policy && placement::has_stayed_healthy(*view_, daemons);
+  Status first_error =
+      is_still_settled && !replanning_.is_due() ? Status() : place_storage(cluster, daemons, policy, survey);
+
+  placement::PlacementStatus status = storage_status_;
+  status.revision = revision;
+  for (size_t i = 0; i < status.nodes.size(); ++i) status.nodes[i].silent_ms = daemons.nodes[i].health.silence.count();
+  keep_first_error(first_error, computes_.plan_and_act(cluster, daemons, policy, status));
+  metrics_.publish(status);
+  restarts_.publish(view_, status);
+  const MutexLock lock(mutex_);
+  log_health_changes(status_, status);
+  status_ = std::move(status);
+  return first_error;
+}
+
+Status Controller::place_storage(state::Cluster& cluster, const placement::ClusterView& daemons,
+                                 const placement::Policy& policy, const std::shared_ptr<const Survey>& survey) {
+  Records records = *plan_state_.records;
+  std::set<TenantTimelineId> running;
+  for (const control::Endpoint& each : running_endpoints_.list(cluster)) running.insert({each.tenant, each.timeline});
+  placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
   std::map<TenantTimelineId, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {
     const auto job = each ? stored_jobs_.find(key_of(each->move)) : stored_jobs_.end();
@@ -165,10 +197,10 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   for (placement::TenantView& each : view.tenants) add_attempts(each.in_progress);
   for (placement::TimelineView& each : view.timelines) add_attempts(each.in_progress);
 
-  const placement::Policy policy = policy_of(cluster.config, records.settings);
-  const placement::Plan plan = placement::plan(view, history_, monotonic_now(), policy);
-  placement::PlacementStatus status = describe_placement(cluster.config, view, plan, errors);
-  status.revision = revision;
+  const placement::Millis now = monotonic_now();
+  const placement::Plan plan = placement::plan(view, history_, now, policy);
+  storage_status_ = describe_placement(cluster.config, view, plan, errors);
+  metrics_.count_plan();
 
   Status first_error = store_avoided_daemons(cluster, view);
   for (const placement::Move& move : plan.moves) {
@@ -179,12 +211,12 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   }
   run_stored_moves(records);
   run_requests(plan, survey);
-  keep_first_error(first_error, computes_.plan_and_act(cluster, view, policy, status));
-  metrics_.publish(status);
-  restarts_.publish(std::move(view), status);
-  const MutexLock lock(mutex_);
-  log_health_changes(status_, status);
-  status_ = std::move(status);
+
+  const bool is_settled =
+      first_error && storage_status_.is_settled && stored_jobs_.empty() && !history_.delays_any_move(now);
+  settled_ = is_settled ? std::optional(SettledPlan{policy, survey}) : std::nullopt;
+  replanning_.on_scanned(view.timelines.size());
+  view_ = std::make_shared<const placement::ClusterView>(std::move(view));
   return first_error;
 }
 

@@ -16,9 +16,11 @@
 #include "control/controller/observation.h"
 #include "control/controller/report.h"
 #include "control/controller/restarts.h"
+#include "control/controller/secondary_orders.h"
 #include "control/core/endpoints/running_endpoints.h"
 #include "control/core/operations/engine.h"
 #include "control/placement/better_leader.h"
+#include "control/state/tenants/tenant_watch.h"
 
 namespace helium::controller {
 
@@ -54,6 +56,23 @@ class Controller {
     placement::Millis retry_at{};
   };
   using RequestKey = std::tuple<placement::Move::Kind, TenantTimelineId, uint64_t, uint64_t>;
+  // Gives one task the stored state, and what has changed since its previous run.
+  struct StateReader {
+    // Reads the records before it refreshes the cluster. If a record names a missing timeline, that timeline has
+    // therefore been deleted.
+    Status read(state::Cluster& cluster);
+
+    std::shared_ptr<const Records> records;
+    state::TenantScope changed_tenants;
+    bool has_changed = false;  // True if a record or a tenant has changed.
+    RecordsCache cache;
+    state::TenantWatch watch;
+  };
+  // The inputs of a plan that had nothing to do. It applies until one of the inputs or the state changes.
+  struct SettledPlan {
+    placement::Policy policy;
+    std::shared_ptr<const Survey> survey;
+  };
 
   void repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&));
   // The periodic tasks. Each has a thread, so that a slow daemon delays neither detection nor planning.
@@ -64,6 +83,9 @@ class Controller {
   Status watch_computes(state::Cluster& cluster) { return computes_.watch_nodes(cluster); }
 
   placement::Detector detector() const;
+  // Plans for all tenants and timelines, begins the moves, and sets view_, storage_status_ and settled_.
+  Status place_storage(state::Cluster& cluster, const placement::ClusterView& daemons, const placement::Policy& policy,
+                       const std::shared_ptr<const Survey>& survey) REQUIRES(jobs_mutex_);
   Status commit(state::Cluster& cluster, const placement::Move& move, const placement::Policy& policy)
       REQUIRES(jobs_mutex_);
   void run_stored_moves(const Records& records) REQUIRES(jobs_mutex_);
@@ -77,6 +99,9 @@ class Controller {
   ComputeController computes_;
   ControlPeers peers_;  // Only detect() uses it.
   Restarts restarts_{engine_, reports_};
+  StateReader survey_state_, maintenance_state_, plan_state_;  // Each belongs to one task.
+  Surveyor surveyor_;                                          // Only survey() uses it.
+  SecondaryOrders secondary_orders_;                           // Only maintain() uses it.
 
   mutable Mutex mutex_;
   placement::Detector detector_ GUARDED_BY(mutex_);
@@ -90,6 +115,10 @@ class Controller {
   std::map<RequestKey, std::shared_ptr<Job>> request_jobs_ GUARDED_BY(jobs_mutex_);
   placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);
   control::RunningEndpoints running_endpoints_ GUARDED_BY(jobs_mutex_);
+  std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(jobs_mutex_);
+  placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);
+  std::optional<SettledPlan> settled_ GUARDED_BY(jobs_mutex_);
+  SlowScan replanning_ GUARDED_BY(jobs_mutex_){std::chrono::minutes(1)};
 
   std::vector<PeriodicTask> tasks_;
 };

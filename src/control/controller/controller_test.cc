@@ -2,6 +2,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <random>
+
 #include "control/clients/placement/choice.h"
 #include "control/controller/moves.h"
 #include "control/controller/report.h"
@@ -68,13 +70,70 @@ TEST(View, IgnoresASurveyFromBeforeAChangeOfMembers) {
   EXPECT_EQ(build_view(config, {}, {}, survey, {}).timelines[0].members[0].copy, Copy::kUnknown);
 }
 
+TEST(Surveyor, AMemberIsBehindIfItLacksWhatWasCommittedAtThePreviousSurvey) {
+  state::ClusterConfig config = four_nodes();
+  const TenantTimelineId id = add_timeline(config, {1, 2, 3});
+  std::map<uint64_t, clients::SafekeeperListing> all;
+  Listings responding;
+  const auto report = [&](uint64_t member, uint64_t lsn) {
+    all[member].timelines[id].copy = {clients::WalCopy::State::kPresent, 1, Lsn(lsn), Lsn(lsn)};
+    responding[member] = &all[member];
+  };
+  Surveyor surveyor;
+  report(1, 200);
+  surveyor.update(config, {}, std::nullopt, responding);
+  report(1, 400);
+  report(2, 200);
+  report(3, 199);
+  EXPECT_THAT(surveyor.update(config, {}, std::nullopt, responding)->at(id).members_behind, ElementsAre(3));
+}
+
+TEST(Surveyor, AgreesWithANewOneAfterAnyChangesAndKeepsItsResultWithoutThem) {
+  using enum clients::WalCopy::State;
+  std::mt19937 random(1);
+  state::ClusterConfig config = four_nodes();
+  std::vector<TenantTimelineId> ids;
+  for (int i = 0; i < 4; ++i) ids.push_back(add_timeline(config, {1, 2, 3}));
+  std::map<uint64_t, clients::SafekeeperListing> all;
+  Listings responding;
+  Records records;
+  Surveyor surveyor;
+  surveyor.update(config, records, std::nullopt, responding);
+  for (int step = 0; step < 3000; ++step) {
+    TenantTimelineId& id = ids[random() % ids.size()];
+    const uint64_t safekeeper = 1 + random() % 4, action = random() % 12;
+    const auto generation = static_cast<uint32_t>(1 + random() % 2);
+    std::set<TenantId> changed;
+    if (action == 0) {
+      if (responding.erase(safekeeper) == 0) responding[safekeeper] = &all[safekeeper];
+    } else if (action == 1) {
+      if (records.moves.erase(id) == 0) records.moves[id] = {};
+    } else if (action <= 3) {
+      state::TimelineConfig& timeline = *config.find_timeline(id);
+      timeline.generation = generation;
+      if (action == 3) timeline.id = id.timeline = random_id<TimelineId>();
+      changed.insert(id.tenant);
+    } else {
+      const clients::WalCopy copy{action == 4 ? kDamaged : kPresent, 1, Lsn(random() % 9), Lsn(random() % 9)};
+      all[safekeeper].timelines[id] = {.copy = copy, .generation = generation};
+      if (action == 5) all[safekeeper].timelines.erase(id);
+      all[safekeeper].changed.insert(id);
+    }
+    surveyor.update(config, records, changed, responding);
+    // A member counts as behind only in the second survey.
+    const auto survey = surveyor.update(config, records, std::set<TenantId>(), responding);
+    ASSERT_TRUE(*survey == *Surveyor().update(config, records, std::nullopt, responding)) << "step " << step;
+    ASSERT_TRUE(survey == surveyor.update(config, records, std::set<TenantId>(), responding));
+  }
+}
+
 TEST(PlacementStatus, SummarizesEachRuleAndCountsANewcomerAsNeeded) {
   state::ClusterConfig config = four_nodes();
   TenantTimelineId id;
   for (int i = 0; i < 5; ++i) id = add_timeline(config, {1, 2, 3});
   Records records;
   records.moves[id] = {.tenant = id.tenant, .timeline = id.timeline, .from = 1, .to = 4};
-  const placement::ClusterView view = build_view(config, records, {}, {}, {});
+  const placement::ClusterView view = build_view(config, records, view_daemons(config, records, {}), {}, {});
   const placement::PlacementStatus status = describe_placement(config, view, placement::plan(view, {}, {}, {}), {});
   ASSERT_EQ(status.violations.size(), 2u);
   EXPECT_EQ(status.violations[0].rule, "shared_zone");

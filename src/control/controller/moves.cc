@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <future>
 
 #include "common/base/failpoint.h"
 #include "common/base/threads/periodic_task.h"
@@ -11,7 +10,6 @@
 #include "control/backup/state_upload.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/pageserver_call.h"
-#include "control/clients/secondaries.h"
 #include "control/clients/timelines.h"
 #include "control/core/endpoints/fence.h"
 #include "control/core/endpoints/old_primaries.h"
@@ -120,39 +118,6 @@ Status remove_stale_copy(const state::ClusterConfig& config, const Move& move, c
   return response || response.error().code == ErrorCode::kNotFound ? Status() : fail(response.error());
 }
 
-// Keeps the first error, and logs no other, because the requests are repeated every few seconds.
-void note_error(Status& first_error, const Status& status) {
-  if (first_error) first_error = status;
-}
-
-Status configure_secondaries_at(const state::ClusterConfig& config, const Records& records, uint64_t pageserver) {
-  std::set<TenantId> wanted, wanted_heat_maps;
-  for (const auto& [id, secondary] : records.secondaries) {
-    const state::TenantConfig* tenant = config.find_tenant(id);
-    if (tenant == nullptr || tenant->pageserver == secondary) continue;
-    if (secondary == pageserver) wanted.insert(id);
-    if (tenant->pageserver == pageserver) wanted_heat_maps.insert(id);
-  }
-  HELIUM_ASSIGN(const auto listed, clients::list_secondaries(config, pageserver));
-  Status first_error;
-  for (const auto& each : listed.secondaries) {
-    // A pageserver that a tenant is moving to keeps what it has downloaded.
-    const auto move = records.moves.find({each.tenant, {}});
-    if (wanted.erase(each.tenant) == 0 && (move == records.moves.end() || move->second.to != pageserver))
-      note_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
-  }
-  for (const TenantId& id : wanted) {
-    if (!records.moves.contains({id, {}})) note_error(first_error, clients::add_secondary(config, pageserver, id));
-  }
-  for (const TenantId& id : listed.heat_maps) {
-    if (wanted_heat_maps.erase(id) == 0)
-      note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
-  }
-  for (const TenantId& id : wanted_heat_maps)
-    note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
-  return first_error;
-}
-
 }  // namespace
 
 Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node) {
@@ -224,18 +189,6 @@ Status finish_move(state::Cluster& cluster, const Move& move, const std::optiona
     stage_end_of_move(cluster, key_of(move));
     return {};
   });
-}
-
-Status configure_secondaries(const state::ClusterConfig& config, const Records& records,
-                             const placement::Detector& detector) {
-  std::vector<std::future<Status>> requests;
-  for (const state::PageserverConfig& each : config.pageservers) {
-    if (agreed_health(detector, {placement::Subject::Kind::kPageserver, each.id}).is_up())
-      requests.push_back(std::async(configure_secondaries_at, std::cref(config), std::cref(records), each.id));
-  }
-  Status first_error;
-  for (std::future<Status>& request : requests) note_error(first_error, request.get());
-  return first_error;
 }
 
 }  // namespace helium::controller

@@ -29,9 +29,4 @@ Status finish_move(state::Cluster& cluster, const placement::Move& move,
 // Adds a safekeeper with a new id and unused ports to a node that has one. Does no I/O.
 Status add_safekeeper_to_node(state::ClusterConfig& config, state::NodeId node);
 
-// Makes each pageserver that is up keep the secondaries that `records` assigns to it, and upload the heat maps of its
-// tenants that have one. Returns the first error.
-Status configure_secondaries(const state::ClusterConfig& config, const Records& records,
-                             const placement::Detector& detector);
-
 }  // namespace helium::controller

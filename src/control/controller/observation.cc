@@ -3,10 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <future>
 
-#include "common/wire/membership_json.h"
-#include "control/clients/storage_api.h"
 #include "control/state/names.h"
 
 namespace helium::controller {
@@ -15,37 +12,6 @@ namespace {
 using placement::Millis;
 using placement::Subject;
 using Copy = placement::MemberView::Copy;
-
-struct ListedCopy {
-  Copy state = Copy::kUnknown;
-  uint32_t generation = 0;
-  bool is_joint = false;
-  Lsn flush_lsn{}, commit_lsn{};
-};
-using Listing = std::map<TenantTimelineId, ListedCopy>;
-
-std::optional<Listing> list_copies(const state::ClusterConfig& config, uint64_t safekeeper) try {
-  const Result<std::string> response = clients::get_from_safekeeper(config, safekeeper, "/v1/timeline");
-  const nlohmann::json entries = nlohmann::json::parse(response.value_or("null"));
-  if (!entries.is_array()) return std::nullopt;
-  Listing listing;
-  for (const nlohmann::json& entry : entries) {
-    const auto tenant = parse_tenant_id(entry.at("tenant_id").get<std::string>());
-    const auto timeline = parse_timeline_id(entry.at("timeline_id").get<std::string>());
-    if (!tenant || !timeline) return std::nullopt;
-    ListedCopy& copy = listing[{*tenant, *timeline}];
-    if (entry.at("state") == "broken") copy.state = Copy::kLost;
-    if (entry.at("state") != "active") continue;
-    const auto membership = wire::decode_membership_json(entry.at("membership").dump());
-    if (!membership) return std::nullopt;
-    copy = {entry.value("filling", false) ? Copy::kUnknown : Copy::kPresent, membership->generation,
-            membership->is_joint(), parse_lsn(entry.value("flush_lsn", "")).value_or(Lsn()),
-            parse_lsn(entry.value("commit_lsn", "")).value_or(Lsn())};
-  }
-  return listing;
-} catch (const nlohmann::json::exception&) {
-  return std::nullopt;
-}
 
 bool has_confirmed_creation(const state::TimelineConfig& timeline, uint64_t member) {
   return std::ranges::count(timeline.confirmed_by, member) > 0;
@@ -128,60 +94,16 @@ placement::Health agreed_health(const placement::Detector& detector, Subject sub
   return detector.agreed(subject);
 }
 
-Survey survey_safekeepers(const state::ClusterConfig& config, const Records& records,
-                          const placement::Detector& detector) {
-  std::map<uint64_t, std::future<std::optional<Listing>>> requests;
-  for (const state::SafekeeperConfig& each : config.safekeepers) {
-    if (agreed_health(detector, {Subject::Kind::kSafekeeper, each.id}).is_up())
-      requests[each.id] = std::async(list_copies, std::cref(config), each.id);
+std::set<uint64_t> daemons_up(const placement::Detector& detector, Subject::Kind kind) {
+  std::set<uint64_t> ids;
+  for (const placement::Opinion& each : detector.opinions()) {
+    if (each.subject.kind == kind && agreed_health(detector, each.subject).is_up()) ids.insert(each.subject.id);
   }
-  std::map<uint64_t, Listing> listings;
-  for (auto& [id, request] : requests) {
-    if (std::optional<Listing> listing = request.get()) listings[id] = std::move(*listing);
-  }
-  Survey survey;
-  for (const state::TenantConfig& tenant : config.tenants) {
-    for (const state::TimelineConfig& timeline : tenant.timelines) {
-      const TenantTimelineId id{tenant.id, timeline.id};
-      if (timeline.members.empty() || records.moves.contains(id)) continue;
-      TimelineSurvey& result = survey[id] = {timeline.generation};
-      for (const uint64_t member : timeline.members) {
-        const auto listing = listings.find(member);
-        if (listing == listings.end() || !has_confirmed_creation(timeline, member)) continue;
-        const auto copy = listing->second.find(id);
-        const ListedCopy listed = copy == listing->second.end() ? ListedCopy{Copy::kLost} : copy->second;
-        result.copies[member] = listed.state;
-        result.flush_lsns[member] = listed.flush_lsn;
-        result.commit_lsn = std::max(result.commit_lsn, listed.commit_lsn);
-        result.has_other_membership |=
-            listed.generation > timeline.generation || (listed.is_joint && listed.generation == timeline.generation);
-      }
-    }
-  }
-  for (const auto& [safekeeper, listing] : listings) {
-    for (const auto& [id, copy] : listing) {
-      const auto result = survey.find(id);
-      if (result != survey.end() && std::ranges::count(config.find_timeline(id)->members, safekeeper) == 0)
-        result->second.other_copies[safekeeper] = copy.generation;
-    }
-  }
-  return survey;
+  return ids;
 }
 
-void find_members_behind(const Survey& previous, Survey& latest) {
-  for (auto& [id, timeline] : latest) {
-    const auto before = previous.find(id);
-    const bool is_known = before != previous.end() && !before->second.flush_lsns.empty();
-    const Lsn committed = is_known ? before->second.commit_lsn : timeline.commit_lsn;
-    for (const auto& [member, flush_lsn] : timeline.flush_lsns) {
-      if (flush_lsn < committed) timeline.members_behind.insert(member);
-    }
-  }
-}
-
-placement::ClusterView build_view(const state::ClusterConfig& config, const Records& records,
-                                  const placement::Detector& detector, const Survey& survey,
-                                  const std::set<TenantTimelineId>& running) {
+placement::ClusterView view_daemons(const state::ClusterConfig& config, const Records& records,
+                                    const placement::Detector& detector) {
   placement::ClusterView view;
   std::map<std::string, uint32_t> zones;
   for (const state::NodeConfig& node : config.nodes) {
@@ -202,6 +124,12 @@ placement::ClusterView build_view(const state::ClusterConfig& config, const Reco
   }
   std::ranges::sort(view.safekeepers, {}, &placement::DaemonView::id);
   std::ranges::sort(view.pageservers, {}, &placement::DaemonView::id);
+  return view;
+}
+
+placement::ClusterView build_view(const state::ClusterConfig& config, const Records& records,
+                                  placement::ClusterView view, const Survey& survey,
+                                  const std::set<TenantTimelineId>& running) {
   for (const state::TenantConfig& tenant : config.tenants) {
     const auto secondary = records.secondaries.find(tenant.id);
     placement::TenantView& added = view.tenants.emplace_back(

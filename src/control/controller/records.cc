@@ -104,6 +104,18 @@ Result<Records> load_records(const state::Cluster& cluster) {
   return records;
 }
 
+Result<std::shared_ptr<const Records>> RecordsCache::load(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::RecordChanges changes,
+                cluster.state().records().changes_since(
+                    revision_, {kPlacementKind, kFormerMembersKind, kSecondaryKind, kMoveKind}));
+  if (changes.is_complete || !changes.written.empty() || !changes.removed.empty()) {
+    HELIUM_ASSIGN(Records records, load_records(cluster));
+    records_ = std::make_shared<const Records>(std::move(records));
+  }
+  revision_ = changes.revision;
+  return records_;
+}
+
 void stage_move(state::Cluster& cluster, const Move& move) {
   const StoredMove stored{kind_name(move.kind), reason_name(move.reason), move.from, move.to, move.is_abort};
   cluster.stage(owned_document(kMoveKind, key_of(move), json_text(stored)));

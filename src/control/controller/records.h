@@ -5,6 +5,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <set>
 
 #include "control/placement/cluster_view.h"
@@ -28,6 +29,17 @@ struct Records {
   std::map<TenantTimelineId, placement::Move> moves;  // The key of a tenant's move has no timeline.
 };
 Result<Records> load_records(const state::Cluster& cluster);
+
+// Reads the records only when they have changed. Not thread safe.
+class RecordsCache {
+ public:
+  // Returns the same object as the previous call if no record has been written since then.
+  Result<std::shared_ptr<const Records>> load(const state::Cluster& cluster);
+
+ private:
+  state::Revision revision_ = 0;
+  std::shared_ptr<const Records> records_;
+};
 
 inline TenantTimelineId key_of(const placement::Move& move) { return {move.tenant, move.timeline}; }
 const char* kind_name(placement::Move::Kind kind);

@@ -245,6 +245,15 @@ void PlacementMetrics::count_move(const char* kind, const char* outcome) {
       .Increment();
 }
 
+void PlacementMetrics::count_plan() {
+  prometheus::BuildCounter()
+      .Name("helium_control_placement_plans_total")
+      .Help("Number of times that the placement of all projects was examined")
+      .Register(registry_)
+      .Add({})
+      .Increment();
+}
+
 void PlacementMetrics::publish(const placement::PlacementStatus& status) {
   auto outdated = std::exchange(published_, {});
   const auto set = [&](const std::string& name, const char* help, const std::map<std::string, std::string>& labels,

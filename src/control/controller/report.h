@@ -32,6 +32,7 @@ class PlacementMetrics {
 
   void count_move(const char* kind, const char* outcome);
   void count_move(placement::Move::Kind kind, const char* outcome) { count_move(kind_name(kind), outcome); }
+  void count_plan();
   void publish(const placement::PlacementStatus& status);
 
  private:

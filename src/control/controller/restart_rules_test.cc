@@ -4,7 +4,6 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "control/controller/observation.h"
 #include "control/placement/plan.h"
 
 namespace helium::controller {
@@ -83,14 +82,6 @@ TEST_F(RestartRules, TenantsLeaveAlsoToANodeThatHasJustReturnedAndTimelinesStay)
   view.tenants[0].pageserver = 3;
   view.tenants[0].in_progress = {moves[0]};
   EXPECT_THAT(stop_blockers(), testing::HasSubstr("another pageserver: 1"));
-}
-
-TEST_F(RestartRules, AMemberIsBehindIfItLacksWhatWasCommittedAtThePreviousSurvey) {
-  const TenantTimelineId id = view.timelines[0].id;
-  const Survey previous{{id, {.flush_lsns = {{1, Lsn(200)}}, .commit_lsn = Lsn(200)}}};
-  Survey latest{{id, {.flush_lsns = {{1, Lsn(400)}, {2, Lsn(200)}, {3, Lsn(199)}}, .commit_lsn = Lsn(400)}}};
-  find_members_behind(previous, latest);
-  EXPECT_THAT(latest[id].members_behind, testing::ElementsAre(3));
 }
 
 }  // namespace

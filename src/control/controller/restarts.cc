@@ -64,7 +64,7 @@ Status Restarts::mark_stopping_nodes(const state::Cluster& cluster, placement::C
   return ended > 0 ? node::store_stopping_nodes(cluster, stopping) : Status();
 }
 
-void Restarts::publish(placement::ClusterView view, const placement::PlacementStatus& status) {
+void Restarts::publish(std::shared_ptr<const placement::ClusterView> view, const placement::PlacementStatus& status) {
   std::map<state::NodeId, size_t> running_endpoints;
   for (const placement::NodePlacement& each : status.nodes) {
     if (each.endpoints > 0) running_endpoints[each.id] = each.endpoints;
@@ -88,7 +88,7 @@ Result<node::RestartResponse> Restarts::serve(std::string_view path, const http:
     const MutexLock lock(mutex_);
     return observed_;
   }();
-  const RestartFacts facts{cluster->config, observed->view, recent_reports_of(reports_), observed->running_endpoints,
+  const RestartFacts facts{cluster->config, *observed->view, recent_reports_of(reports_), observed->running_endpoints,
                            cluster->config.own_node};
   if (path == node::kReadyPath) return check_is_ready(facts, node);
   if (!facts.reports.contains(node.id))

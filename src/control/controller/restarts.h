@@ -27,11 +27,11 @@ class Restarts {
   // time, and sets NodeView::is_stopping for the others. Errors: those of a commit.
   Status mark_stopping_nodes(const state::Cluster& cluster, placement::ClusterView& view);
   // Call it after the moves of that plan have been stored. Requests are answered from the latest view.
-  void publish(placement::ClusterView view, const placement::PlacementStatus& status);
+  void publish(std::shared_ptr<const placement::ClusterView> view, const placement::PlacementStatus& status);
 
  private:
   struct Observed {
-    placement::ClusterView view;
+    std::shared_ptr<const placement::ClusterView> view;
     std::map<state::NodeId, size_t> running_endpoints;
   };
   Result<node::RestartResponse> serve(std::string_view path, const http::Request& request);
@@ -43,7 +43,8 @@ class Restarts {
   const nodes::NodeReports& reports_;
   Mutex list_mutex_;  // Serializes the changes of the stored list.
   Mutex mutex_;
-  std::shared_ptr<const Observed> observed_ GUARDED_BY(mutex_) = std::make_shared<Observed>();
+  std::shared_ptr<const Observed> observed_ GUARDED_BY(mutex_) =
+      std::make_shared<Observed>(Observed{std::make_shared<placement::ClusterView>(), {}});
 };
 
 }  // namespace helium::controller

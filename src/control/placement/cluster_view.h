@@ -61,6 +61,7 @@ struct NodeView {
   // True if the node is about to restart. Its tenants and running computes move away as in a drain, also to nodes that
   // have only just returned. Its timelines and secondaries stay.
   bool is_stopping = false;
+  friend bool operator==(const NodeView&, const NodeView&) = default;
 };
 
 // A safekeeper that is not retired, or a pageserver. If its node is not in the view, it has been removed.
@@ -70,6 +71,7 @@ struct DaemonView {
   Health health{};
   bool is_spare = false;    // A safekeeper that gets no timelines.
   bool is_filling = false;  // A new pageserver, which takes tenants from others until it has its share.
+  friend bool operator==(const DaemonView&, const DaemonView&) = default;
 };
 
 struct MemberView {

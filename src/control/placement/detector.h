@@ -31,6 +31,7 @@ struct Health {
   Millis silence{};           // For how long the control plane has listened without getting a good report.
   bool is_held_back = false;  // True if it has returned only recently.
   bool has_wrong_clock = false;
+  friend bool operator==(const Health&, const Health&) = default;
 
   bool is_up() const { return state == State::kUp; }
   bool is_down() const { return state == State::kDown; }

@@ -35,6 +35,22 @@ bool MoveHistory::may_migrate(const TenantId& tenant, Millis now) const { return
 
 bool MoveHistory::may_add_safekeeper(uint64_t node, Millis now) const { return is_due(next_safekeeper_, node, now); }
 
+bool MoveHistory::delays_any_move(Millis now) const {
+  const auto is_later = [now](const auto& each) { return each.second > now; };
+  return std::ranges::any_of(next_failover_, is_later) || std::ranges::any_of(next_migration_, is_later) ||
+         std::ranges::any_of(next_safekeeper_, is_later);
+}
+
+bool has_stayed_healthy(const ClusterView& earlier, const ClusterView& later) {
+  const auto is_same = [](auto one, const auto& other) {
+    one.health.silence = other.health.silence;
+    return one == other && one.health.takes_work();
+  };
+  return std::ranges::equal(earlier.nodes, later.nodes, is_same) &&
+         std::ranges::equal(earlier.safekeepers, later.safekeepers, is_same) &&
+         std::ranges::equal(earlier.pageservers, later.pageservers, is_same);
+}
+
 Sites::Sites(const ClusterView& cluster, const std::vector<DaemonView>& daemons) {
   all.reserve(daemons.size());
   for (const DaemonView& daemon : daemons) {

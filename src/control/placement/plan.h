@@ -48,6 +48,7 @@ class MoveHistory {
   bool may_fail_over(const TenantId& tenant, Millis now) const;
   bool may_migrate(const TenantId& tenant, Millis now) const;
   bool may_add_safekeeper(uint64_t node, Millis now) const;
+  bool delays_any_move(Millis now) const;
 
  private:
   std::map<TenantId, Millis> last_failover_, next_failover_, next_migration_;
@@ -55,5 +56,11 @@ class MoveHistory {
 };
 
 Plan plan(const ClusterView& cluster, const MoveHistory& history, Millis now, const Policy& policy);
+
+// Returns true if all nodes and daemons are healthy, and the same in both views. It ignores tenants and timelines.
+//
+// A plan for `earlier` that has no moves is then also the plan for `later`, provided that the policy, the tenants and
+// the timelines are unchanged, and that the history delayed no move.
+bool has_stayed_healthy(const ClusterView& earlier, const ClusterView& later);
 
 }  // namespace helium::placement

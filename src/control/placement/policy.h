@@ -39,6 +39,7 @@ struct Policy {
 
   bool replaces_safekeepers = true;  // If false, a member that is down or has lost its copy is not replaced.
   bool is_paused = false;            // If true, no move begins. Moves in progress finish or are aborted.
+  friend bool operator==(const Policy&, const Policy&) = default;
 };
 
 }  // namespace helium::placement

@@ -16,10 +16,11 @@ namespace {
 
 using std::chrono::seconds;
 
-// The time between two reads of a heat map. It grows while the heat map does not change.
-constexpr Backoff<seconds> kHeatMapPoll{HeatMapUploader::kPeriod, 4 * HeatMapUploader::kPeriod};
+// Each secondary adds this much to the intervals, so that the cost per second does not depend on their number.
+constexpr seconds kPollIntervalPerSecondary{1};
+constexpr std::chrono::milliseconds kRoundIntervalPerSecondary{2};
 // The time until the next attempt after an error, or while the tenant has no heat map yet.
-constexpr Backoff<seconds> kSecondaryRetry{seconds(1), HeatMapUploader::kPeriod};
+constexpr seconds kSecondaryRetryMin{1}, kSecondaryRetryMax = HeatMapUploader::kPeriod;
 constexpr uint64_t kSecondaryTurnBytes = 64 << 20;  // After this much, the next secondary gets its turn.
 
 }  // namespace
@@ -41,7 +42,7 @@ struct Secondaries::Secondary {
   // Secondaries::mutex_ guards these fields.
   SecondaryStatus status;
   Clock::time_point due_at{};
-  bool has_more = false, is_refresh_requested = false;
+  bool has_more = false, is_refresh_requested = false, is_tenant_in_use = false;
 };
 
 uint64_t secondary_share(std::vector<uint64_t> wanted_bytes, uint64_t capacity_bytes) {
@@ -53,6 +54,12 @@ uint64_t secondary_share(std::vector<uint64_t> wanted_bytes, uint64_t capacity_b
     capacity_bytes -= wanted_bytes[i];
   }
   return share;
+}
+
+seconds next_heat_map_poll(seconds previous, size_t secondaries) {
+  const seconds longest =
+      std::max(4 * HeatMapUploader::kPeriod, kPollIntervalPerSecondary * static_cast<long>(secondaries));
+  return Backoff<seconds>{HeatMapUploader::kPeriod, longest}.next(previous);
 }
 
 // --- Adding and removing secondaries ---
@@ -80,12 +87,28 @@ void Secondaries::insert(const TenantId& id) {
   auto secondary = std::make_shared<Secondary>(options_, id, dir_of(id));
   const MutexLock lock(mutex_);
   secondaries_[id] = std::move(secondary);
+  next_round_at_ = {};
+}
+
+bool Secondaries::mark_in_use(const TenantId& id) {
+  const MutexLock lock(mutex_);
+  const auto found = secondaries_.find(id);
+  if (found != secondaries_.end()) found->second->is_tenant_in_use = true;
+  return found != secondaries_.end();
+}
+
+bool Secondaries::begin_round_if_due() {
+  const MutexLock lock(mutex_);
+  if (Clock::now() < next_round_at_) return false;
+  next_round_at_ = Clock::now() + kRoundIntervalPerSecondary * std::ssize(secondaries_);
+  return true;
 }
 
 void Secondaries::start() {
   const MutexLock lock(mutex_);
   if (task_ || secondaries_.empty() || is_stopping_) return;
   task_.emplace(seconds(1), PeriodicTask::FirstRun::kImmediately, [this] {
+    if (!begin_round_if_due()) return;
     while (!is_stopping_ && update_all()) continue;
   });
 }
@@ -101,7 +124,7 @@ void Secondaries::stop() {
 Status Secondaries::add(const TenantId& id) {
   if (!options_.object_store) return fail(ErrorCode::kInvalid, "a secondary needs an object store");
   const MutexLock lock(dirs_mutex_);
-  if (contains(id)) return {};
+  if (mark_in_use(id)) return {};
   HELIUM_TRY(options_.store.disk->make_dirs(dir_of(id)));
   insert(id);
   start();
@@ -148,6 +171,7 @@ Status Secondaries::refresh(const TenantId& id) {
     return fail(ErrorCode::kNotFound, fmt::format("this pageserver is not a secondary of tenant {}", id));
   found->second->is_refresh_requested = true;
   found->second->status.is_warm = false;
+  next_round_at_ = {};
   return {};
 }
 
@@ -192,6 +216,10 @@ bool Secondaries::update_all() {
     const auto found = secondaries_.find(before.tenant);
     if (found == secondaries_.end() || is_stopping_) continue;
     const std::shared_ptr<Secondary> secondary = found->second;
+    if (std::exchange(secondary->is_tenant_in_use, false)) {
+      secondary->due_at = std::min(secondary->due_at, Clock::now() + HeatMapUploader::kPeriod);
+      secondary->poll_interval = HeatMapUploader::kPeriod;
+    }
     const bool is_due = std::exchange(secondary->is_refresh_requested, false) || Clock::now() >= secondary->due_at;
     if (!is_due && !secondary->has_more && before.resident_bytes <= share_bytes) continue;
     lock.unlock();
@@ -202,7 +230,9 @@ bool Secondaries::update_all() {
     if (!removed) log::warn("could not remove the secondary of a deleted tenant", {{"error", removed.error()}});
     if (!is_done && before.error.empty() && is_done.error().code != ErrorCode::kCanceled)
       log::info("could not update a secondary, retrying", {{"tenant", before.tenant}, {"error", is_done.error()}});
-    secondary->retry_interval = is_done ? seconds(0) : kSecondaryRetry.next(secondary->retry_interval);
+    const Backoff<seconds> retry{kSecondaryRetryMin,
+                                 std::max(kSecondaryRetryMax, kPollIntervalPerSecondary * std::ssize(all))};
+    secondary->retry_interval = is_done ? seconds(0) : retry.next(secondary->retry_interval);
     lock.lock();
     if (is_due || !is_done)
       secondary->due_at = Clock::now() + (is_done ? secondary->poll_interval : secondary->retry_interval);
@@ -247,8 +277,9 @@ Status Secondaries::read_heat_map(Secondary& secondary) {
     return fail(ErrorCode::kNotFound, "the tenant's pageserver has not uploaded a heat map yet");
   }
   if (!map) return fail(std::move(map).error());
-  secondary.poll_interval =
-      secondary.heat_map == *map ? kHeatMapPoll.next(secondary.poll_interval) : kHeatMapPoll.first;
+  const bool has_changed = secondary.heat_map != *map;
+  const MutexLock lock(mutex_);
+  secondary.poll_interval = next_heat_map_poll(has_changed ? seconds(0) : secondary.poll_interval, secondaries_.size());
   secondary.heat_map = std::move(*map);
   return {};
 }

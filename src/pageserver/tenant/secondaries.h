@@ -32,6 +32,10 @@ struct SecondaryStatus {
 // What one of them does not want is divided among the others.
 uint64_t secondary_share(std::vector<uint64_t> wanted_bytes, uint64_t capacity_bytes);
 
+// Returns the time until the next read of a heat map. `previous` is the previous result, or 0 if the heat map has
+// changed.
+std::chrono::seconds next_heat_map_poll(std::chrono::seconds previous, size_t secondaries);
+
 class Secondaries {
  public:
   explicit Secondaries(const TenantsOptions& options) : options_(options) {}  // `options` must outlive the object.
@@ -41,7 +45,9 @@ class Secondaries {
   void start();
   void stop();
 
-  Status add(const TenantId& id);     // Succeeds if the secondary exists.
+  // If the secondary exists, the call tells it that its tenant is in use. It then reads the heat map in a minute or
+  // less.
+  Status add(const TenantId& id);
   Status remove(const TenantId& id);  // Succeeds if it does not exist.
   // Ends the secondary, if there is one, and moves its files to `destination` for an attach.
   Status hand_over(const TenantId& id, const std::filesystem::path& destination);
@@ -56,6 +62,8 @@ class Secondaries {
   struct Secondary;
   std::filesystem::path dir_of(const TenantId& id) const;
   void insert(const TenantId& id);
+  bool mark_in_use(const TenantId& id);  // Returns false if there is no such secondary.
+  bool begin_round_if_due();
   // Removes the secondary from the set, and closes its copy. Returns false if there is none.
   bool take(const TenantId& id);
   uint64_t capacity_bytes(uint64_t resident_bytes) const;
@@ -71,6 +79,7 @@ class Secondaries {
   Mutex dirs_mutex_;  // Serializes creating, moving and removing the directories. Locked before mutex_.
   mutable Mutex mutex_;
   std::map<TenantId, std::shared_ptr<Secondary>> secondaries_ GUARDED_BY(mutex_);
+  std::chrono::steady_clock::time_point next_round_at_ GUARDED_BY(mutex_);
   std::optional<PeriodicTask> task_ GUARDED_BY(mutex_);
 };
 

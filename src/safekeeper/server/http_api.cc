@@ -164,6 +164,8 @@ json to_brief_json(const Timeline& timeline) {
   entry["timeline_id"] = to_string(timeline.id().timeline);
   entry["state"] = "active";
   entry["filling"] = view.filling;
+  entry["generation"] = view.membership.generation;
+  entry["is_joint"] = view.membership.is_joint();
   entry["log_term"] = view.log_term;
   entry["flush_lsn"] = to_string(view.flush_lsn);
   entry["commit_lsn"] = to_string(view.commit_lsn);
@@ -206,12 +208,12 @@ json list_changes(const Safekeeper& safekeeper, std::string_view cursor, bool is
   return response;
 }
 
-bool has_flag(const http::Request& request, const char* name) {
-  return request.query.contains(name) && request.query.at(name) == "true";
+bool has_flag(const http::Request& request, const char* name, const char* value = "true") {
+  return request.query.contains(name) && request.query.at(name) == value;
 }
 
 Result<json> list(Safekeeper& safekeeper, const http::Request& request) {
-  const bool is_brief = has_flag(request, "brief");
+  const bool is_brief = has_flag(request, "brief") || has_flag(request, "brief", "2");
   const auto cursor = request.query.find("cursor");
   return cursor == request.query.end() ? list_all(safekeeper, is_brief)
                                        : list_changes(safekeeper, cursor->second, is_brief);

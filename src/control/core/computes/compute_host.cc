@@ -20,7 +20,7 @@
 #include "common/io/pg_platform.h"
 #include "common/io/untrusted_file.h"
 #include "common/wire/proxy_link.h"
-#include "control/core/computes/compute_maintenance.h"
+#include "control/core/computes/launch_markers.h"
 #include "control/core/computes/saved_assignments.h"
 #include "control/core/endpoints/agent_process.h"
 #include "control/core/endpoints/endpoint_host.h"
@@ -90,7 +90,7 @@ Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoi
   flags.insert(flags.end(),
                {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
   Result<LaunchedCompute> launched = spawn_agent(cluster, endpoint, takes_over, flags);
-  announce_launch(cluster, endpoint.name);
+  add_launch_marker(cluster, endpoint.name);
   return launched;
 }
 
@@ -218,10 +218,11 @@ std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) 
 Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool is_complete) {
   static const std::string kProcess = hex(random_id_bytes());
   ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
-  for (const std::string& name : saved_assignment_names(cluster)) {
+  for (const std::string& name : is_complete ? saved_assignment_names(cluster) : list_launch_markers(cluster)) {
     const process::DaemonFiles files = cluster.endpoint_files(name);
     const bool is_running = process::running_pid(files.pid_file) && !is_frozen(cluster, name);
     if (!is_running && !is_complete) continue;
+    if (is_running && is_complete) add_launch_marker(cluster, name);  // A leader may have died during the launch.
     const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
     if (!saved || saved->registration.empty()) continue;
     const Result<auth::Credentials> credentials = read_compute_credentials(cluster, name);
@@ -231,7 +232,9 @@ Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool 
                               credentials ? auth::token_digest(credentials->token) : "",
                               (settings.st_mtim.tv_sec & UINT32_MAX) * 1'000'000'000 + settings.st_mtim.tv_nsec});
   }
-  if (is_complete) reply.platforms = describe_pg_platforms(cluster);
+  constexpr uint64_t kListsPerPlatforms = 60;
+  static std::atomic<uint64_t> lists = 0;
+  if (++lists % kListsPerPlatforms == 0 || is_complete) reply.platforms = describe_pg_platforms(cluster);
   return reply;
 }
 

@@ -4,13 +4,13 @@
 #include <csignal>
 #include <filesystem>
 #include <nlohmann/json.hpp>
-#include <fstream>
 #include <utility>
 
 #include "common/base/log.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "control/core/computes/compute_host.h"
+#include "control/core/computes/launch_markers.h"
 #include "control/core/computes/saved_assignments.h"
 #include "control/node/node_orders.h"
 #include "control/node/relay_daemons.h"
@@ -22,14 +22,7 @@ namespace {
 
 // No order is on its way for this long.
 constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
-constexpr uint64_t kTicksPerSweep = 600, kTicksWithoutLeaseMax = 60;
-
-constexpr uint64_t kFullCheckEndpointsPerTick = 50;
-
-// The directory has an empty file for each launch that ComputeMaintenance has not seen yet.
-std::filesystem::path announced_launches_dir(const state::Cluster& cluster) {
-  return cluster.dir() / "run" / "launches";
-}
+constexpr uint64_t kTicksWithoutLeaseMax = 60;
 
 bool lacks_lease(const state::Cluster& cluster) {
   const Result<std::string> body = http::expect_ok(
@@ -38,8 +31,8 @@ bool lacks_lease(const state::Cluster& cluster) {
   return status.is_object() && status["may_serve"] == false;
 }
 
-void remove_old_ended_assignments(const state::Cluster& cluster) {
-  for (const std::string& name : saved_assignment_names(cluster)) {
+void remove_old_ended_assignments(const state::Cluster& cluster, const std::vector<std::string>& names) {
+  for (const std::string& name : names) {
     const std::filesystem::path file = saved_assignment_file(cluster, name);
     const Result<state::WorkLock> lock = lock_saved_assignment(cluster, name);
     std::error_code error;
@@ -52,25 +45,16 @@ void remove_old_ended_assignments(const state::Cluster& cluster) {
 
 }  // namespace
 
-void announce_launch(const state::Cluster& cluster, const std::string& name) {
-  if (make_dirs(announced_launches_dir(cluster))) std::ofstream(announced_launches_dir(cluster) / name).close();
-}
-
 std::set<std::string> ComputeMaintenance::possibly_running(const state::Cluster& cluster) {
   std::set<std::string> names;
   for (const auto& [name, watch] : watches_) names.insert(name);
-  std::error_code error, ignored;
-  for (std::filesystem::directory_iterator it(announced_launches_dir(cluster), error), end; !error && it != end;
-       it.increment(error)) {
-    names.insert(it->path().filename());
-    std::filesystem::remove(it->path(), ignored);
-  }
+  for (const std::string& name : list_launch_markers(cluster)) names.insert(name);
   for (const std::string& name : names) budget_.on_endpoint_used(name);
-  // A launch is not announced if the disk is full, or if the launching process is killed at that moment.
-  if (ticks_ >= next_full_check_) {
+  // A launch leaves no marker if the disk is full, or if the launching process is killed at that moment.
+  if (full_check_.is_due()) {
     const std::vector<std::string> all = saved_assignment_names(cluster);
     names.insert(all.begin(), all.end());
-    next_full_check_ = ticks_ + all.size() / kFullCheckEndpointsPerTick;
+    full_check_.on_scanned(all.size());
   }
   return names;
 }
@@ -80,7 +64,11 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
   std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
   std::vector<Endpoint> running, with_ports;
   for (const std::string& name : names) {
-    if (!process::running_pid(cluster.endpoint_files(name).pid_file)) continue;
+    if (!process::running_pid(cluster.endpoint_files(name).pid_file)) {
+      remove_launch_marker(cluster, name);
+      continue;
+    }
+    add_launch_marker(cluster, name);
     // The storage nodes refuse the computes of a removed node.
     if (!node::check_not_removed(cluster)) signal_agent(cluster, name, SIGINT);
     (void)update_compute_trust(cluster, name);
@@ -106,7 +94,10 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     if (ticks_without_lease_ >= kTicksWithoutLeaseMax && kill_without_order(cluster, endpoint))
       log::info("stopped an endpoint with a TCP port, because the node has no lease", {{"endpoint", endpoint.name}});
   }
-  if (++ticks_ % kTicksPerSweep == 0) remove_old_ended_assignments(cluster);
+  if (!sweep_.is_due()) return;
+  const std::vector<std::string> all = saved_assignment_names(cluster);
+  remove_old_ended_assignments(cluster, all);
+  sweep_.on_scanned(all.size());
 }
 
 void delete_removed_endpoints(const state::Cluster& cluster) {

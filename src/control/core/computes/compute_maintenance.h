@@ -5,6 +5,7 @@
 #include <map>
 #include <string>
 
+#include "common/base/threads/slow_scan.h"
 #include "control/core/endpoints/hung_agents.h"
 #include "control/core/frozen/freezer.h"
 #include "control/core/saved_caches/cache_budget.h"
@@ -17,7 +18,7 @@ namespace helium::control {
 class ComputeMaintenance {
  public:
   // `budget` is told which endpoints run, and must outlive this object.
-  explicit ComputeMaintenance(SavedCacheBudget& budget) : budget_(budget) {}
+  explicit ComputeMaintenance(SavedCacheBudget& budget) : budget_(budget) { sweep_.on_scanned(0); }
   void tick(const state::Cluster& cluster);
 
  private:
@@ -26,11 +27,9 @@ class ComputeMaintenance {
   SavedCacheBudget& budget_;
   std::map<std::string, HeartbeatWatch> watches_;
   Freezer freezer_;
-  uint64_t ticks_ = 0, ticks_without_lease_ = 0, next_full_check_ = 0;
+  SlowScan full_check_{std::chrono::seconds(0)}, sweep_{std::chrono::minutes(10)};
+  uint64_t ticks_without_lease_ = 0;
 };
-
-// Tells the node's ComputeMaintenance, which may be in another process, that the endpoint's agent has been launched.
-void announce_launch(const state::Cluster& cluster, const std::string& name);
 
 // Deletes the directories of the endpoints that have left this node. That can take minutes.
 void delete_removed_endpoints(const state::Cluster& cluster);

@@ -1,0 +1,101 @@
+#include "control/controller/secondary_orders.h"
+
+#include <atomic>
+#include <future>
+#include <utility>
+
+#include "control/clients/secondaries.h"
+
+namespace helium::controller {
+namespace {
+
+constexpr auto kUseReportInterval = std::chrono::minutes(1);  // A heat map changes no more often.
+
+// Keeps the first error, and logs no other, because the requests are repeated every few seconds.
+void note_error(Status& first_error, const Status& status) {
+  if (first_error) first_error = status;
+}
+
+Status configure_secondaries_at(const state::ClusterConfig& config, const Records& records, uint64_t pageserver) {
+  std::set<TenantId> wanted, wanted_heat_maps;
+  for (const auto& [id, secondary] : records.secondaries) {
+    const state::TenantConfig* tenant = config.find_tenant(id);
+    if (tenant == nullptr || tenant->pageserver == secondary) continue;
+    if (secondary == pageserver) wanted.insert(id);
+    if (tenant->pageserver == pageserver) wanted_heat_maps.insert(id);
+  }
+  HELIUM_ASSIGN(const auto listed, clients::list_secondaries(config, pageserver));
+  Status first_error;
+  for (const auto& each : listed.secondaries) {
+    // A pageserver that a tenant is moving to keeps what it has downloaded.
+    const auto move = records.moves.find({each.tenant, {}});
+    if (wanted.erase(each.tenant) == 0 && (move == records.moves.end() || move->second.to != pageserver))
+      note_error(first_error, clients::remove_secondary(config, pageserver, each.tenant));
+  }
+  for (const TenantId& id : wanted) {
+    if (!records.moves.contains({id, {}})) note_error(first_error, clients::add_secondary(config, pageserver, id));
+  }
+  for (const TenantId& id : listed.heat_maps) {
+    if (wanted_heat_maps.erase(id) == 0)
+      note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, false));
+  }
+  for (const TenantId& id : wanted_heat_maps)
+    note_error(first_error, clients::set_heat_map_uploads(config, pageserver, id, true));
+  return first_error;
+}
+
+// A secondary that is added again resumes the frequent reads of its heat map.
+Status report_used_tenants(const state::ClusterConfig& config, const Records& records, uint64_t pageserver,
+                           const std::set<TenantId>& used) {
+  for (const TenantId& id : used) {
+    const state::TenantConfig* const tenant = config.find_tenant(id);
+    if (tenant == nullptr || tenant->pageserver == pageserver || tenant->moving_to || records.moves.contains({id, {}}))
+      continue;
+    if (records.secondaries.contains(id) && records.secondaries.at(id) == pageserver)
+      HELIUM_TRY(clients::add_secondary(config, pageserver, id));
+  }
+  return {};
+}
+
+}  // namespace
+
+std::set<TenantId> SecondaryOrders::take_used_tenants(const state::Cluster& cluster) {
+  std::vector<control::Endpoint> stopped;
+  for (const control::Endpoint& each : running_.list(cluster, &stopped)) used_.insert(each.tenant);
+  for (const control::Endpoint& each : stopped) used_.insert(each.tenant);
+  const auto now = std::chrono::steady_clock::now();
+  if (now - use_reported_at_ < kUseReportInterval) return {};
+  use_reported_at_ = now;
+  return std::exchange(used_, {});
+}
+
+Status SecondaryOrders::send(const state::Cluster& cluster, const Records& records, bool has_state_changed,
+                             const std::set<uint64_t>& pageservers) {
+  std::erase_if(scans_, [&](const auto& each) { return has_state_changed || !pageservers.contains(each.first); });
+  const std::set<TenantId> used = take_used_tenants(cluster);
+  for (const TenantId& id : used) {
+    if (records.secondaries.contains(id) && !pageservers.contains(records.secondaries.at(id))) used_.insert(id);
+  }
+  std::atomic<bool> has_report_failed = false;
+  const auto send_to = [&](uint64_t pageserver, SlowScan* scan) {
+    Status done;
+    if (scan->is_due() && (done = configure_secondaries_at(cluster.config, records, pageserver)))
+      scan->on_scanned(records.secondaries.size());
+    const Status reported = report_used_tenants(cluster.config, records, pageserver, used);
+    if (!reported) has_report_failed = true;
+    note_error(done, reported);
+    return done;
+  };
+  std::vector<std::future<Status>> requests;
+  for (const state::PageserverConfig& each : cluster.config.pageservers) {
+    if (!pageservers.contains(each.id)) continue;
+    SlowScan& scan = scans_.try_emplace(each.id, std::chrono::seconds(0)).first->second;
+    if (scan.is_due() || !used.empty()) requests.push_back(std::async(send_to, each.id, &scan));
+  }
+  Status first_error;
+  for (std::future<Status>& request : requests) note_error(first_error, request.get());
+  if (has_report_failed) used_.insert(used.begin(), used.end());
+  return first_error;
+}
+
+}  // namespace helium::controller
