@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cmath>
+#include <csignal>
 #include <fstream>
 #include <map>
 #include <sstream>
@@ -178,6 +179,26 @@ Status Cgroup::set_memory(uint64_t guaranteed_bytes, uint64_t limit_bytes) const
     HELIUM_TRY(write_value(swap, "0"));
   HELIUM_TRY(protect_memory(guaranteed_bytes));
   return write_value(memory_limit_file(), std::to_string(limit_bytes));
+}
+
+// With v2, the kernel kills processes until the group fits. With v1, it refuses the limit instead.
+Status Cgroup::force_memory_limit(uint64_t bytes) const {
+  constexpr int kAttemptsBeforeKill = 10, kAttemptsMax = 250;  // Dirty pages can delay the first attempts.
+  HELIUM_ASSIGN(const Fd limit, open_file(memory_limit_file(), O_WRONLY));
+  const std::string value = std::to_string(bytes);
+  for (int attempt = 1; ::write(limit.get(), value.data(), value.size()) < 0; ++attempt) {
+    if (const int error = errno; (error != EBUSY && error != EINTR) || attempt == kAttemptsMax)
+      return fail_errno(fmt::format("could not write to '{}'", memory_limit_file().string()), error);
+    if (attempt >= kAttemptsBeforeKill) {
+      std::ifstream processes(file(kMemory, "cgroup.procs", "cgroup.procs"));
+      for (pid_t pid = 0; processes >> pid;) {
+        if (pid > 0) ::kill(pid, SIGKILL);
+      }
+      (void)set_frozen(freezer_file(), false);  // The machine may lack a freezer.
+    }
+    ::usleep(20'000);
+  }
+  return {};
 }
 
 Status Cgroup::protect_memory(uint64_t bytes) const {

@@ -38,6 +38,9 @@ class Cgroup {
   Capacity available() const;
   // The group gets no swap space, so `limit_bytes` is all that it can allocate.
   Status set_memory(uint64_t guaranteed_bytes, uint64_t limit_bytes) const;
+  // Sets the memory limit even if the group holds more. Processes of the group are killed in that case, which can block
+  // for a few seconds.
+  Status force_memory_limit(uint64_t bytes) const;
   Status set_limits(const GroupLimits& limits) const;
   Result<GroupUsage> usage() const;
   // Returns the file that contains the memory limit in bytes.

@@ -152,6 +152,31 @@ TEST_F(EndpointGroupsTest, OnlyTheProcessThatExceedsItsMemoryIsKilled) {
   EXPECT_GT(usage_of("neighbour").used_bytes, 90 * kMegabyte);
 }
 
+TEST_F(EndpointGroupsTest, DividedMemoryIsLentAndTakenBackForAGuarantee) {
+  groups_->enable_memory_division();
+  ASSERT_TRUE(start("greedy", size(1, 8), [] { hold_memory(300 * kMegabyte); }));
+  ASSERT_TRUE(start("a", size(2, 8), [] { hold_memory(100 * kMegabyte); }));
+  EXPECT_LE(usage_of("greedy").limit_bytes + usage_of("a").limit_bytes, 512 * kMegabyte);
+  EXPECT_GT(usage_of("greedy").used_bytes, 290 * kMegabyte);
+
+  ASSERT_TRUE(start("b", size(4, 4)));
+  EXPECT_LT(usage_of("greedy").used_bytes, 130 * kMegabyte);
+  EXPECT_GT(usage_of("a").used_bytes, 90 * kMegabyte);
+  stop("greedy");
+  stop("b");
+  ASSERT_TRUE(groups_->resize({}));
+  EXPECT_EQ(usage_of("a").limit_bytes, 512 * kMegabyte);
+
+  groups_->set_frozen_endpoints({"a"});
+  ASSERT_TRUE(start("c", size(1, 8)));
+  EXPECT_LT(groups_->by_endpoint().at("a").usage().value().limit_bytes, 256 * kMegabyte);
+  EXPECT_FALSE(groups_->readmit("a", size(1, 8)));
+  ASSERT_TRUE(groups_->readmit("a", size(2, 8)));
+  groups_->set_frozen_endpoints({});
+  EXPECT_GT(usage_of("a").limit_bytes, 256 * kMegabyte);
+  EXPECT_LE(usage_of("c").limit_bytes + usage_of("a").limit_bytes, 512 * kMegabyte);
+}
+
 TEST_F(EndpointGroupsTest, ProcessorTimeIsCountedAndLimited) {
   ASSERT_TRUE(start("a", size(1, 16), [] {
     while (std::clock() < CLOCKS_PER_SEC / 4) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <fstream>
 
+#include "common/wire/compute_units.h"
 #include "compute/agent/postgres/postgres_process.h"
 
 namespace helium::agent {
@@ -24,6 +25,9 @@ void ProcessMemoryLimit::update() {
   uint64_t bytes = 0;
   if (limit_file_.empty() || !(std::ifstream(limit_file_) >> bytes) || bytes == applied_bytes_) return;
   applied_bytes_ = bytes;
+  // The limit of a frozen endpoint can be below that of the smallest size. It must not apply to the first queries after
+  // a thaw.
+  bytes = std::max(bytes, wire::memory_of_units(wire::kUnitsMin));
   // The postmaster is first, so that a child which it starts meanwhile inherits the limit.
   set_data_limit(postmaster_, bytes / 2);
   for (const pid_t child : children_of(postmaster_)) set_data_limit(child, bytes / 2);

@@ -70,6 +70,7 @@ void free_memory_beside(const state::Cluster& cluster, const limits::EndpointGro
 
 // Records the endpoint as frozen, which makes its guarantee available to others.
 Status release_guarantee(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_capacity(cluster));
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const std::map<std::string, limits::Cgroup> cgroups = groups.by_endpoint();
   const auto group = cgroups.find(name);
@@ -85,9 +86,7 @@ Status restore_guarantee(const state::Cluster& cluster, const Endpoint& endpoint
   HELIUM_ASSIGN(const limits::EndpointGroups groups, open_endpoint_groups(cluster));
   const limits::MachineLoad load = groups.measure();
   if (const auto missing = load.missing_for(endpoint.name, units)) return fail(no_capacity_error(*missing, units));
-  const std::map<std::string, limits::Cgroup> cgroups = groups.by_endpoint();
-  if (!cgroups.contains(endpoint.name)) return fail(ErrorCode::kNotFound, "the setting compute-cgroup has changed");
-  HELIUM_TRY(cgroups.at(endpoint.name).protect_memory(wire::memory_of_units(units)));
+  HELIUM_TRY(groups.readmit(endpoint.name, units_for_launch(cluster, endpoint)));
   remove_frozen_record(cluster, endpoint.name);
   free_memory_beside(cluster, groups, load, units);
   return {};

@@ -45,7 +45,7 @@ Status resize_and_clean_up(const state::Cluster& cluster, const std::vector<Endp
   const Result<limits::EndpointGroups> groups = control::open_endpoint_groups(cluster);
   if (!groups) return {};  // This machine cannot limit endpoints. A start reports that.
   groups->remove_unused();
-  return wanted.empty() ? Status() : groups->resize(wanted);
+  return endpoints.empty() ? Status() : groups->resize(wanted);
 }
 
 }  // namespace
@@ -59,6 +59,7 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluste
   auto groups = open_endpoint_groups(cluster.config.compute_limits,
                                      fmt::format("helium-{:08x}-{}", crc32c(as_bytes(identity)), node));
   if (groups) groups->set_frozen_endpoints(frozen_names(cluster));
+  if (groups && cluster.config.isolation.enabled) groups->enable_memory_division();
   return groups;
 }
 
