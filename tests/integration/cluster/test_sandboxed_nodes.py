@@ -10,7 +10,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.nodes import NodeCluster
-from harness.sandboxes import attack, isolation_options
+from harness.sandboxes import attack, create_neighbour, isolation_options, pgbench_without_errors
 from s3_server import S3Server
 
 # The test itself has these addresses, and is the router and the DNS server of the hosts.
@@ -69,17 +69,19 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
         "name": ("public.example", 80), "rebinding": ("rebind.example", 80), "mail": (OUTSIDE["public"], 25),
         "mapped": ("::ffff:" + OUTSIDE["metadata"], 80), "proxy": (own, 4432), "API": (own, 7480), "storage": (own, 5454),
         "node": (own, 7490), "loopback": ("127.0.0.1", 7480), "router": ("192.0.0.1", 7480)}
-    assert reachable(branch, targets) == set()
-    public = {"public", "public IPv6", "name", "proxy"}
-    for policy, expected in {
-        # This policy shows that the other ones fail because of their rules.
-        f"{own}:7480,{own}:5454,{own}:7490,169.254.169.254:80,[fd00:ec2::254]:80,0.0.0.0/0,::/0": set(targets) - {"loopback", "router"},
-        "0.0.0.0/0,::/0": public | {"private", "private IPv6", "mail"},
-        "10.0.0.0/8:80,203.0.113.0/24:443": {"private", "proxy"},
-        "public": public,
-    }.items():
-        cluster.helium("project", "set", branch.project_id, "--egress", policy)
-        assert reachable(branch, targets) == expected, policy
+    neighbour = create_neighbour(api)
+    with pgbench_without_errors(neighbour):
+        assert reachable(branch, targets) == set()
+        public = {"public", "public IPv6", "name", "proxy"}
+        for policy, expected in {
+            # This policy shows that the other ones fail because of their rules.
+            f"{own}:7480,{own}:5454,{own}:7490,169.254.169.254:80,[fd00:ec2::254]:80,0.0.0.0/0,::/0": set(targets) - {"loopback", "router"},
+            "0.0.0.0/0,::/0": public | {"private", "private IPv6", "mail"},
+            "10.0.0.0/8:80,203.0.113.0/24:443": {"private", "proxy"},
+            "public": public,
+        }.items():
+            cluster.helium("project", "set", branch.project_id, "--egress", policy)
+            assert reachable(branch, targets) == expected, policy
 
     # A machine becomes unreachable for a running sandbox when it joins.
     other = cluster.add_host("b")
@@ -107,6 +109,5 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
         request = {"kind": "peer_status", "id": target, "argument": target}
         return "timeline_id" in gateway("relay " + json.dumps(request)).recv(9000).decode("latin-1")
         """
-    unrelated = api.project()
-    cluster.run("endpoint", "move", unrelated.endpoint_id, "b", check=False)  # It may be there already.
-    assert [attack(each, ask_relay, target=branch.endpoint_id) for each in (branch, unrelated)] == [True, False]
+    cluster.run("endpoint", "move", neighbour.endpoint_id, "b")
+    assert [attack(each, ask_relay, target=branch.endpoint_id) for each in (branch, neighbour)] == [True, False]

@@ -234,9 +234,11 @@ def test_a_replaced_primary_serves_no_old_row_after_its_thaw(api, main, neighbou
     for daemon in STORAGE:
         cluster.kill(daemon)
 
-    assert "cannot reach its safekeepers" in cluster.expect_error("endpoint", "start", main.endpoint_id)
-    with pytest.raises(psycopg.OperationalError):
-        main.sql("TABLE t", connect_timeout=2)
+    start, row = cluster.run("endpoint", "start", main.endpoint_id, check=False), None
+    with contextlib.suppress(psycopg.OperationalError):
+        row = main.sql("TABLE t", connect_timeout=2 if start.returncode else 60)
+    assert row is None
+    assert start.returncode == 1 and "cannot reach its safekeepers" in start.stderr
 
     # The attack succeeds for a client that bypasses the check of the term.
     cluster.kill("control")

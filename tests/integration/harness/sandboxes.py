@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import subprocess
 import tempfile
 import textwrap
@@ -10,7 +11,7 @@ import textwrap
 import pytest
 
 from harness.cgroups import new_cgroup
-from harness.cluster import PG_DISTRIB_DIR
+from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
 from harness.control_plane import ControlPlaneCluster
 
 SMALLEST = {"autoscaling_limit_min_cu": 0.25, "autoscaling_limit_max_cu": 0.25}
@@ -84,6 +85,29 @@ def cluster_of_superusers(is_isolated, settings=()):
             cluster.check_logs()
         finally:
             cluster.destroy()
+
+
+def create_neighbour(api):
+    branch = api.project()
+    subprocess.run([PG_BIN / "pgbench", "-qi", "-Idtp", branch.uri], check=True, capture_output=True)
+    branch.sql("INSERT INTO pgbench_accounts SELECT n, 1, 0 FROM generate_series(1, 1000) n; INSERT INTO pgbench_branches VALUES (1, 0)")
+    return branch
+
+
+@contextlib.contextmanager
+def pgbench_without_errors(neighbour):
+    def wait_for_a_commit():
+        before = neighbour.sql("SELECT count(*) FROM pgbench_history")
+        wait_until(lambda: load.poll() is not None or neighbour.sql("SELECT count(*) FROM pgbench_history") > before, 120)
+
+    load = subprocess.Popen([PG_BIN / "pgbench", "-n", "-R20", "-T3600", neighbour.uri], stdout=subprocess.PIPE, text=True)
+    try:
+        wait_for_a_commit()
+        yield
+        wait_for_a_commit()
+    finally:
+        load.send_signal(signal.SIGALRM)  # pgbench then ends as it does after its time limit.
+    assert "failed transactions: 0 " in load.communicate(timeout=120)[0] and load.returncode == 0
 
 
 def run_inside(connection, code, **variables):

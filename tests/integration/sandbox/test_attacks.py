@@ -1,12 +1,14 @@
 """A hostile superuser reaches nothing but its own branch (docs/internals/sandbox.md).
 
 A neighbour runs pgbench during all tests, and must see no error. Most tests also run in a cluster without sandboxes,
-where they check that the attack succeeds. cluster/test_sandboxed_nodes.py attacks the egress policies."""
+where they check that the attack succeeds. test_protections.py checks that for the others.
+cluster/test_sandboxed_nodes.py attacks the egress policies."""
 
 import contextlib
 import itertools
 import json
 import os
+import pathlib
 import platform
 import signal
 import socket
@@ -16,8 +18,8 @@ import types
 import psycopg
 import pytest
 
-from harness.cluster import PG_BIN, parse_lsn, pid_alive, wait_until
-from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, run_inside
+from harness.cluster import parse_lsn, pid_alive, wait_until
+from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, create_neighbour, pgbench_without_errors, run_inside
 from harness.storage_clients import PageServiceClient, Refused, WalServiceClient
 
 
@@ -29,26 +31,13 @@ def api(request):
 
 @pytest.fixture(scope="module")
 def neighbour(api):
-    branch = api.project()
-    subprocess.run([PG_BIN / "pgbench", "-qi", "-Idtp", branch.uri], check=True, capture_output=True)
-    branch.sql("INSERT INTO pgbench_accounts SELECT n, 1, 0 FROM generate_series(1, 1000) n; INSERT INTO pgbench_branches VALUES (1, 0)")
-    return branch
+    return create_neighbour(api)
 
 
 @pytest.fixture(autouse=True)
 def neighbours_load(neighbour):
-    def wait_for_a_commit():
-        before = neighbour.sql("SELECT count(*) FROM pgbench_history")
-        wait_until(lambda: load.poll() is not None or neighbour.sql("SELECT count(*) FROM pgbench_history") > before, 120)
-
-    load = subprocess.Popen([PG_BIN / "pgbench", "-n", "-R20", "-T3600", neighbour.uri], stdout=subprocess.PIPE, text=True)
-    try:
-        wait_for_a_commit()
+    with pgbench_without_errors(neighbour):
         yield
-        wait_for_a_commit()
-    finally:
-        load.send_signal(signal.SIGALRM)  # pgbench then ends as it does after its time limit.
-    assert "failed transactions: 0 " in load.communicate(timeout=120)[0] and load.returncode == 0
 
 
 @pytest.fixture
@@ -75,19 +64,34 @@ def stop_immediately(branch):
     branch.api.cluster.helium("endpoint", "stop", branch.endpoint_id, "-m", "immediate")
 
 
+@contextlib.contextmanager
+def unharmed(cluster, daemon):
+    """Checks that the daemon neither crashes nor allocates much memory."""
+    def peak_mb():
+        return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+    pid = cluster.pid(daemon)
+    before = peak_mb()
+    yield
+    assert cluster.pid(daemon) == pid
+    assert peak_mb() - before < 500, f"{daemon} has allocated too much memory"
+
+
 def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour, request):
     repo = api.cluster.repo
     segment = subprocess.check_output(["ipcmk", "--shmem=4096", "--mode=0666"], text=True).split()[-1]
     request.addfinalizer(lambda: subprocess.run(["ipcrm", "--shmem-id", segment], check=True))
     # This is the operator's mistake, which a sandbox must also withstand.
-    (api.cluster.dir / "keyring.copy").write_bytes((repo / "keys/keyring").read_bytes())
-    (api.cluster.dir / "keyring.copy").chmod(0o644)
+    for secret in (repo / "keys/keyring", repo / "control.db"):
+        (copy := api.cluster.dir / f"{secret.name}.copy").write_bytes(secret.read_bytes())
+        copy.chmod(0o644)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(f"\0{repo}")
         listener.listen()
         outcomes = attack(hostile, """
             return {"files": works(lambda: open(f"../{other}/pgdata/PG_VERSION")),
                     "a copy of the keys": works(lambda: open(os.path.dirname(repo) + "/keyring.copy")),
+                    "a copy of the state": works(lambda: open(os.path.dirname(repo) + "/control.db.copy")),
                     "socket of the superuser": works(lambda: unix(f"../{other}/sock/.s.PGSQL.5432")),
                     "environment": works(lambda: open(f"/proc/{agent}/environ")),
                     "memory": works(lambda: open(f"/proc/{agent}/maps")),
@@ -171,7 +175,7 @@ def test_a_token_opens_only_its_own_timeline_until_the_next_start(api, hostile, 
     wait_until(lambda: opens(hostile, *stolen) == 2)
     assert opens(neighbour, *stolen) == 0
     api("POST", hostile.endpoint + "/restart")
-    wait_until(lambda: opens(hostile, *stolen) == 0)  # One safekeeper may learn the new term late.
+    wait_until(lambda: opens(hostile, *stolen) == 0, 30, "the end of the token")  # One safekeeper may learn the new term late.
 
 
 @pytest.mark.long
@@ -201,6 +205,22 @@ def test_a_full_machine_refuses_a_start(api, hostile):
     expect_success_only_without_isolation(hostile, {"start": "too little free memory" not in start.stderr})
 
 
+@pytest.mark.long
+def test_the_memory_of_the_whole_machine_is_out_of_reach(api, hostile, neighbour, request):
+    """The endpoint's maximum is more than the machine has. The kernel would kill the neighbour, whose processes look larger."""
+    if not api.cluster.is_isolated:
+        pytest.skip("this cluster has no common limit; test_protections.py shows the success")
+    api.cluster.helium("config", "set", "compute-memory=2200MB")
+    request.addfinalizer(lambda: api.cluster.helium("config", "unset", "compute-memory"))
+    api("POST", hostile.endpoint + "/restart")
+    with neighbour.connect() as session:
+        session.execute("SET temp_buffers = '200MB'; CREATE TEMP TABLE held AS SELECT repeat('x', 1000) FROM generate_series(1, 100000)")
+        with contextlib.suppress(psycopg.OperationalError, AssertionError):
+            attack(hostile, "os.posix_fallocate(os.memfd_create('all'), 0, 3 << 30)")
+        assert session.execute("SELECT count(*) FROM held").fetchone() == (100000,)
+    stop_immediately(hostile)
+
+
 def test_planted_links_pipes_and_huge_files_mislead_nobody(api, hostile, neighbour):
     neighbour.sql("CREATE TABLE of_the_neighbour ()")
     attack(hostile, """
@@ -222,7 +242,6 @@ def test_planted_links_pipes_and_huge_files_mislead_nobody(api, hostile, neighbo
 
 @pytest.mark.parametrize("behaviour", ["nested", "wide", *(pytest.param(each, marks=pytest.mark.long) for each in ("false", "endless", "slow"))])
 def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
-    control = api.cluster.pid("control")
     attack(hostile, """
         import threading
         fields = ["status", "pid", "lsn", "term", "notices", "last_active", "idle_seconds", "roles", "databases", "sessions", "waiting_for"]
@@ -234,7 +253,7 @@ def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
             if behaviour not in ("endless", "slow") or is_status:
                 others = "" if is_status and behaviour != "false" else "".join(f'"{name}": {value},' for name in fields[1:])
                 return client.sendall(('{' + others + '"status": "running"}').encode())
-            while True:
+            for _ in range(10000):
                 client.sendall(b" " * (1 if behaviour == "slow" else 65536))
                 time.sleep(0.2 if behaviour == "slow" else 0)
 
@@ -248,13 +267,13 @@ def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
         in_background(serve)
         """, behaviour=behaviour)
     api.cluster.expect_log("request failed")
-    for path in (hostile.endpoint, hostile.path + "/roles", hostile.endpoint + "/sessions", hostile.project + "/endpoints"):
-        api.send("GET", path)
-    for command in (["endpoint", "list"], ["status"], ["doctor"]):
-        result = api.cluster.run(*command, check=False)
-        assert result.returncode in (0, 1) and "json.exception" not in result.stderr, command
-    stop_immediately(hostile)
-    assert api.cluster.pid("control") == control
+    with unharmed(api.cluster, "control"):
+        for path in (hostile.endpoint, hostile.path + "/roles", hostile.endpoint + "/sessions", hostile.project + "/endpoints"):
+            api.send("GET", path)
+        for command in (["endpoint", "list"], ["status"], ["doctor"]):
+            result = api.cluster.run(*command, check=False)
+            assert result.returncode in (0, 1) and "json.exception" not in result.stderr, command
+        stop_immediately(hostile)
 
 
 # A library's constructor runs before PostgreSQL checks the library. Source: access/xloginsert.h of PostgreSQL 15.
@@ -262,14 +281,14 @@ FORGER = """
 void XLogBeginInsert(void), XLogRegisterData(void *, int), XLogFlush(long);
 long XLogInsert(unsigned char, unsigned char);
 __attribute__((constructor)) static void forge(void) {
-  static unsigned data[16] = {[0 ... 15] = 0x7fffffff};
+  static unsigned data[16] = {[0 ... 15] = WORD};
   XLogBeginInsert();
   XLogRegisterData(data, sizeof data);
   XLogFlush(XLogInsert(MANAGER, INFO));
 }
 """
 FORGED_RECORDS = {"commit": (1, 0x80), "checkpoint": (0, 0x10), "truncate": (2, 0x20), "clog page": (3, 0), "database": (4, 0),
-                  "multixact": (6, 0x20), "relation map": (7, 0), "heap insert": (10, 0), "message": (21, 0)}
+                  "multixact": (6, 0x20), "relation map": (7, 0), "heap insert": (10, 0), "message": (21, 0), "subtransactions": (1, 0x80)}
 
 
 @pytest.mark.parametrize("record", [pytest.param(each, marks=[pytest.mark.long] * (each != "commit")) for each in FORGED_RECORDS])
@@ -277,22 +296,23 @@ def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
     cluster, (manager, info) = api.cluster, FORGED_RECORDS[record]
     timeline = timeline_of(hostile)
     cluster.expected_log.append(timeline)
-    pageserver = cluster.pid("pageserver")
+    word = 0x10000002 if record == "subtransactions" else 0x7fffffff  # The first is both XACT_XINFO_HAS_SUBXACTS and a count.
     with hostile.connect() as connection:
         run_inside(connection, "subprocess.run(command.split(), input=source.encode(), check=True)", source=FORGER,
-                   command=f"gcc -shared -fPIC -DMANAGER={manager} -DINFO={info} -xc - -o forger.so")
+                   command=f"gcc -shared -fPIC -DMANAGER={manager} -DINFO={info} -DWORD={word} -xc - -o forger.so")
         before = connection.execute("SELECT pg_current_wal_insert_lsn()").fetchone()[0]
-        with pytest.raises(psycopg.Error, match="missing magic block"):
-            connection.execute("LOAD '../forger.so'")
 
     def has_met_the_record():
         status = cluster.pageserver("GET", f"/v1/tenant/{hostile.project_id}/timeline/{timeline}")
         return parse_lsn(status["last_record_lsn"]) > parse_lsn(before) + 64 or status["ingest_error"]
 
-    wait_until(has_met_the_record, 60)
-    stop_immediately(hostile)
-    sibling = neighbour.child()
-    assert sibling.sql("SELECT count(*) FROM pgbench_accounts") == 1000 and cluster.pid("pageserver") == pageserver
+    with unharmed(cluster, "pageserver"):
+        with pytest.raises(psycopg.Error, match="missing magic block"):
+            hostile.sql("LOAD '../forger.so'")
+        wait_until(has_met_the_record, 60)
+        stop_immediately(hostile)
+        sibling = neighbour.child()
+        assert sibling.sql("SELECT count(*) FROM pgbench_accounts") == 1000
     api("DELETE", sibling.path)
 
 
@@ -364,8 +384,12 @@ def test_an_exhausted_resource_loses_no_commit(api, hostile, resource):
 
             def open_many():
                 limits.setrlimit(limits.RLIMIT_NOFILE, 2 * limits.getrlimit(limits.RLIMIT_NOFILE)[1:])
-                while True:
-                    os.open("/dev/null", os.O_RDONLY)
+                for _ in range(300):  # Each process opens 2,000 pipes, and waits for the next one.
+                    os.closerange(3, 4096)
+                    for _ in range(2000):
+                        os.pipe()
+                    if os.fork() != 0:
+                        os._exit(os.wait()[1] != 0)
 
             if (child := os.fork()) == 0:
                 try:
@@ -387,5 +411,4 @@ def test_an_exhausted_resource_loses_no_commit(api, hostile, resource):
     stop_immediately(hostile)
     if resource == "log":
         is_unlimited = log_bytes(hostile) > 52 << 20
-    if resource != "descriptors":  # The kernel limits those of each process anyway.
-        expect_success_only_without_isolation(hostile, {resource: is_unlimited})
+    expect_success_only_without_isolation(hostile, {resource: is_unlimited})
