@@ -18,6 +18,17 @@ BASE_PACKAGES = "systemd,systemd-sysv,dbus,sudo,ca-certificates,man-db,bash-comp
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8",
                "DEBIAN_FRONTEND": "noninteractive", "NODE_EXTRA_CA_CERTS": "/etc/ssl/certs/ca-certificates.crt",
                "HELIUM_ISOLATION": "none"}  # The container has no loop devices.
+TEST_SERVICE = """[Unit]
+After=multi-user.target
+SuccessAction=poweroff
+FailureAction=poweroff
+[Service]
+User=root
+WorkingDirectory=~
+Environment=PAGER=cat
+ExecStart=bash -euxo pipefail /dev/vdb
+StandardOutput=tty
+"""
 
 
 @contextlib.contextmanager
@@ -90,3 +101,24 @@ class DebianMachine:
             self.nspawn.send_signal(signal.SIGTERM)  # systemd-nspawn turns it into an orderly shutdown
             self.nspawn.wait(300)
         self.nspawn = self.init_pid = None
+
+    def run_on_own_kernel(self, script):
+        """Boots the machine in an emulator, runs a bash script as root, and shuts it down. Returns the console's output.
+
+        The machine must have a kernel package for x86-64. The first call copies its files to a disk, which later calls keep."""
+        disk, script_disk = self.root.with_name("disk"), self.root.with_name("script")
+        if not disk.exists():
+            subprocess.run([ROOT / "scripts" / "deps", "vm"], check=True)
+            (self.root / "etc/profile.d/helium.sh").unlink()
+            (self.root / "etc/systemd/system/test.service").write_text(TEST_SERVICE)
+            subprocess.run(["mke2fs", "-qt", "ext4", "-d", self.root, disk, "30G"], check=True)
+        script_disk.write_text(f"{script}\necho script has succeeded".ljust(1 << 16))
+        output = subprocess.check_output(
+            ["qemu-system-x86_64", "-cpu", "Nehalem", "-smp", "2", "-m", "4G", "-nographic", "-no-reboot", "-nic", "none",
+             "-kernel", next(self.root.glob("boot/vmlinuz-*")), "-initrd", next(self.root.glob("boot/initrd.img-*")),
+             "-append", "root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.wants=test.service systemd.mask=getty.target",
+             *(word for file in (disk, script_disk) for word in ("-drive", f"file={file},format=raw,if=virtio"))],
+            stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1800)
+        print(output)
+        assert "script has succeeded" in output, output[-9000:]
+        return output

@@ -12,6 +12,7 @@ import contextlib
 import json
 import os
 import pathlib
+import platform
 import re
 import subprocess
 import tarfile
@@ -127,6 +128,40 @@ def test_the_deb_on_debian_12(make_machine):
         machine.run(f"apt-get {verb} helium && test ! -e /usr/lib/helium && ! pgrep -x '{DAEMONS}|compute_ctl'")
     machine.run("apt-get install /srv/packages/helium_*.deb && helium start")
     assert machine.run(count) == "2\n", "removing the package keeps the data"
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the emulator is for x86-64")
+def test_the_deb_isolates_tenants_by_default(make_machine):
+    """Sandboxes need more than a container has, so this machine runs Debian's kernel, with systemd and cgroup v2."""
+    machine = make_machine("bookworm", [(PACKAGES, "/srv/packages")])
+    machine.run("apt-get install /srv/packages/helium_*.deb && apt-get install --no-install-recommends linux-image-cloud-amd64 curl jq")
+    common = """
+        cluster=/var/lib/helium/cluster
+        trap '[ $? = 0 ] || tail -n 8 $cluster/control.log $cluster/endpoints/*/*.log' EXIT
+        eventually() { for _ in $(seq 60); do "$@" && return; sleep 2; done; false; }
+        is_frozen() { grep -qx 'frozen 1' /sys/fs/cgroup/helium-*/ep-*/cgroup.events; }
+        sql() { eventually psql "$(cat url)" -Atc "$1"; }  # An emulated start can take longer than the proxy waits.
+    """
+    machine.run_on_own_kernel(common + r"""
+        helium init
+        helium start
+        helium project create shop >url
+        sql "CREATE UNLOGGED TABLE u (id bigint); COPY u FROM PROGRAM 'id -u'"
+        helium doctor | grep 'runs in its own sandbox'
+        started=$(sql 'SELECT pg_postmaster_start_time()')
+        curl -fsX PATCH -H "Authorization: Bearer $(helium api-key create test)" --json '{"endpoint": {"suspend_timeout_seconds": 2}}' \
+          "http://127.0.0.1:7480/api/v2/projects/$(jq -r .tenant_id $cluster/endpoints/*/endpoint.json)/endpoints/$(ls $cluster/endpoints)"
+        eventually is_frozen
+        systemctl daemon-reload
+        systemctl reload helium
+        grep -x '100000 100000' /sys/fs/cgroup/helium-*/ep-*/cpu.max
+        [ "$(sql 'SELECT pg_postmaster_start_time()')" = "$started" ]
+        eventually is_frozen
+    """)
+    # The unlogged table shows that the shutdown has stopped the frozen endpoint cleanly.
+    machine.run_on_own_kernel(common + """
+        [ "$(sql 'TABLE u')" -gt 2000000000 ]
+    """)
 
 
 def test_the_deb_is_upgraded_under_load(make_machine):
