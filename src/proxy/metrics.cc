@@ -45,7 +45,8 @@ Metrics::Metrics()
 
 std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& route) {
   const MutexLock lock(mutex_);
-  std::shared_ptr<Usage>& usage = usage_[id];
+  auto& [usage, used_in_period] = usage_[id];
+  used_in_period = period_;
   if (!usage) {
     const std::map<std::string, std::string> labels{
         {"project", route.project}, {"branch", route.branch}, {"endpoint", id}};
@@ -57,21 +58,31 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
   return usage;
 }
 
-void Metrics::remove_deleted_endpoints(const Directory& directory) {
+void Metrics::remove_idle_endpoints(size_t kept, const std::function<bool(const std::string&)>& exists) {
   const MutexLock lock(mutex_);
-  std::erase_if(usage_, [&](const auto& each) {
-    const std::shared_ptr<Usage>& usage = each.second;
-    if (usage.use_count() > 1 || directory.route(each.first)) return false;
-    sessions_.Remove(&usage->sessions);
-    logins_.Remove(&usage->logins);
-    ingress_.Remove(&usage->ingress_bytes);
-    egress_.Remove(&usage->egress_bytes);
-    pool_connections_.Remove(&usage->pool_connections);
-    pool_waiting_clients_.Remove(&usage->pool_waiting_clients);
-    pool_transactions_.Remove(&usage->pool_transactions);
-    pool_resets_.Remove(&usage->pool_resets);
-    return true;
-  });
+  std::multimap<uint64_t, std::string, std::greater<>> idle;  // the most recently used first
+  for (auto& [id, entry] : usage_) {
+    if (entry.usage.use_count() > 1) entry.used_in_period = period_ + 1;
+    if (entry.used_in_period < period_) idle.emplace(entry.used_in_period, id);
+  }
+  ++period_;
+  for (const auto& [period, id] : idle) {
+    if (kept > 0 && exists(id))
+      --kept;
+    else
+      remove_series(*usage_.extract(id).mapped().usage);
+  }
+}
+
+void Metrics::remove_series(Usage& usage) {
+  sessions_.Remove(&usage.sessions);
+  logins_.Remove(&usage.logins);
+  ingress_.Remove(&usage.ingress_bytes);
+  egress_.Remove(&usage.egress_bytes);
+  pool_connections_.Remove(&usage.pool_connections);
+  pool_waiting_clients_.Remove(&usage.pool_waiting_clients);
+  pool_transactions_.Remove(&usage.pool_transactions);
+  pool_resets_.Remove(&usage.pool_resets);
 }
 
 void Metrics::count_http_response(int status) { http_responses_.Add({{"status", std::to_string(status)}}).Increment(); }

@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "common/auth/random.h"
+#include "common/base/heap.h"
 #include "common/base/log.h"
 #include "common/base/log_file.h"
 #include "common/base/readiness.h"
@@ -28,6 +29,9 @@
 
 namespace helium::proxy {
 namespace {
+
+// The series of an endpoint take 5 kB of memory, and time in every scrape.
+constexpr size_t kIdleEndpointsWithMetrics = 1000;
 
 // The sockets that are opened before root privileges are dropped.
 struct Listeners : ListeningSockets {
@@ -129,7 +133,9 @@ class Proxy {
       if (Clock::now() > drain_deadline_) stop_reason_ = "the drain timeout expired";
       if (Clock::now() - swept_at_ < std::chrono::minutes(10)) continue;
       swept_at_ = Clock::now();
-      shared_.metrics.remove_deleted_endpoints(shared_.directory);
+      shared_.metrics.remove_idle_endpoints(
+          kIdleEndpointsWithMetrics, [this](const std::string& id) { return shared_.directory.route(id).has_value(); });
+      release_free_heap_memory();
     }
     send_handover_message(listeners_.predecessor, kStopMessage);
     log::info("proxy stopping", {{"why", stop_reason_}, {"pid", ::getpid()}});
