@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import pathlib
 import signal
 import subprocess
 import urllib.parse
@@ -54,6 +55,19 @@ def test_an_owner_is_a_superuser_and_a_suspend_keeps_the_local_state(api, branch
     assert 1.9 * GB < attack(branch, "return os.statvfs('.').f_blocks * 4096") <= 2 * GB
     assert branch.sql("SELECT count(*) FROM u") == 50000
     assert api.cluster.helium("psql", branch.endpoint_id, "--", "-Atc", "SELECT 42") == "42\n"
+
+
+def test_a_disk_has_at_most_one_megabyte_in_flight(api, branch):
+    def limit_files():
+        device = attack(branch, "return os.stat('.').st_dev")
+        queue = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/queue")
+        return queue / "nr_requests", queue / "max_sectors_kb"
+
+    for file in limit_files():  # The next start usually gets the same device, which keeps its values.
+        file.write_text("128")
+    api("POST", branch.endpoint + "/suspend")
+    requests, kilobytes = (int(file.read_text()) for file in limit_files())
+    assert requests * kilobytes <= 1024
 
 
 def test_a_killed_supervisor_loses_no_commit_and_leaves_no_mount(api, branch):

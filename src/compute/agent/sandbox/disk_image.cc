@@ -11,6 +11,8 @@
 #include <linux/loop.h>
 #include <linux/major.h>
 
+#include <cstring>
+
 #include "common/base/log.h"
 #include "common/base/quantity.h"
 #include "common/io/durable_file.h"
@@ -51,6 +53,18 @@ Status allocate_image(const Fd& file, uint64_t bytes, uint64_t reserve_bytes) {
               "Free some space, suspend another endpoint, or lower the setting sandbox-disk.");
 }
 
+// Limits the I/O that a loop device has in flight to 1 MB. By default it is 160 MB, behind which the safekeepers' syncs
+// for other tenants would wait in the queue of the machine's disk. Source: Linux, ABI/stable/sysfs-block.
+Status limit_io_in_flight(int loop_number) {
+  for (const auto& [name, value] : {std::pair{"nr_requests", "16\n"}, {"max_sectors_kb", "64\n"}}) {
+    const std::string path = fmt::format("/sys/block/loop{}/queue/{}", loop_number, name);
+    if (read_text_file(path).value_or("") == value) continue;  // A device keeps its values, and a change is slow.
+    HELIUM_ASSIGN(const Fd file, open_file(path, O_WRONLY));
+    if (::write(file.get(), value, std::strlen(value)) < 0) return fail_errno("write " + path, errno);
+  }
+  return {};
+}
+
 // The kernel frees the loop device when its last mount has gone, even if this process is killed.
 Status mount_image(const Fd& file, const fs::path& mount_point, unsigned long flags = 0) {
   HELIUM_ASSIGN(const Fd control, open_file("/dev/loop-control", O_RDWR));
@@ -72,6 +86,9 @@ Status mount_image(const Fd& file, const fs::path& mount_point, unsigned long fl
       if (errno == EBUSY || errno == ENXIO) continue;
       break;
     }
+    if (const Status limited = limit_io_in_flight(number); !limited)
+      log::warn("could not limit the disk's queue, so this endpoint can slow others down",
+                {{"error", limited.error()}});
     if (::mount(path.c_str(), mount_point.c_str(), "ext4", flags | MS_NOSUID | MS_NODEV | MS_NOATIME,
                 "nobarrier,noinit_itable,errors=remount-ro") == 0)
       return {};
