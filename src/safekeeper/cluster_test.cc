@@ -359,6 +359,7 @@ TEST(Cluster, BriefListingHasOnlyTheFieldsOfTheHealthCheck) {
   for (const char* name :
        {"tenant_id", "timeline_id", "state", "filling", "log_term", "flush_lsn", "commit_lsn", "remote_consistent_lsn"})
     expected[name] = full.at(name);
+  expected.update({{"generation", 1}, {"is_joint", false}});  // The placement controller needs these.
   EXPECT_EQ(nlohmann::json::parse(*list).at(0).dump(), expected.dump());
 }
 
