@@ -58,7 +58,7 @@ std::shared_ptr<Usage> Metrics::usage(const std::string& id, const wire::Route& 
   return usage;
 }
 
-void Metrics::remove_idle_endpoints(size_t kept, const std::function<bool(const std::string&)>& exists) {
+void Metrics::remove_idle_endpoints(size_t retained, const std::function<bool(const std::string&)>& exists) {
   const MutexLock lock(mutex_);
   std::multimap<uint64_t, std::string, std::greater<>> idle;  // the most recently used first
   for (auto& [id, entry] : usage_) {
@@ -67,8 +67,8 @@ void Metrics::remove_idle_endpoints(size_t kept, const std::function<bool(const 
   }
   ++period_;
   for (const auto& [period, id] : idle) {
-    if (kept > 0 && exists(id))
-      --kept;
+    if (retained > 0 && exists(id))
+      --retained;
     else
       remove_series(*usage_.extract(id).mapped().usage);
   }

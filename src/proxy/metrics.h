@@ -35,9 +35,9 @@ class Metrics {
 
   // Returns the metrics of the endpoint or branch `id`, and creates them on first use.
   std::shared_ptr<Usage> usage(const std::string& id, const wire::Route& route);
-  // Removes the metrics of idle endpoints, except for the `kept` most recently used ones that still exist. An endpoint
-  // is idle if nobody has held its Usage since the previous call, so its last values had time to be scraped.
-  void remove_idle_endpoints(size_t kept, const std::function<bool(const std::string& id)>& exists);
+  // Removes the metrics of idle endpoints, except for the `retained` most recently used ones that still exist. An
+  // endpoint is idle if nobody has held its Usage since the previous call, so its last values had time to be scraped.
+  void remove_idle_endpoints(size_t retained, const std::function<bool(const std::string& id)>& exists);
   void count_refusal(const std::string& sqlstate);
   void count_http_response(int status);
 

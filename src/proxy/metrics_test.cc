@@ -10,8 +10,8 @@ namespace {
 using EndpointIds = std::set<std::string>;
 
 // Returns the endpoints that still have any series after one removal.
-EndpointIds after_removal(Metrics& metrics, size_t kept) {
-  metrics.remove_idle_endpoints(kept, [](const std::string& id) { return id != "deleted"; });
+EndpointIds after_removal(Metrics& metrics, size_t retained) {
+  metrics.remove_idle_endpoints(retained, [](const std::string& id) { return id != "deleted"; });
   EndpointIds ids;
   for (const prometheus::MetricFamily& family : metrics.registry->Collect()) {
     for (const prometheus::ClientMetric& series : family.metric) {
