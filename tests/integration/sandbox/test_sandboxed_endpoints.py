@@ -194,8 +194,10 @@ def test_nothing_weakens_the_isolation_silently(api, branch, cgroup, temp_dir):
     assert "Use 'none'" in cluster.expect_error("project", "set", branch.project_id, "--egress", "all")
     api.expect_error(403, "PATCH", branch.project, {"project": {"settings": {"egress": "public"}}})
 
-    without_bubblewrap = ["unshare", "--mount", "sh", "-c", 'mount --bind /dev/null /usr/bin/bwrap && exec "$@"', "-", BIN / "helium"]
-    for directory, command in ((temp_dir, ["init", *isolation_options(cgroup)]), (cluster.dir, ["doctor"])):
-        result = subprocess.run([*without_bubblewrap, *command], cwd=directory, capture_output=True, text=True)
-        assert result.returncode == 1 and "Install the package 'bubblewrap'" in result.stdout + result.stderr
+    for mount, advice in {"--bind /dev/null /usr/bin/bwrap": "Install the package 'bubblewrap'",
+                          "-o remount,bind,ro /sys": "Mount /sys writable"}.items():
+        helium = ["unshare", "--mount", "sh", "-c", f'mount {mount} && exec "$@"', "-", BIN / "helium"]
+        for directory, command in ((temp_dir, ["init", *isolation_options(cgroup)]), (cluster.dir, ["doctor"])):
+            result = subprocess.run([*helium, *command], cwd=directory, capture_output=True, text=True)
+            assert result.returncode == 1 and advice in result.stdout + result.stderr
     assert not list(temp_dir.iterdir())

@@ -58,8 +58,8 @@ Status allocate_image(const Fd& file, uint64_t bytes, uint64_t reserve_bytes) {
 Status limit_io_in_flight(int loop_number) {
   for (const auto& [name, value] : {std::pair{"nr_requests", "16\n"}, {"max_sectors_kb", "64\n"}}) {
     const std::string path = fmt::format("/sys/block/loop{}/queue/{}", loop_number, name);
-    if (read_text_file(path).value_or("") == value) continue;  // A device keeps its values, and a change is slow.
     HELIUM_ASSIGN(const Fd file, open_file(path, O_WRONLY));
+    if (read_text_file(path).value_or("") == value) continue;  // A device keeps its values, and a change is slow.
     if (::write(file.get(), value, std::strlen(value)) < 0) return fail_errno("write " + path, errno);
   }
   return {};
@@ -87,8 +87,7 @@ Status mount_image(const Fd& file, const fs::path& mount_point, unsigned long fl
       break;
     }
     if (const Status limited = limit_io_in_flight(number); !limited)
-      log::warn("could not limit the disk's queue, so this endpoint can slow others down",
-                {{"error", limited.error()}});
+      return fail(ErrorCode::kIo, limited.error().message, "Mount /sys writable.");
     if (::mount(path.c_str(), mount_point.c_str(), "ext4", flags | MS_NOSUID | MS_NODEV | MS_NOATIME,
                 "nobarrier,noinit_itable,errors=remount-ro") == 0)
       return {};
