@@ -50,6 +50,8 @@ def outside(cluster, network):
     with contextlib.ExitStack() as stack:
         for port in (25, 80):
             stack.enter_context(socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True))
+        with cluster.host.as_client():
+            stack.enter_context(socket.create_server(("2001:db8::11", 80), family=socket.AF_INET6))
         dns = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
         dns.bind((network.address, 53))
         threading.Thread(target=serve_dns, args=[dns], daemon=True).start()
@@ -68,20 +70,22 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
     targets = {name: (address, 80) for name, address in OUTSIDE.items()} | {
         "name": ("public.example", 80), "rebinding": ("rebind.example", 80), "mail": (OUTSIDE["public"], 25),
         "mapped": ("::ffff:" + OUTSIDE["metadata"], 80), "proxy": (own, 4432), "API": (own, 7480), "storage": (own, 5454),
-        "node": (own, 7490), "loopback": ("127.0.0.1", 7480), "router": ("192.0.0.1", 7480)}
+        "node": (own, 7490), "node IPv6": ("2001:db8::11", 80), "loopback": ("127.0.0.1", 7480), "router": ("192.0.0.1", 7480)}
     neighbour = create_neighbour(api)
     with pgbench_without_errors(neighbour):
         assert reachable(branch, targets) == set()
         public = {"public", "public IPv6", "name", "proxy"}
         for policy, expected in {
             # This policy shows that the other ones fail because of their rules.
-            f"{own}:7480,{own}:5454,{own}:7490,169.254.169.254:80,[fd00:ec2::254]:80,0.0.0.0/0,::/0": set(targets) - {"loopback", "router"},
+            f"{own}:7480,{own}:5454,{own}:7490,[2001:db8::11]:80,169.254.169.254:80,[fd00:ec2::254]:80,0.0.0.0/0,::/0":
+                set(targets) - {"loopback", "router"},
             "0.0.0.0/0,::/0": public | {"private", "private IPv6", "mail"},
             "10.0.0.0/8:80,203.0.113.0/24:443": {"private", "proxy"},
             "public": public,
         }.items():
             cluster.helium("project", "set", branch.project_id, "--egress", policy)
             assert reachable(branch, targets) == expected, policy
+            assert not attack(branch, "return works(lambda: socket.socket().setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo'))")
 
     # A machine becomes unreachable for a running sandbox when it joins.
     other = cluster.add_host("b")

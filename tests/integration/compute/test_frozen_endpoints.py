@@ -11,18 +11,24 @@ import psycopg
 import pytest
 
 from harness import cgroups
-from harness.cluster import PG_BIN, pid_alive, wait_until
+from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
+from harness.sandboxes import isolation_options
 
 STORAGE = ["sk1", "sk2", "sk3", "pageserver"]
+also_in_a_sandbox = pytest.mark.parametrize("api", ["none", pytest.param("tenants", marks=pytest.mark.long)], indirect=True,
+                                            scope="function")
 
 
 @pytest.fixture
-def api(cgroup, make_cluster_of, monkeypatch):
+def api(cgroup, make_cluster_of, monkeypatch, request):
     """The API of a cluster that has the memory for two running endpoints and some frozen ones."""
     monkeypatch.delenv("HELIUM_COLD")
-    cluster = make_cluster_of(ControlPlaneCluster)
+    is_isolated = getattr(request, "param", "none") == "tenants"
+    options = [*isolation_options(cgroup), "--pg-distrib-dir", str(PG_DISTRIB_DIR)] if is_isolated else []
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=options)
+    cluster.is_isolated = is_isolated
     cluster.helium("config", "set", "compute-limits=true", f"compute-cgroup={cgroup}", "compute-memory=2500MB")
     return cluster.api
 
@@ -53,11 +59,17 @@ def set_timeout(branch, seconds):
     branch.api("PATCH", branch.endpoint, {"endpoint": {"suspend_timeout_seconds": seconds}})
 
 
+def set_timeout_while_running(branch, seconds):
+    with branch.connect() as session, session.transaction():
+        set_timeout(branch, seconds)
+
+
 def freeze(branch):
     """Lets the endpoint freeze once, and returns its agent's pid."""
     set_timeout(branch, 1)
     wait_until(lambda: (branch.dir / "sock/agent.paused").exists(), 60, "the pause")
-    set_timeout(branch, 0)
+    if not branch.api.cluster.is_isolated:  # A change would stop a sandbox, so that keeps its short timeout.
+        set_timeout(branch, 0)
     wait_until(lambda: cgroups.is_frozen(branch.dir), 60, "the freeze")
     return branch.agent_pid()
 
@@ -162,6 +174,7 @@ def test_frozen_time_is_not_charged_and_a_killed_frozen_endpoint_starts_again(ap
 
 
 @pytest.mark.long
+@also_in_a_sandbox
 def test_a_new_branch_has_the_asynchronous_commits_of_a_frozen_endpoint(api, main, neighbour):
     api.cluster.helium("config", "set", "postgres.wal_writer_delay", "10s")
     api("POST", main.endpoint + "/restart")
@@ -173,15 +186,16 @@ def test_a_new_branch_has_the_asynchronous_commits_of_a_frozen_endpoint(api, mai
 
 
 @pytest.mark.long
+@also_in_a_sandbox
 def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
     pid, freezer = freeze(main), freezer_of(main)
     # Commits arrive during each step of a suspension. Then the kernel freezes the endpoint in the middle of commits.
-    set_timeout(main, 1)
+    set_timeout_while_running(main, 1)
     with psycopg.connect(main.pooled_uri(), autocommit=True) as pooled, concurrent.futures.ThreadPoolExecutor() as pool:
         for step in range(12):
             pooled.execute("UPDATE t SET x = x + 1")
             time.sleep(1 + 0.02 * step**2)
-        set_timeout(main, 0)
+        set_timeout_while_running(main, 0)
         commits = pool.submit(lambda: [pooled.execute("UPDATE t SET x = x + 1") for _ in range(500)])
         while not commits.done():
             for is_frozen in (True, False):
@@ -194,6 +208,7 @@ def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
 
 
 @pytest.mark.long
+@also_in_a_sandbox
 def test_a_frozen_endpoint_survives_restarts_of_all_daemons_but_not_a_reset(api, main, neighbour):
     api.cluster.expect_log(*STORAGE_UNAVAILABLE)
     child = main.child()
@@ -216,12 +231,14 @@ def write_through_another_primary(branch, **environment):
 
 
 @pytest.mark.long
+@also_in_a_sandbox
 def test_the_start_of_another_primary_stops_a_frozen_one(main, neighbour):
     pid = freeze(main)
     write_through_another_primary(main)
     assert not pid_alive(pid) and main.sql("TABLE t") == 2
 
 
+@also_in_a_sandbox
 def test_a_replaced_primary_serves_no_old_row_after_its_thaw(api, main, neighbour):
     """The primary is not stopped, as if its node were cut off, and no message tells it that it has been replaced."""
     cluster = api.cluster

@@ -13,6 +13,7 @@ import platform
 import signal
 import socket
 import subprocess
+import time
 import types
 
 import psycopg
@@ -110,6 +111,21 @@ def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour,
         """, repo=str(repo), other=neighbour.endpoint_id, own=hostile.endpoint_id)
 
 
+@pytest.mark.long
+def test_another_agent_cannot_be_traced_or_searched_for_its_token(api, hostile, neighbour):
+    yama = pathlib.Path("/proc/sys/kernel/yama/ptrace_scope")
+    if not api.cluster.is_isolated and yama.exists() and int(yama.read_text()):
+        pytest.skip("this kernel forbids tracing even without a sandbox")
+    expect_success_only_without_isolation(hostile, attack(hostile, """
+        def find_token():
+            heap = next(line for line in open(f"/proc/{agent}/maps") if "[heap]" in line)
+            begin, end = (int(each, 16) for each in heap.split()[0].split("-"))
+            return os.pread(os.open(f"/proc/{agent}/mem", os.O_RDONLY), end - begin, begin).find(token.encode())
+
+        return {"token": works(find_token), "PTRACE_SEIZE": works(lambda: libc.ptrace(0x4206, agent, None, None))}
+        """, agent=neighbour.agent_pid(), token=api.cluster.token(f"endpoint-{neighbour.endpoint_id}")))
+
+
 def test_dangerous_system_calls_fail(hostile):
     if platform.machine() != "x86_64":
         pytest.skip("the test has the numbers of x86-64")
@@ -197,6 +213,15 @@ def test_a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step(api
 
 
 @pytest.mark.long
+def test_a_resize_under_load_ends_no_session(api, neighbour):
+    if not api.cluster.is_isolated:
+        pytest.skip("this cluster has no compute limits")
+    for low, high in ((1, 2), (0.25, 0.5), (0.25, 1)):
+        api("PATCH", neighbour.endpoint, {"endpoint": {"autoscaling_limit_min_cu": low, "autoscaling_limit_max_cu": high}})
+        wait_until(lambda: api("GET", neighbour.endpoint)["endpoint"].get("resources", {}).get("memory_limit_bytes") == high * (4 << 30), 60)
+
+
+@pytest.mark.long
 def test_a_full_machine_refuses_a_start(api, hostile):
     api("POST", hostile.endpoint + "/suspend")
     api.cluster.helium("config", "set", "compute-memory=1GB")  # The neighbour has all of it.
@@ -238,6 +263,60 @@ def test_planted_links_pipes_and_huge_files_mislead_nobody(api, hostile, neighbo
     api.cluster.helium("logs", hostile.endpoint_id)
     stop_immediately(hostile)
     expect_success_only_without_isolation(hostile, outcomes | {"huge log": log_bytes(hostile) > 52 << 20})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["link", "pipe", "huge file"])
+def test_a_replaced_file_stays_in_the_sandbox(api, hostile, kind):
+    names = ["roles", "postgres.log", "sock"]
+    (secret := api.cluster.dir / "secret").write_text("2026-01-01 00:00:00.000 UTC [1] LOG:  only for the operator\n")
+    attack(hostile, """
+        for name in names:
+            works(lambda: os.rename(name, name + ".old"))
+            works({"link": lambda: os.symlink(secret, name), "pipe": lambda: os.mkfifo(name),
+                   "huge file": lambda: open(name, "x").truncate(1 << 30)}[kind])
+        """, names=names, kind=kind, secret=str(secret))
+    if api.cluster.is_isolated:
+        assert "pgbench_accounts" in api("GET", hostile.path + "/schema?db_name=neondb")["sql"]
+        assert api.cluster.helium("psql", hostile.endpoint_id, "--", "-Atc", "SELECT 42") == "42\n"
+        assert "only for the operator" not in api.cluster.helium("logs", hostile.endpoint_id)
+
+    def is_replaced(path):
+        return path.is_symlink() or path.is_fifo() or path.is_file() and (path.stat().st_size == 1 << 30 or path.read_bytes() == secret.read_bytes())
+
+    outcomes = {name: is_replaced(hostile.dir / name) for name in names}
+    stop_immediately(hostile)
+    expect_success_only_without_isolation(hostile, outcomes)
+
+
+@pytest.mark.long
+def test_an_agent_that_only_pretends_to_sleep_gets_no_free_processor_time(api, hostile, request):
+    """A paused endpoint is not charged. This one claims the pause, and keeps a process running."""
+    api.cluster.helium("config", "set", "compute-frozen-seconds=3600")
+    request.addfinalizer(lambda: api.cluster.helium("config", "set", "compute-frozen-seconds=0"))
+    attack(hostile, """
+        def work():
+            while True:
+                time.sleep(0.05)
+                os.utime("sock/work")
+                if works(lambda: os.unlink("sock/begin")):
+                    os.rename("sock/agent.sock", "sock/agent.paused")
+
+        open("sock/work", "w")
+        in_background(work)
+        """)
+    (hostile.dir / "sock/begin").touch()
+    wait_until((hostile.dir / "sock/agent.paused").exists)
+
+    def has_stopped_working():
+        before = (hostile.dir / "sock/work").stat().st_mtime_ns
+        time.sleep(2)
+        return (hostile.dir / "sock/work").stat().st_mtime_ns == before
+
+    keeps_working = not any(has_stopped_working() for _ in range(15))
+    (hostile.dir / "sock/work").unlink()
+    stop_immediately(hostile)
+    expect_success_only_without_isolation(hostile, {"work": keeps_working})
 
 
 @pytest.mark.parametrize("behaviour", ["nested", "wide", *(pytest.param(each, marks=pytest.mark.long) for each in ("false", "endless", "slow"))])

@@ -33,6 +33,9 @@ PROTECTIONS = {
     "old token at a pageserver": Protection(
         "pageserver/server/page_service_server.cc", "timeline->fence().latest_term() > hello.term", "!OFF && {}", TOKEN,
         "the end of the token"),
+    "timeline of a peer": Protection(
+        "compute/agent/sandbox/gateway.cc", "peer->timeline == spec_.timeline", "(OFF || {})",
+        ATTACKS + "files_and_processes_of_others_are_out_of_reach[tenants]", r"assert not \['postgres ep-.*'agent ep-"),
     "counts in WAL records": Protection(
         "common/redo/xact_record.cc", "static_cast<size_t>(count) <= reader.remaining() / item_size", "(OFF || {})",
         ATTACKS + "forged_wal_harms_only_its_own_branch[tenants-subtransactions]", "pageserver has allocated"),
@@ -53,13 +56,13 @@ PROTECTIONS = {
         ATTACKS + "a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step[tenants]", r"api\.finish"),
     "checkpoint before a freeze": Protection(
         "compute/agent/server/pause.cc", '"CHECKPOINT"', 'OFF ? "SELECT" : {}',
-        FROZEN + "a_new_branch_has_the_asynchronous_commits_of_a_frozen_endpoint", r"assert [123] == 4"),
+        FROZEN + "a_new_branch_has_the_asynchronous_commits_of_a_frozen_endpoint[tenants]", r"assert [123] == 4"),
     "stop before another primary": Protection(
         "control/core/frozen/frozen_endpoints.cc", "simulates_separate_machines()", "OFF || {}",
-        FROZEN + "the_start_of_another_primary_stops_a_frozen_one", "endpoint start other|assert not pid_alive"),
+        FROZEN + "the_start_of_another_primary_stops_a_frozen_one[tenants]", "endpoint start other|assert not pid_alive"),
     "term after a thaw": Protection(
         "compute/agent/server/pause.cc", "run->primary()->proposer()->confirm_term(kTermCheckTimeout)", "OFF ? Status() : {}",
-        FROZEN + "a_replaced_primary_serves_no_old_row_after_its_thaw", r"assert 1 is None"),
+        FROZEN + "a_replaced_primary_serves_no_old_row_after_its_thaw[tenants]", r"assert 1 is None"),
 }
 
 
