@@ -83,6 +83,8 @@ def switchable_programs():
         is_off = f'(getenv("HELIUM_WITHOUT") && std::string_view(getenv("HELIUM_WITHOUT")) == "{name}")'
         code = each.switchable.replace("OFF", is_off).format(each.code)
         contents["src/" + each.file] = contents["src/" + each.file].replace(each.code.encode(), code.encode())
+    supervisor = "src/compute/agent/sandbox/supervisor.cc"  # It lists the variables that reach an agent in a sandbox.
+    contents[supervisor] = contents[supervisor].replace(b'"HELIUM_LOG",', b'"HELIUM_LOG", "HELIUM_WITHOUT",')
     for source in copy.glob("src/**/*.cc"):
         if str(source.relative_to(copy)) not in contents:
             source.unlink()
