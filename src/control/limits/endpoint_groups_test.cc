@@ -12,7 +12,6 @@
 #include <sys/wait.h>
 
 #include <algorithm>
-#include <cstring>
 #include <ctime>
 #include <fstream>
 #include <functional>
@@ -23,9 +22,10 @@ namespace {
 constexpr uint64_t kMegabyte = 1 << 20;
 constexpr double kUnitsOf64Megabytes = 1.0 / 64;
 
-void hold_memory(uint64_t bytes) {
+// ThreadSanitizer must not record the writes, because its records would also count against the group's limit.
+__attribute__((no_sanitize("thread"))) void hold_memory(uint64_t bytes) {
   void* memory = ::mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  std::memset(memory, 1, bytes);
+  for (uint64_t offset = 0; offset < bytes; offset += 4096) static_cast<volatile char*>(memory)[offset] = 1;
 }
 
 // With v1, the test's groups stay below its own memory group. With v2, a group with processes cannot have children.
