@@ -37,6 +37,16 @@ constexpr const char* kUpgradeSettings =
     "max_locks_per_transaction = 1024\nmaintenance_work_mem = 128MB\n"
     "log_line_prefix = ''\nlog_checkpoints = off\nlog_min_error_statement = panic\n";
 
+constexpr const char* kRemoveColumnVersions = R"(SET exit_on_error = on;
+
+SET search_path = pg_catalog;
+
+UPDATE pg_attribute
+SET attoptions = (SELECT array_agg(o) FROM unnest(attoptions) o WHERE NOT starts_with(o, 'pg_attver='))
+WHERE attoptions IS NOT NULL;
+
+)";
+
 class Upgrade {
  public:
   explicit Upgrade(const UpgradeRequest& request) : request_(request) {}
@@ -66,6 +76,7 @@ class Upgrade {
     HELIUM_ASSIGN(const ExtensionOwners extension_owners,
                   read_extension_owners(request_.old_bin_dir / "postgres", old_cluster["database"]));
     HELIUM_TRY(block_tenant_code(request_.old_bin_dir / "postgres", old_cluster["database"]));
+    HELIUM_TRY(remove_unsupported_column_versions(old_cluster["database"]));
     fmt::print(stderr, "Initializing PostgreSQL {} ...\n", request_.new_pg_version);
     HELIUM_TRY(create_new_cluster(old_cluster));
     HELIUM_TRY(check_extensions_available(request_.new_bin_dir / "postgres", request_.new_pg_version, old_cluster));
@@ -161,6 +172,16 @@ class Upgrade {
         return fail_errno("link tablespace " + oid, errno);
     }
     return configure_cluster();
+  }
+
+  // Removes the column option pg_attver from the exported copy unless the new pg_dump knows it. PostgreSQL 15.20 sets
+  // that option by itself (catalog/pg_attribute.h). An earlier pg_dump writes it as SQL that every server rejects.
+  Status remove_unsupported_column_versions(const std::vector<std::string>& databases) const {
+    HELIUM_ASSIGN(const std::string new_pg_dump, read_text_file(request_.new_bin_dir / "pg_dump"));
+    if (new_pg_dump.contains("pg_attver")) return {};
+    for (const std::string& database : databases)
+      HELIUM_TRY(run_single_user(request_.old_bin_dir / "postgres", database, kRemoveColumnVersions));
+    return {};
   }
 
   // Runs a program of the new version with its output in NAME.log in the work directory. Returns whether it succeeded.
