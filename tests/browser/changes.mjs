@@ -346,6 +346,17 @@ const steps = {
     assert.equal(await rowsOf(await uriOf('bare')), '');
   },
 
+  async 'a copy stays in its project although the list of projects is stale'() {
+    const [other, own] = [await createProject(), await createProject()];
+    const isList = (url) => url.pathname.endsWith('/v2/projects');
+    await page.route(isList, (route) => route.fulfill({ json: { projects: [other.project] } }));
+    await page.goto(`${admin.origin}/${own.path}/masking`);
+    await admin.click('New anonymized branch');
+    assert.equal(await page.getByLabel('Create it in the project').inputValue(), own.project.id);
+    await page.unroute(isList);
+    await page.reload();
+  },
+
   async 'a webhook'() {
     const { path } = await createProject();
     await run('helium', 'config', 'set', 'webhook-networks', '127.0.0.1');

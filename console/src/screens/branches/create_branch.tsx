@@ -31,6 +31,11 @@ export function CreateBranchDialog(props: { parent: Branch; moment?: number; con
   const { organization, canChange } = useScope();
   const [contents, setContents] = useState(props.contents ?? 'all');
   const projects = useProjects(organization?.id).data;
+  const destinations = (projects ?? []).map(({ id, name }) => ({ value: id, label: name }));
+  // A cached list can lack a new project. The browser would then select another project as the destination.
+  if (!destinations.some(({ value }) => value === parent.project_id)) {
+    destinations.unshift({ value: parent.project_id, label: 'This project' });
+  }
 
   async function create(fields: Fields) {
     const { branch } = await change<{ branch: Branch }>('POST', `projects/${parent.project_id}/branches`, {
@@ -104,7 +109,7 @@ export function CreateBranchDialog(props: { parent: Branch; moment?: number; con
           name="project"
           label="Create it in the project"
           description="Whoever can read that project can read all its branches."
-          data={projects.map(({ id, name }) => ({ value: id, label: name }))}
+          data={destinations}
           defaultValue={parent.project_id}
         />
       )}
