@@ -9,6 +9,7 @@ import pytest
 from harness.cluster import wait_until
 from harness.control_nodes import (ROLES, join_control_nodes, placement, project_name, rename_eventually, send_eventually,
                                    start_first_node, using, wait_for_leader, wait_until_spread)
+from harness.machine_loss import wait_for_state_upload
 
 pytestmark = pytest.mark.long
 
@@ -165,6 +166,7 @@ def test_a_cluster_with_several_control_nodes_is_restored(cluster):
     for host in cluster.hosts.values():
         cluster.helium("restart", "--keep-endpoints", on=host)
     rename_eventually(cluster, "before the loss")
+    wait_for_state_upload(cluster)  # A restore may undo the API calls of the last five seconds.
     cluster.main.sql("INSERT INTO t VALUES (2)")
     new = cluster.add_host("f")
     (new.disk / "cluster.key").write_text(cluster.helium("cluster", "key"))

@@ -173,4 +173,5 @@ def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
             wait_until(lambda: any(wait["seconds"] > 20 for wait in endpoint.status()["waits"]), 120, "a long wait", 1)
         finally:
             os.kill(cluster.pid("pageserver"), signal.SIGCONT)
+        assert [result.ntuples for result in iter(session.pgconn.get_result, None)] == [1]
     assert endpoint.agent_pid == agent

@@ -75,8 +75,9 @@ def set_traps(branch, version):
                      IF session_user = 'cloud_admin' THEN SET ROLE NONE; {ESCALATE}; END IF; END $$;
                    ALTER DATABASE neondb SET search_path = public, pg_catalog;
                    ALTER DATABASE neondb SET role = neondb_owner;
-                   ALTER DATABASE neondb SET client_encoding = SJIS;
-                   ALTER DATABASE neondb SET standard_conforming_strings = off""")
+                   ALTER DATABASE neondb SET client_encoding = SJIS""")
+    if version < 19:  # PostgreSQL 19 rejects this value.
+        branch.sql("ALTER DATABASE neondb SET standard_conforming_strings = off")
 
 
 def test_a_role_is_deleted_whatever_it_owns_or_was_granted(project):
