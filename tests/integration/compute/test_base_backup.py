@@ -15,7 +15,7 @@ import tarfile
 
 import pytest
 
-from harness.cluster import PG_BIN, parse_lsn, wait_until
+from harness.cluster import PG_BIN, PG_DISTRIB_DIR, PG_VERSION, parse_lsn, wait_until
 from harness.held_commit import SETTINGS, held_commit
 from harness.stock_standby import AS_USER, StockStandby
 from test_read_only import catch_up, frozen, standby_of
@@ -32,13 +32,13 @@ def fill(endpoint, table, database="postgres", tablespace="pg_default"):
     return endpoint.value(f"SELECT pg_relation_filepath('{table}')", database=database)
 
 
-def command(endpoint, *options):
-    return [PG_BIN / "pg_basebackup", "-d", endpoint.dsn(), "-c", "fast", "--no-sync", *options]
+def command(endpoint, *options, programs=PG_BIN):
+    return [programs / "pg_basebackup", "-d", endpoint.dsn(), "-c", "fast", "--no-sync", *options]
 
 
-def back_up(endpoint, target, actions):
+def back_up(endpoint, target, actions, programs=PG_BIN):
     """Extracts a backup into `target`. actions[path]() is called when the server has begun to send that file."""
-    with subprocess.Popen(command(endpoint, "-D", "-", "-Ft", "-X", "fetch"), stdout=subprocess.PIPE,
+    with subprocess.Popen(command(endpoint, "-D", "-", "-Ft", "-X", "fetch", programs=programs), stdout=subprocess.PIPE,
                           stderr=subprocess.PIPE) as backup:
         with contextlib.suppress(tarfile.ReadError), tarfile.open(fileobj=backup.stdout, mode="r|") as archive:
             for member in archive:
@@ -150,8 +150,13 @@ def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster
         assert server.value("SELECT to_regclass('dropped')") is None
 
 
-def test_a_backup_of_a_standby_has_no_page_from_after_its_end(cluster, temp_dir):
+@pytest.mark.parametrize("version", [pytest.param(each, marks=[pytest.mark.long] * (each != PG_VERSION)) for each in range(14, 20)])
+def test_a_backup_of_a_standby_has_no_page_from_after_its_end(make_cluster, temp_dir, version):
     """Replay keeps the changed pages in its buffers, so the backup gets them from the pageserver."""
+    programs = PG_BIN if version == PG_VERSION else PG_DISTRIB_DIR / f"v{version}" / "bin"
+    if not programs.exists():
+        pytest.skip(f"PostgreSQL {version} is not installed")
+    cluster = make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
     primary = cluster.endpoint(settings={"autovacuum": "off", "full_page_writes": "on"})
     path = fill(primary, "t")
     primary.restart()
@@ -162,13 +167,14 @@ def test_a_backup_of_a_standby_has_no_page_from_after_its_end(cluster, temp_dir)
         catch_up(standby, primary)
         cluster.wait_for_ingest(primary.lsn())
 
-    back_up(standby, temp_dir / "copy", {path: update})
+    back_up(standby, temp_dir / "copy", {path: update}, programs)
     end = parse_lsn(json.loads((temp_dir / "copy" / "backup_manifest").read_text())["WAL-Ranges"][-1]["End-LSN"])
     pages = (temp_dir / "copy" / path).read_bytes()
     high, low = max(struct.unpack_from("II", pages, at) for at in range(0, len(pages), 8192))
     assert high << 32 | low <= end
-    with stock_server(primary, temp_dir / "copy") as server:
-        assert server.sql("SELECT count(*), count(*) FILTER (WHERE g < 0) FROM t") == [(ROWS, 100)]
+    if version == PG_VERSION:
+        with stock_server(primary, temp_dir / "copy") as server:
+            assert server.sql("SELECT count(*), count(*) FILTER (WHERE g < 0) FROM t") == [(ROWS, 100)]
 
 
 def test_a_tablespace_is_dropped_while_it_is_sent(cluster, temp_dir):

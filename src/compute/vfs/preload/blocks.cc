@@ -144,6 +144,7 @@ ssize_t read_blocks(int fd, const iovec* iov, int count, off_t offset, const voi
     if (left == 0) break;
     done += static_cast<size_t>(bytes_read);
   }
+  advance_end_of_backup();
   return static_cast<ssize_t>(done);
 }
 

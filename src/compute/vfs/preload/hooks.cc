@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "compute/vfs/preload/auxiliary.h"
-#include "compute/vfs/preload/postgres/base_backup.h"
 #include "compute/vfs/preload/postgres/file_access.h"
 #include "compute/vfs/preload/postgres/trusted_extensions.h"
 #include "compute/vfs/preload/blocks.h"
@@ -399,7 +398,6 @@ HOOK_AS(int, stat, (const char* name, struct stat* result)) {
 }
 HOOK_ALIAS(stat64, stat)
 HOOK_AS(int, lstat, (const char* name, struct stat* result)) {
-  before_backup_of_control_file(name);
   const ResolvedPath resolved(name);
   return resolved.is_file() ? stat_blocks(resolved.path, result) : REAL(lstat)(resolved.name, result);
 }

@@ -10,8 +10,8 @@ namespace helium::vfs {
 // Returns true if the read in progress is one of a base backup.
 bool is_backup_read();
 
-// Call this before lstat(name). A backup of a standby ends at the minimum recovery point in pg_control, which it sends
-// last. This raises that point to the replay position, because pages from storage may be as new as that.
-void before_backup_of_control_file(const char* name);
+// Call this after each read of a block file. It acts only in a base backup of a standby, which ends at the minimum
+// recovery point. It raises that point to the replay position, because pages from storage may be as new as that.
+void advance_end_of_backup();
 
 }  // namespace helium::vfs
