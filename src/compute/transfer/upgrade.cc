@@ -76,7 +76,7 @@ class Upgrade {
     HELIUM_ASSIGN(const ExtensionOwners extension_owners,
                   read_extension_owners(request_.old_bin_dir / "postgres", old_cluster["database"]));
     HELIUM_TRY(block_tenant_code(request_.old_bin_dir / "postgres", old_cluster["database"]));
-    HELIUM_TRY(remove_unsupported_column_versions(old_cluster["database"]));
+    HELIUM_TRY(remove_unsupported_column_versions(old_cluster["database"], old_cluster["versioned"]));
     fmt::print(stderr, "Initializing PostgreSQL {} ...\n", request_.new_pg_version);
     HELIUM_TRY(create_new_cluster(old_cluster));
     HELIUM_TRY(check_extensions_available(request_.new_bin_dir / "postgres", request_.new_pg_version, old_cluster));
@@ -176,9 +176,17 @@ class Upgrade {
 
   // Removes the column option pg_attver from the exported copy unless the new pg_dump knows it. PostgreSQL 15.20 sets
   // that option by itself (catalog/pg_attribute.h). An earlier pg_dump writes it as SQL that every server rejects.
-  Status remove_unsupported_column_versions(const std::vector<std::string>& databases) const {
+  // Composite values contain the version too (access/htup_details.h), and would be unreadable without the option.
+  Status remove_unsupported_column_versions(const std::vector<std::string>& databases,
+                                            const std::vector<std::string>& versioned_columns) const {
     HELIUM_ASSIGN(const std::string new_pg_dump, read_text_file(request_.new_bin_dir / "pg_dump"));
     if (new_pg_dump.contains("pg_attver")) return {};
+    if (!versioned_columns.empty()) {
+      return fail(kUpgradeRefused,
+                  fmt::format("the installed release of PostgreSQL {} is too old to keep the composite values in: {}",
+                              request_.new_pg_version, list_for_note(versioned_columns, 20)),
+                  "Ask the server's operator to install the newest minor release, or copy the database with pg_dump.");
+    }
     for (const std::string& database : databases)
       HELIUM_TRY(run_single_user(request_.old_bin_dir / "postgres", database, kRemoveColumnVersions));
     return {};

@@ -27,16 +27,35 @@ constexpr const char* kOldClusterFacts = R"(
             FROM pg_database WHERE datname = 'template0'
   UNION ALL SELECT 'subscription', subname::text FROM pg_subscription)";
 
-// COPY reads one column, preferably of fixed width, so that it does not fetch TOAST values.
+// Lists each stored column with the row types that its values contain, also within arrays, domains and ranges.
+constexpr const char* kFindCompositeColumns = R"(
+CREATE TEMP TABLE composite_columns AS
+WITH RECURSIVE parts (table_oid, column_name, type_oid) AS (
+  SELECT attrelid, attname, atttypid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+  WHERE relkind IN ('r', 'm', 'i') AND relpersistence = 'p' AND atttypid >= 16384
+  UNION SELECT table_oid, column_name, part FROM parts JOIN pg_type t ON t.oid = type_oid, LATERAL (
+    VALUES (typelem), (typbasetype)
+    UNION ALL SELECT rngsubtype FROM pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
+    UNION ALL SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) inner_types (part))
+SELECT table_oid, column_name, typrelid FROM parts JOIN pg_type t ON t.oid = type_oid WHERE typrelid <> 0;
+
+CREATE INDEX ON pg_temp.composite_columns (table_oid);
+
+)";
+
+// COPY reads one column, preferably of fixed width, so that it does not fetch TOAST values. It also reads composite
+// values, because PostgreSQL rejects those whose version does not match the catalog.
 constexpr const char* kCountRowsFunction = R"(
 CREATE FUNCTION pg_temp.count_rows(relation oid) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   copied bigint;
 BEGIN
   EXECUTE format('COPY %s %s TO ''/dev/null''', relation::regclass,
-                 (SELECT format('(%I)', attname) FROM pg_attribute
-                  WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
-                  ORDER BY attlen < 0, attnum LIMIT 1));
+                 (SELECT '(' || string_agg(quote_ident(attname), ', ') || ')' FROM (
+                    SELECT attname, row_number() OVER (ORDER BY attlen < 0, attnum) AS preference FROM pg_attribute
+                    WHERE attrelid = relation AND attnum > 0 AND NOT attisdropped AND attgenerated = '') a
+                  WHERE preference = 1
+                     OR attname IN (SELECT column_name FROM pg_temp.composite_columns WHERE table_oid = relation)));
   GET DIAGNOSTICS copied = ROW_COUNT;
   RETURN copied;
 END $$;
@@ -51,6 +70,8 @@ constexpr const char* kDatabaseContent = R"(
     WHERE relkind = 'r' AND relpersistence = 'p' AND c.oid >= 16384
     UNION ALL SELECT 'content', 'large objects', ' #' || pg_temp.count_rows('pg_largeobject'::regclass)
     UNION ALL SELECT 'unlogged', oid::regclass::text, '' FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S')
+    UNION ALL SELECT DISTINCT 'versioned', format('%s.%I', table_oid::regclass, column_name), ''
+              FROM pg_temp.composite_columns JOIN pg_attribute ON attrelid = typrelid WHERE attoptions::text ~ 'pg_attver='
     UNION ALL SELECT 'outdated', extname::text, '' FROM pg_extension JOIN pg_available_extensions ON name = extname
               WHERE extversion <> default_version
   ) found (kind, name, state)
@@ -95,7 +116,8 @@ Result<Findings> examine_old_cluster(const fs::path& postgres, bool detaches_slo
                                            detaches_slots ? ", subslotname = NULL" : "")));
   }
   for (const std::string& database : findings_of(findings, "database"))
-    HELIUM_TRY(examine(postgres, database, kCountRowsFunction, kDatabaseContent, findings));
+    HELIUM_TRY(examine(postgres, database, std::string(kFindCompositeColumns) + kCountRowsFunction, kDatabaseContent,
+                       findings));
   return findings;
 }
 
@@ -122,7 +144,8 @@ Result<std::vector<std::string>> verify_new_cluster(const fs::path& postgres, co
   const bool has_amcheck = findings.contains("amcheck");
   const std::vector<std::string> databases = findings_of(findings, "database");
   for (const std::string& database : databases) {
-    HELIUM_TRY(examine(postgres, database, std::string(kCountRowsFunction) + (has_amcheck ? kCheckIndexes : ""),
+    HELIUM_TRY(examine(postgres, database,
+                       std::string(kFindCompositeColumns) + kCountRowsFunction + (has_amcheck ? kCheckIndexes : ""),
                        kDatabaseContent, findings));
   }
   std::vector<std::string> changed;

@@ -14,6 +14,7 @@ namespace helium::transfer {
 //   install_user, encoding, collate, ctype   The options with which initdb has created the cluster.
 //   database, subscription, extension, unlogged
 //   content   One entry for each role, with a digest of its password, and for each table, with its number of rows.
+//   versioned   The stored columns that contain values of a row type whose columns have the option pg_attver.
 // It also disables all subscriptions. With `detaches_slots`, they forget their slots at the publishers too.
 Result<Findings> examine_old_cluster(const std::filesystem::path& postgres, bool detaches_slots);
 

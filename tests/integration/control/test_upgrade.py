@@ -252,3 +252,27 @@ def test_killing_pg_upgrade_and_its_parent_leaves_no_server_behind(api):
                 os.kill(pid, signal.SIGKILL)
     api.finish(response, "failed")
     assert_unchanged(main, timelines)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("new, is_old_type", [(17, False), (19, False), (19, True)])
+def test_an_upgrade_never_leaves_composite_values_unreadable(api, new, is_old_type):
+    """PostgreSQL 15.20 stores the version of a row type in each value, and in the column option pg_attver."""
+    require(new, 19)
+    main = api.project(pg_version=15)
+    main.sql("CREATE TYPE pair AS (a int, b text); CREATE DOMAIN pairs AS pair[]; CREATE TYPE span AS RANGE (subtype = pair)")
+    if is_old_type:
+        with main.admin() as admin:
+            admin.execute("UPDATE pg_attribute SET attoptions = NULL WHERE attrelid = 'public.pair'::regclass")
+    main.sql("""CREATE TABLE t (x int, plain pair, nested pairs, spans span_multirange); CREATE INDEX i ON t (((x, '')::pair));
+                INSERT INTO t VALUES (1, (1, 'x'), ARRAY[(2, 'y')::pair], '{["(3,z)",)}')""")
+    query = "SELECT concat(plain, nested, spans) FROM t"
+    before, result = main.sql(query), upgrade(main, new, check=False)
+    if result.returncode == 0 and new < 19:  # Only a server that knows the versions notices that they are wrong.
+        upgrade(main, 19)
+    assert main.sql(query) == before
+    if result.returncode != 0 and not is_old_type:
+        assert all(each in result.stderr for each in ("t.plain", "t.nested", "t.spans", "public.i.", "newest minor release")), result.stderr
+        main.sql("DROP INDEX i; ALTER TABLE t ALTER plain TYPE text, ALTER nested TYPE text, ALTER spans TYPE text")
+        upgrade(main, new)
+        assert main.sql(query) == before
