@@ -11,6 +11,10 @@ using pg::SlruKind;
 
 namespace {
 
+// Only a forged record exceeds these limits. A real relation map has 512 or 524 bytes, and the limit of a path is
+// MAXPGPATH.
+constexpr size_t kRelmapBytesMax = 1024, kTablespacePathBytesMax = 1024;
+
 Status check_record_type(const pg::DecodedRecord& record, Rmgr rmgr, uint8_t op) {
   if (record.rmgr != static_cast<uint8_t>(rmgr) || record.op() != op)
     return redo_error("unexpected record type: resource manager {}, operation {:#x}", record.rmgr, record.op());
@@ -145,6 +149,8 @@ Result<TblspcRecord> parse_tblspc(const pg::DecodedRecord& record) {
   tblspc.spcnode = reader.u32();
   const std::string_view path = as_text(reader.raw(reader.remaining()));
   if (tblspc.create) tblspc.path = path.substr(0, path.find('\0'));
+  if (tblspc.path.size() > kTablespacePathBytesMax)
+    return redo_error("tablespace path is too long: {} bytes", tblspc.path.size());
   HELIUM_TRY(check_not_truncated(reader, record));
   return tblspc;
 }
@@ -156,6 +162,7 @@ Result<RelmapUpdate> parse_relmap_update(const pg::DecodedRecord& record) {
   update.dbnode = reader.u32();
   update.spcnode = reader.u32();
   update.map = reader.blob();
+  if (update.map.size() > kRelmapBytesMax) return redo_error("relation map is too large: {} bytes", update.map.size());
   HELIUM_TRY(check_not_truncated(reader, record));
   return update;
 }

@@ -70,6 +70,8 @@ class Ingest {
   const IngestState& state() const { return state_; }
   IngestState& mutable_state() { return state_; }
   WalPosition position() const;
+  // Returns the number of key versions that the last record has written.
+  size_t last_version_count() const { return writer_.puts().size(); }
 
   // If the last record was a logical message that falsely claimed to come from the compute, returns why it was
   // rejected. The call clears the value.

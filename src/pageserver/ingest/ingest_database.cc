@@ -1,5 +1,7 @@
 // Ingests the records for databases, tablespaces and relation maps.
 
+#include <algorithm>
+
 #include "pageserver/read/copy_chain.h"
 #include "pageserver/ingest/ingest.h"
 #include "common/redo/side_effects.h"
@@ -11,7 +13,7 @@ using layer::KeyRange;
 using layer::Version;
 
 Status Ingest::on_dbase(const RecordContext& context) {
-  HELIUM_ASSIGN(const redo::DbaseRecord dbase, redo::parse_dbase(context.record, pg_version_));
+  HELIUM_ASSIGN(redo::DbaseRecord dbase, redo::parse_dbase(context.record, pg_version_));
   switch (dbase.op) {
     case redo::DbaseOp::kCreateFileCopy:
       return copy_database(dbase.src_spcnode, dbase.src_dbnode, dbase.spcnode, dbase.dbnode);
@@ -19,6 +21,9 @@ Status Ingest::on_dbase(const RecordContext& context) {
       writer_.put_data(Key::db_dir(dbase.spcnode, dbase.dbnode), encode(DbDirValue::kWholeDatabase));
       return {};
     case redo::DbaseOp::kDrop:
+      std::ranges::sort(dbase.drop_spcnodes);  // A forged record may repeat a tablespace.
+      dbase.drop_spcnodes.erase(std::unique(dbase.drop_spcnodes.begin(), dbase.drop_spcnodes.end()),
+                                dbase.drop_spcnodes.end());
       for (const uint32_t spcnode : dbase.drop_spcnodes) HELIUM_TRY(drop_database(spcnode, dbase.dbnode));
       return {};
   }

@@ -35,11 +35,8 @@ Status Ingest::on_smgr(const RecordContext& context) {
 }
 
 Status Ingest::drop_rel(const pg::RelTag& any_fork) {
-  for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kFsm, pg::Fork::kVm, pg::Fork::kInit}) {
-    const pg::RelTag rel = with_fork(any_fork, fork);
-    HELIUM_ASSIGN(const auto existing, rel_sizes_.get(rel));
-    if (existing) rel_sizes_.drop(rel);
-  }
+  for (const pg::Fork fork : {pg::Fork::kMain, pg::Fork::kFsm, pg::Fork::kVm, pg::Fork::kInit})
+    HELIUM_TRY(rel_sizes_.drop_if_exists(with_fork(any_fork, fork)));
   return {};
 }
 

@@ -3,6 +3,7 @@
 #include "pageserver/ingest/ingest.h"
 #include "common/redo/redo.h"
 #include "common/redo/side_effects.h"
+#include "common/redo/slru_parts.h"
 
 namespace helium::pageserver {
 
@@ -11,19 +12,33 @@ using layer::Key;
 namespace {
 // PostgreSQL's COMMIT_TS_XACTS_PER_PAGE. Each entry takes 10 bytes: an 8-byte timestamp and a 2-byte origin id.
 constexpr uint32_t kCommitTsPerPage = pg::kBlockSize / 10;
+// A larger record is divided among its pages.
+constexpr size_t kWholeSlruRecordBytesMax = 256;
+// PostgreSQL creates each page with a record of its own, so only a forged record comes near this limit.
+constexpr size_t kNewSlruPagesMax = 4096;
 }  // namespace
 
 Status Ingest::put_slru_effects(const RecordContext& context) {
+  redo::SlruParts parts;
+  if (context.view.bytes.size() > kWholeSlruRecordBytesMax) {
+    HELIUM_ASSIGN(parts, redo::SlruParts::of(context.record, pg_version_));
+  }
+  size_t new_pages = 0;
+  const auto put = [&](const redo::SlruEffect& effect) -> Status {
+    if (effect.segment.kind == pg::SlruKind::kCommitTs && !control_.track_commit_timestamp()) return {};
+    HELIUM_ASSIGN(const bool is_new, slru_sizes_.extend_to_include(effect.segment, effect.page_in_segment, writer_));
+    if (is_new && ++new_pages > kNewSlruPagesMax)
+      return fail(ErrorCode::kCorrupt, "the record changes too many SLRU pages that do not exist");
+    const Key key = Key::slru_block(effect.segment, effect.page_in_segment);
+    if (std::optional<Bytes> part = parts.part_for(effect))
+      writer_.put_record_part(key, is_new, std::move(*part));
+    else
+      writer_.put_record(key, is_new || effect.will_init);
+    return {};
+  };
   Status status;
   HELIUM_TRY(redo::for_each_slru_effect(context.record, pg_version_, [&](const redo::SlruEffect& effect) {
-    if (!status) return;
-    if (effect.segment.kind == pg::SlruKind::kCommitTs && !control_.track_commit_timestamp()) return;
-    auto is_new = slru_sizes_.extend_to_include(effect.segment, effect.page_in_segment, writer_);
-    if (!is_new) {
-      status = fail(std::move(is_new).error());
-      return;
-    }
-    writer_.put_record(Key::slru_block(effect.segment, effect.page_in_segment), *is_new || effect.will_init);
+    if (status) status = put(effect);
   }));
   return status;
 }

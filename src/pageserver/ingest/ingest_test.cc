@@ -314,6 +314,44 @@ TEST_F(IngestRecords, ARelationMapIsReplaced) {
   EXPECT_EQ((*map)->bytes.to_bytes(), Bytes(512, std::byte{9}));
 }
 
+TEST_F(IngestRecords, ForgedPathsAndMapsCannotInflateABootstrap) {
+  const auto with_payload = [](pg::Rmgr rmgr, Bytes data, size_t size) {
+    data.resize(data.size() + size, std::byte{'x'});
+    return RecordBuilder(rmgr, 0x00).main(data);
+  };
+  EXPECT_FALSE(try_ingest(with_payload(pg::Rmgr::kRelmap, words({5, 1663, 1025}), 1025)));
+  EXPECT_FALSE(try_ingest(with_payload(pg::Rmgr::kTblspc, words({20000}), 1025)));
+  Lsn lsn;
+  for (uint32_t oid = 20'000; oid < 85'000; ++oid) lsn = ingest(with_payload(pg::Rmgr::kTblspc, words({oid}), 1024));
+  const auto reply = build_bootstrap(*timeline_, lsn, false);
+  EXPECT_TRUE(!reply && reply.error().message.contains("too many databases"));
+}
+
+TEST_F(IngestRecords, ARepeatedTablespaceIsDroppedOnce) {
+  ingest(RecordBuilder(pg::Rmgr::kDbase, 0x10).main(words({70000, 1663})));
+  ByteWriter drop;
+  drop.raw(words({70000, 100'000}));
+  for (int i = 0; i < 100'000; ++i) drop.u32(1663);
+  ingest(RecordBuilder(pg::Rmgr::kDbase, 0x20).main(drop.view()));
+  EXPECT_LT(timeline_->store()->writer().open_bytes(), 1u << 20);
+}
+
+TEST_F(IngestRecords, EachPageStoresOnlyItsPartOfALargeCommit) {
+  ingest(commit(1000));
+  ByteWriter data;
+  data.raw(words({0, 0, 2, 100}));  // The time, xinfo, and the number of subtransactions.
+  for (uint32_t page = 0; page < 100; ++page) data.u32(page * 32768 + 1002);
+  const Lsn lsn = ingest(RecordBuilder(pg::Rmgr::kXact, 0x80, 1001).main(data.view()));
+  restart();
+  for (uint32_t page = 0; page < 100; ++page) {
+    const pg::SlruSegment segment{pg::SlruKind::kClog, page / 32};
+    EXPECT_EQ(static_cast<int>(timeline_->reader().get_slru_page(segment, page % 32, lsn)->view()[250]),
+              page == 0 ? 0b010101 : 0b010000);
+    EXPECT_LT((*timeline_->store()->reader().get_latest(layer::Key::slru_block(segment, page % 32), lsn))->bytes.size(),
+              64u);
+  }
+}
+
 TEST_F(IngestRecords, ClogPagesComeWithTheirFirstRecordAndSegmentsGoWithTruncation) {
   ByteWriter zero_page;
   zero_page.u32(0);  // The number of the clog page to zero.

@@ -28,6 +28,10 @@ class RecordWriter {
     // stall the CPU (failed store-to-load forwarding).
     puts_.emplace_back() = {key, layer::ValueKind::kRecord, will_init, record_};
   }
+  // Like put_record(), but stores a shorter record that has the same effect on `key`.
+  void put_record_part(const layer::Key& key, bool will_init, Bytes part) {
+    puts_.push_back({key, layer::ValueKind::kRecord, will_init, owned_.emplace_back(std::move(part))});
+  }
   void put_zero_page(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kZeroPage, true, {}}); }
   void put_tombstone(const layer::Key& key) { puts_.push_back({key, layer::ValueKind::kTombstone, true, {}}); }
   void put_image(const layer::Key& key, Bytes page) { put_owned(key, layer::ValueKind::kImage, std::move(page)); }

@@ -28,6 +28,12 @@ Result<std::optional<RelSizeValue>> RelSizes::get(const pg::RelTag& rel) {
   return size;
 }
 
+Status RelSizes::drop_if_exists(const pg::RelTag& rel) {
+  HELIUM_ASSIGN(const auto size, forks_.find(rel) != nullptr ? get(rel) : reader_.rel_size(rel, record_end_lsn_));
+  if (size) drop(rel);
+  return {};
+}
+
 void RelSizes::update(const pg::RelTag& rel, std::optional<RelSizeValue> size) {
   Fork& fork = forks_.at(rel);
   fork.size = std::move(size);

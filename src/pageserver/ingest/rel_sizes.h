@@ -47,6 +47,8 @@ class RelSizes {
     set(rel, value);
   }
   void drop(const pg::RelTag& rel) { update(rel, std::nullopt); }  // Marks the fork as deleted.
+  // Unlike get(), this does not cache that a fork is missing, because a forged record can name millions of forks.
+  Status drop_if_exists(const pg::RelTag& rel);
 
   // Extends the fork to include `blkno`, and fills any gap before the block with zeros. Returns true if the block was
   // beyond the end. Returns kCorrupt for an impossible block number.

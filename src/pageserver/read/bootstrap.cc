@@ -32,8 +32,15 @@ struct BootstrapBuilder {
   Lsn lsn;
   uint32_t catalog_version;
   wire::BootstrapReply& reply;
+  size_t total_bytes = 0;
 
-  void add_file(std::string path, Bytes content) { reply.files.push_back({std::move(path), 0600, std::move(content)}); }
+  // A forged WAL can create so many databases that their list would exhaust the memory, so the scans stop at this size.
+  bool fits_in_a_frame() const { return total_bytes <= wire::kMaxFrameLength; }
+
+  void add_file(std::string path, Bytes content, uint32_t mode = 0600) {
+    total_bytes += path.size() + content.size();
+    reply.files.push_back({std::move(path), mode, std::move(content)});
+  }
 
   Status add_databases() {
     const std::string version = std::to_string(timeline.pg_version()) + "\n";
@@ -42,16 +49,16 @@ struct BootstrapBuilder {
         KeyRange::all_of(KeyKind::kDbDir), lsn, [&](const Key& key, const Version& value) {
           const std::string dir = database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
           reply.dirs.push_back(dir);
+          total_bytes += dir.size();
           if (key.dbnode() == 0) {
             // The value is the tablespace's location. It is empty for an in-place tablespace, which has a directory in
             // pg_tblspc instead of a symbolic link.
             if (!value.bytes.view().empty())
-              reply.files.push_back(
-                  {fmt::format("pg_tblspc/{}", key.spcnode()), S_IFLNK | 0777, value.bytes.to_bytes()});
+              add_file(fmt::format("pg_tblspc/{}", key.spcnode()), value.bytes.to_bytes(), S_IFLNK | 0777);
           } else if (is_whole_database(value.bytes.view())) {
             add_file(dir + "/PG_VERSION", text_bytes(version));
           }
-          return true;
+          return fits_in_a_frame();
         });
   }
 
@@ -62,7 +69,7 @@ struct BootstrapBuilder {
               key.dbnode() == 0 ? "global"
                                 : database_dir(key.spcnode(), key.dbnode(), timeline.pg_version(), catalog_version);
           add_file(dir + "/pg_filenode.map", version.bytes.to_bytes());
-          return true;
+          return fits_in_a_frame();
         });
   }
 
@@ -182,6 +189,8 @@ Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, 
   BootstrapBuilder builder{timeline, lsn, control.catalog_version(), reply};
   HELIUM_TRY(builder.add_databases());
   HELIUM_TRY(builder.add_relation_maps());
+  if (!builder.fits_in_a_frame())
+    return fail(ErrorCode::kInvalid, "the timeline has too many databases or tablespaces");
   HELIUM_TRY(builder.add_replication_origins());
   if (all_files) HELIUM_TRY(builder.add_all_files());
   HELIUM_TRY(builder.add_slru_segments());

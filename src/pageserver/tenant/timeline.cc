@@ -18,7 +18,7 @@ using layer::Version;
 
 namespace {
 constexpr std::chrono::milliseconds kFlushPollInterval{10};  // The polling interval while the disk is too slow or full.
-constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10;
+constexpr size_t kBatchRecords = 64, kBatchBytes = 256 << 10, kBatchVersions = 4096;
 constexpr layer::UnixSeconds kStandbyLeaseSaveInterval = 60;
 }  // namespace
 
@@ -354,9 +354,9 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wa
   ingested.reserve(kBatchRecords);
   ingest_->prefetch(upcoming_wal, ingest_->state().last_record_lsn, kBatchRecords);
   std::array<Metrics::RecordType, kBatchRecords> types;
-  uint64_t bytes = 0;
+  uint64_t bytes = 0, versions = 0;
   const auto ingest_records = [&]() REQUIRES(ingest_mutex_) -> Result<bool> {
-    while (ingested.size() < kBatchRecords && bytes < kBatchBytes) {
+    while (ingested.size() < kBatchRecords && bytes < kBatchBytes && versions < kBatchVersions) {
       HELIUM_ASSIGN(const auto record, next());
       if (!record) return false;
       HELIUM_TRY(ingest_locked(*record, first_requested_lsn));
@@ -364,6 +364,7 @@ Result<bool> Timeline::ingest_batch(const NextRecord& next, ByteView upcoming_wa
       types[ingested.size()] = load<Metrics::RecordType>(&record->bytes[16]);
       ingested.emplace_back(record->end_lsn, ingest_->position());
       bytes += record->end_lsn - record->start_lsn;
+      versions += ingest_->last_version_count();
     }
     return true;
   };

@@ -12,6 +12,7 @@ namespace {
 
 constexpr uint32_t kPgTimeline = 1;  // Computes are never promoted, so PostgreSQL's timeline id stays 1.
 constexpr uint8_t kCheckpointShutdown = 0x00;
+constexpr uint8_t kBuiltOrigin = 253;     // XLR_BLOCK_ID_ORIGIN
 constexpr uint8_t kBuiltDataLong = 254;   // XLR_BLOCK_ID_DATA_LONG
 constexpr uint8_t kBuiltDataShort = 255;  // XLR_BLOCK_ID_DATA_SHORT
 
@@ -87,9 +88,13 @@ Bytes finish_record(ByteWriter& out) {
 
 }  // namespace
 
-Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView main_data) {
+Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView main_data, uint16_t origin_id) {
   ByteWriter out;
   begin_record(out, rmgr, info, xid, prev);
+  if (origin_id != 0) {
+    out.u8(kBuiltOrigin);
+    out.u16(origin_id);
+  }
   write_main_data_header(out, main_data.size());
   out.raw(main_data);
   return finish_record(out);

@@ -53,9 +53,9 @@ std::vector<WalPiece> build_sparse_pieces(Lsn x, ByteView wal, uint64_t system_i
 // Like build_sparse_pieces(), but returns a complete 16 MiB file for each segment that `wal` reaches. For tests.
 std::vector<Bytes> build_sparse_segments(Lsn x, ByteView wal, uint64_t system_identifier, int pg_version);
 
-// Builds one complete WAL record, which is a header with CRC followed by the main data, without page headers. Used for
-// logical messages and in tests.
-Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView main_data);
+// Builds one complete WAL record, which is a header with CRC followed by the main data, without page headers. An
+// `origin_id` of 0 means that the record has no replication origin.
+Bytes build_record(uint8_t rmgr, uint8_t info, uint32_t xid, Lsn prev, ByteView main_data, uint16_t origin_id = 0);
 // Builds an XLOG_SEQ_LOG record, which reinitializes the sequence's page with `tuple`. `tuple` includes the tuple
 // header.
 Bytes build_sequence_record(const RelTag& sequence, ByteView tuple, Lsn prev);
