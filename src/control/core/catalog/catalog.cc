@@ -5,7 +5,7 @@
 #include "control/core/computes/remote_computes.h"
 #include "control/core/documents.h"
 #include "control/core/catalog/password_encryption.h"
-#include "control/core/operations/named_lock.h"
+#include "control/state/work_lock.h"
 #include "common/http/client.h"
 #include "common/wire/proxy_link.h"
 #include "control/state/history_timelines.h"
@@ -299,9 +299,11 @@ Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenan
 }
 
 Status sync_catalog(state::Cluster& cluster, const Endpoint& primary, const std::optional<CatalogChange>& change) {
-  const NamedLock named_lock("catalog " + to_string(primary.timeline), kCatalogChangeTimeout);
-  if (!named_lock)
+  // The lock also excludes other processes, because a command and helium_control can wait for the same first start.
+  const auto lock = state::WorkLock::acquire(cluster, "catalog " + to_string(primary.timeline), kCatalogChangeTimeout);
+  if (!lock && lock.error().code == ErrorCode::kTimeout)
     return fail(ErrorCode::kTimeout, "timed out waiting for another change of the branch's roles or databases");
+  if (!lock) return fail(lock.error());
   HELIUM_ASSIGN(Catalog known, load_catalog(cluster, primary.timeline));
   if (has_pending_changes(known) || !change) {
     HELIUM_ASSIGN(Catalog observed, fetch_catalog(cluster, primary, known));
