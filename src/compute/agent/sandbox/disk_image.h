@@ -5,7 +5,7 @@
 // used again only if save() has unmounted it.
 //
 // The working directory must be the endpoint's, and the caller must have a mount namespace of its own. Errors are
-// kNoSpace and kIo. The class is not thread safe. Source: loop(4).
+// kNoSpace, kCorrupt and kIo. The class is not thread safe. Source: loop(4).
 
 #pragma once
 

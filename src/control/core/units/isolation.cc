@@ -2,9 +2,11 @@
 
 #include <fmt/format.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 
 #include <csignal>
 
+#include "common/base/quantity.h"
 #include "common/sandbox/addresses.h"
 #include "common/wire/proxy_link.h"
 #include "control/core/units/local_limits.h"
@@ -17,23 +19,64 @@ namespace {
 // PostgreSQL's WAL and a useful cache need this much.
 constexpr uint64_t kSandboxDiskBytesMin = 512 << 20;
 
-// Stops frozen endpoints, the oldest first, until a disk of this size fits. The supervisor reports if it still does
-// not.
-void free_disks_of_frozen_endpoints(const state::Cluster& cluster, uint64_t bytes) {
-  const auto fits = [&] {
-    std::error_code ignored;
-    return std::filesystem::space(cluster.endpoints_dir(), ignored).available >=
-           bytes + node::disk_reserve_at(cluster, cluster.endpoints_dir());
+// See compute/agent/sandbox/disk_image.h for these files of an endpoint's directory.
+constexpr const char* kMountedDiskFile = "cache/disk.img";
+constexpr const char* kSavedDiskFile = "kept_cache/disk.img";
+constexpr const char* kUnloggedTablesFile = "kept_cache/has_unlogged_tables";
+
+struct DiskFile {
+  uint64_t bytes = 0, allocated_bytes = 0;
+};
+
+DiskFile measure_disk_file(const std::filesystem::path& path) {
+  struct stat status{};
+  if (::stat(path.c_str(), &status) != 0) return {};
+  return {static_cast<uint64_t>(status.st_size), static_cast<uint64_t>(status.st_blocks) * 512};
+}
+
+// A disk does not shrink while that could lose unlogged tables, or leave too little space beside them.
+uint64_t choose_disk_bytes(const state::Cluster& cluster, const std::filesystem::path& dir, double max_units) {
+  const auto megabytes =
+      static_cast<uint64_t>(static_cast<double>(cluster.config.isolation.disk_bytes >> 20) * max_units);
+  const uint64_t bytes = std::max(megabytes << 20, kSandboxDiskBytesMin);
+  const DiskFile saved = measure_disk_file(dir / kSavedDiskFile);
+  std::error_code ignored;
+  const bool may_shrink =
+      saved.allocated_bytes <= bytes / 2 || !std::filesystem::exists(dir / kUnloggedTablesFile, ignored);
+  return may_shrink ? bytes : std::max(bytes, saved.bytes);
+}
+
+// Stops frozen endpoints, the oldest first, until the endpoint's disk fits. Stops none if the start would fail anyway.
+Status make_space_for_disk(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t bytes, double min_units) {
+  const std::filesystem::path dir = cluster.endpoint_files(endpoint.name).dir;
+  const DiskFile saved = measure_disk_file(dir / kSavedDiskFile);
+  const uint64_t reused_bytes =
+      (saved.bytes == bytes ? saved.allocated_bytes : 0) + measure_disk_file(dir / kMountedDiskFile).allocated_bytes;
+  const auto fits = [&](uint64_t freed_bytes = 0) {
+    std::error_code error;
+    const uint64_t free_bytes = std::filesystem::space(dir, error).available;
+    return error || free_bytes + reused_bytes + freed_bytes >= bytes + node::disk_reserve_at(cluster, dir);
   };
-  if (fits()) return;
+  if (fits()) return {};
+  HELIUM_ASSIGN(const limits::MachineLoad load, measure_own_machine(cluster));
+  if (const auto missing = load.missing_for(endpoint.name, min_units))
+    return fail(no_capacity_error(*missing, min_units));
+  std::vector<FrozenRecord> records = list_frozen(cluster);
+  uint64_t frozen_bytes = 0;
+  for (const FrozenRecord& each : records)
+    frozen_bytes += measure_disk_file(cluster.endpoint_files(each.name).dir / kMountedDiskFile).allocated_bytes;
+  if (!fits(frozen_bytes)) records.clear();
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(10);
-  for (std::vector<FrozenRecord> records = list_frozen(cluster);
-       !records.empty() && !fits() && std::chrono::steady_clock::now() < deadline; records.pop_back()) {
+  for (; !records.empty() && !fits() && std::chrono::steady_clock::now() < deadline; records.pop_back()) {
     const std::string& name = records.back().name;
     if (const auto lock = lock_freezer(cluster, name, Timeout(0)); lock && is_frozen(cluster, name))
       signal_agent(cluster, name, SIGTERM);
     process::wait_until_stopped(cluster.endpoint_files(name).pid_file, std::chrono::seconds(5));
   }
+  if (fits()) return {};
+  return fail(ErrorCode::kNoSpace,
+              fmt::format("the server lacks {} of free disk space for the endpoint", format_size(bytes)),
+              "Free some space, suspend another endpoint, or lower the setting sandbox-disk.");
 }
 
 }  // namespace
@@ -86,10 +129,9 @@ Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, co
   if (!cluster.config.isolation.enabled) return std::vector<std::string>();
   HELIUM_TRY(check_isolation_settings(cluster.config));
   HELIUM_TRY(publish_sandbox_addresses(cluster));
-  const auto megabytes = static_cast<uint64_t>(static_cast<double>(cluster.config.isolation.disk_bytes >> 20) *
-                                               units_for_launch(cluster, endpoint).max);
-  const uint64_t disk_bytes = std::max(megabytes << 20, kSandboxDiskBytesMin);
-  free_disks_of_frozen_endpoints(cluster, disk_bytes);
+  const wire::ComputeUnits units = units_for_launch(cluster, endpoint);
+  const uint64_t disk_bytes = choose_disk_bytes(cluster, cluster.endpoint_files(endpoint.name).dir, units.max);
+  HELIUM_TRY(make_space_for_disk(cluster, endpoint, disk_bytes, units.min));
   return std::vector{fmt::format("--sandbox-disk-bytes={}", disk_bytes),
                      "--sandbox-addresses=" + (cluster.dir() / sandbox::kAddressesFile).string(),
                      "--endpoint-id=" + endpoint.id()};
