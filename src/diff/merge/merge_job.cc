@@ -352,6 +352,15 @@ Status MergeAttempt::record() {
     selected.emplace();
     for (const StagedTable& table : tables_) selected->push_back(table.layout().display_name());
   }
+  HELIUM_ASSIGN(
+      const std::vector<Row> publications,
+      session_.query("SELECT pubname FROM pg_publication WHERE puballtables AND to_regclass('helium.merges') IS NULL"));
+  for (const Row& row : publications) {
+    outcome_.not_merged.push_back(
+        {fmt::format("subscribers of publication {}", row.text(0)),
+         "The merge creates the table helium.merges, and replication stops until the subscribers have it too. "
+         "After the merge, copy it to them with 'pg_dump --schema-only --schema=helium'."});
+  }
   HELIUM_ASSIGN(outcome_.xid, record_merge(session_, input_, selected));
   HELIUM_TRY(session_.execute("SET CONSTRAINTS ALL IMMEDIATE"));
   return {};
