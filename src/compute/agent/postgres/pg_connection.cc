@@ -26,6 +26,8 @@ Result<PgConnection> PgConnection::connect(const HostPort& address, const std::s
     HELIUM_ASSIGN(const std::string version_file, read_text_file(std::filesystem::path(kPgdata) / "PG_VERSION"));
     HELIUM_ASSIGN(const int pg_version, pg::parse_version_file(version_file));
     std::map<std::string, std::string> parameters = pg::admin_session_settings(pg_version);
+    // A missing library would lock the agent out, and with it the superuser who could correct the setting.
+    parameters["session_preload_libraries"] = "";
     parameters.insert({{"user", "cloud_admin"}, {"database", database}, {"application_name", "compute_ctl"}});
     parameters["client_encoding"] = "SQL_ASCII";  // no conversion, whatever the database's owner has set
     HELIUM_TRY(connection.socket_->send(wire::encode_startup_packet(parameters)));
