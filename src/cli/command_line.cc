@@ -1,5 +1,7 @@
 #include "cli/command_line.h"
 
+#include <nlohmann/json.hpp>
+
 #include "cli/arguments.h"
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
@@ -171,6 +173,10 @@ int run(int argc, char** argv) {
   } catch (const std::filesystem::filesystem_error& error) {
     status =
         fail(ErrorCode::kIo, fmt::format("could not access '{}': {}", error.path1().string(), error.code().message()));
+  } catch (const nlohmann::json::exception&) {
+    // The exception's text is not shown, because a hostile agent can choose parts of it.
+    status = fail(ErrorCode::kCorrupt, "a daemon or an endpoint has sent a response with an unexpected format",
+                  "Check that it runs the same release as this command, and restart it.");
   }
   // A command that has failed may have changed the state too. Its own error is the one to report.
   const Status uploaded = upload_state_without_daemon();

@@ -34,6 +34,7 @@
 #include "control/backup/restore_record.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/units/isolation.h"
+#include "control/core/frozen/frozen_records.h"
 
 namespace helium::cli {
 namespace {
@@ -106,6 +107,9 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
   findings.ok(fmt::format("endpoints may use {} of memory, of which {} is guaranteed to running endpoints",
                           format_size(load->capacity.memory_bytes),
                           format_size(wire::memory_of_units(load->guaranteed_units()))));
+  if (wire::memory_of_units(load->guaranteed_units()) > load->capacity.memory_bytes)
+    findings.warning(
+        "the guarantees exceed compute-memory, so endpoints may use more than that until some of them stop");
   if (const auto missing = load->missing_for("", wire::kUnitsMin))
     findings.warning(fmt::format("no further endpoint can start on this machine, because it lacks {}", *missing));
   for (const limits::RunningGroup& group : load->groups) {
@@ -116,7 +120,7 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
   std::error_code error;
   for (fs::directory_iterator it(cluster.endpoints_dir(), error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename().string();
-    if (process::running_pid(cluster.endpoint_files(name).pid_file) &&
+    if (process::running_pid(cluster.endpoint_files(name).pid_file) && !control::is_frozen(cluster, name) &&
         std::ranges::count(load->groups, name, &limits::RunningGroup::endpoint) == 0)
       findings.warning(fmt::format("endpoint {0} runs without limits. Run 'helium endpoint restart {0}'.", name));
   }

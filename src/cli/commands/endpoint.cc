@@ -281,7 +281,8 @@ Status set_endpoint(const EndpointSetOptions& options) {
   };
   HELIUM_TRY(change_tenant(cluster, before.tenant, plan));
   if (cluster.config.compute_limits.enabled && endpoint.api_settings != before.api_settings)
-    print_line("The new limits need no restart. Only the PostgreSQL settings that depend on the size need one.");
+    print_line(
+        "The limits on processor time and memory change within seconds. Everything else changes at the next start.");
   return print_restart_note_if_running(cluster, before);
 }
 

@@ -56,6 +56,9 @@ Result<Egress> parse_egress(std::string_view text) {
     std::string_view item = text.substr(begin, end - begin);
     while (item.starts_with(' ')) item.remove_prefix(1);
     if (item == "none") return fail(ErrorCode::kInvalid, "'none' cannot be combined with other entries");
+    if (item.starts_with("public:"))
+      return fail(ErrorCode::kInvalid, "'public' cannot have a port",
+                  "Use 'public' alone, or list addresses with their ports.");
     if (item == "public") {
       egress.allows_public = true;
     } else if (const auto destination = parse_destination(item)) {
