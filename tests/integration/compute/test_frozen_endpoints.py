@@ -91,6 +91,7 @@ def test_a_frozen_endpoint_looks_suspended_and_wakes_with_the_same_processes(api
         with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
             main.connect(password="wrong")
         assert main.state() == "idle" and "frozen" in api.cluster.helium("endpoint", "list")
+        assert "without limits" not in api.cluster.run("doctor", check=False).stdout
         assert api("GET", main.path + "/roles")["roles"] and cgroups.is_frozen(main.dir)
         set_timeout(main, 600)
         assert main.state() == "idle"
@@ -209,6 +210,29 @@ def test_no_commit_is_lost_by_a_freeze(api, main, neighbour):
 
 @pytest.mark.long
 @also_in_a_sandbox
+def test_a_half_frozen_endpoint_acknowledges_no_commit(api, main, neighbour):
+    """The kernel freezes one process after the other. Here the agent is first, and the endpoint is killed before its thaw."""
+    freeze(main)
+    freezer = freezer_of(main)
+    with main.connect() as session, concurrent.futures.ThreadPoolExecutor() as pool:
+        session.execute("UPDATE t SET x = 2")  # The next commit then reads no page.
+        session.execute("BEGIN; UPDATE t SET x = 3")
+        agents = [int(pid) for pid in subprocess.check_output(["pgrep", "-x", "compute_ctl"], text=True).split()
+                  if pid in freezer.with_name("cgroup.procs").read_text().split()]
+        for pid in agents:
+            os.kill(pid, signal.SIGSTOP)
+        commit = pool.submit(session.execute, "COMMIT")
+        concurrent.futures.wait([commit], timeout=3)
+        set_freezer(freezer, True)
+        for pid in agents:
+            os.kill(pid, signal.SIGKILL)
+        set_freezer(freezer, False)
+        acknowledged = 2 if commit.exception() else 3
+    assert agents and main.sql("TABLE t") >= acknowledged
+
+
+@pytest.mark.long
+@also_in_a_sandbox
 def test_a_frozen_endpoint_survives_restarts_of_all_daemons_but_not_a_reset(api, main, neighbour):
     api.cluster.expect_log(*STORAGE_UNAVAILABLE)
     child = main.child()
@@ -219,7 +243,8 @@ def test_a_frozen_endpoint_survives_restarts_of_all_daemons_but_not_a_reset(api,
     assert (child.sql("UPDATE t SET x = x + 1 RETURNING x"), child.agent_pid()) == (3, pid)
     freeze(child)
     api("POST", child.path + "/restore", {"source_branch_id": main.id})
-    assert not pid_alive(pid) and child.sql("TABLE t") == 1
+    has_stopped = not pid_alive(pid)
+    assert child.sql("TABLE t") == 1 and has_stopped
 
 
 def write_through_another_primary(branch, **environment):

@@ -72,10 +72,22 @@ def unharmed(cluster, daemon):
         return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
 
     pid = cluster.pid(daemon)
+    pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # Resets the peak, which an earlier test may have raised.
     before = peak_mb()
     yield
     assert cluster.pid(daemon) == pid
-    assert peak_mb() - before < 500, f"{daemon} has allocated too much memory"
+    assert peak_mb() - before < 250, f"{daemon} has allocated too much memory"
+
+
+@contextlib.contextmanager
+def secrets_readable_for_all(cluster):
+    with contextlib.ExitStack() as restore:
+        os.kill(cluster.pid("control"), signal.SIGSTOP)  # It would correct the permissions.
+        restore.callback(os.kill, cluster.pid("control"), signal.SIGCONT)
+        for path in (cluster.repo / each for each in (".", "keys", "keys/keyring", "control.db")):
+            restore.callback(path.chmod, path.stat().st_mode)
+            path.chmod(0o755)
+        yield
 
 
 def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour, request):
@@ -83,16 +95,16 @@ def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour,
     segment = subprocess.check_output(["ipcmk", "--shmem=4096", "--mode=0666"], text=True).split()[-1]
     request.addfinalizer(lambda: subprocess.run(["ipcrm", "--shmem-id", segment], check=True))
     # This is the operator's mistake, which a sandbox must also withstand.
-    for secret in (repo / "keys/keyring", repo / "control.db"):
-        (copy := api.cluster.dir / f"{secret.name}.copy").write_bytes(secret.read_bytes())
-        copy.chmod(0o644)
+    with hostile.connect() as connection, secrets_readable_for_all(api.cluster):
+        expect_success_only_without_isolation(hostile, run_inside(connection, """
+            bases = repo, "../..", "sock/../../..", "/proc/1/root" + repo
+            return {name: any(works(lambda: open(f"{base}/{name}", "rb").read()) for base in bases) for name in ("keys/keyring", "control.db")}
+            """, repo=str(repo)))
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(f"\0{repo}")
         listener.listen()
         outcomes = attack(hostile, """
             return {"files": works(lambda: open(f"../{other}/pgdata/PG_VERSION")),
-                    "a copy of the keys": works(lambda: open(os.path.dirname(repo) + "/keyring.copy")),
-                    "a copy of the state": works(lambda: open(os.path.dirname(repo) + "/control.db.copy")),
                     "socket of the superuser": works(lambda: unix(f"../{other}/sock/.s.PGSQL.5432")),
                     "environment": works(lambda: open(f"/proc/{agent}/environ")),
                     "memory": works(lambda: open(f"/proc/{agent}/maps")),
@@ -222,6 +234,26 @@ def test_a_resize_under_load_ends_no_session(api, neighbour):
 
 
 @pytest.mark.long
+def test_a_lower_maximum_waits_for_memory_that_is_in_use(api, hostile):
+    if not api.cluster.is_isolated:
+        pytest.skip("this cluster has no compute limits")
+
+    def limit_gb():
+        return api("GET", hostile.endpoint)["endpoint"].get("resources", {}).get("memory_limit_bytes", 0) / (1 << 30)
+
+    with hostile.connect() as session:
+        wait_until(lambda: limit_gb() == 4, 60)
+        session.execute("SET work_mem = '1800MB'")
+        session.execute("DECLARE held CURSOR WITH HOLD FOR SELECT repeat('x', 1 << 20) FROM generate_series(1, 1200)")
+        api("PATCH", hostile.endpoint, {"endpoint": SMALLEST})
+        wait_until(lambda: limit_gb() < 4, 60)
+        assert session.execute("MOVE ALL IN held").rowcount == 1200
+        session.execute("CLOSE held")
+        wait_until(lambda: limit_gb() == 1, 60)
+        session.execute("SELECT")
+
+
+@pytest.mark.long
 def test_a_full_machine_refuses_a_start(api, hostile):
     api("POST", hostile.endpoint + "/suspend")
     api.cluster.helium("config", "set", "compute-memory=1GB")  # The neighbour has all of it.
@@ -324,6 +356,7 @@ def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
     attack(hostile, """
         import threading
         fields = ["status", "pid", "lsn", "term", "notices", "last_active", "idle_seconds", "roles", "databases", "sessions", "waiting_for"]
+        fields += ["listens_on_tcp", "pg_port", "cache", "backpressure", "waits", "standby"] * (behaviour == "false")
 
         def respond(client):
             is_status = b"/v1/status" in client.recv(9000)
@@ -349,46 +382,82 @@ def test_a_false_agent_does_not_harm_the_control_plane(api, hostile, behaviour):
     with unharmed(api.cluster, "control"):
         for path in (hostile.endpoint, hostile.path + "/roles", hostile.endpoint + "/sessions", hostile.project + "/endpoints"):
             api.send("GET", path)
-        for command in (["endpoint", "list"], ["status"], ["doctor"]):
+        for command in (["endpoint", "list"], ["status"], ["doctor"], ["endpoint", "status", hostile.endpoint_id],
+                        ["psql", hostile.endpoint_id, "--", "-cSELECT"]):
             result = api.cluster.run(*command, check=False)
             assert result.returncode in (0, 1) and "json.exception" not in result.stderr, command
+            # Only a command about the hostile endpoint itself may fail because of it.
+            assert hostile.endpoint_id in command or "unexpected format" not in result.stderr, command
         stop_immediately(hostile)
 
 
+# Writes the file "records" to the WAL. Each record has four words before its data: size, resource manager, info and block number.
 # A library's constructor runs before PostgreSQL checks the library. Source: access/xloginsert.h of PostgreSQL 15.
 FORGER = """
-void XLogBeginInsert(void), XLogRegisterData(void *, int), XLogFlush(long);
+#include <stdio.h>
+void XLogBeginInsert(void), XLogRegisterData(void *, int), XLogFlush(long), GetCurrentTransactionId(void);
+void XLogRegisterBlock(unsigned char, void *, int, unsigned, void *, unsigned char);
 long XLogInsert(unsigned char, unsigned char);
 __attribute__((constructor)) static void forge(void) {
-  static unsigned data[16] = {[0 ... 15] = WORD};
-  XLogBeginInsert();
-  XLogRegisterData(data, sizeof data);
-  XLogFlush(XLogInsert(MANAGER, INFO));
+  static unsigned head[4], data[8 << 20], relation[] = {1663, 1, 99999};
+  long end = 0;
+  GetCurrentTransactionId();
+  for (FILE *file = fopen("../records", "r"); fread(head, sizeof head, 1, file) && fread(data, head[0], 1, file);) {
+    XLogBeginInsert();
+    XLogRegisterData(data, head[0]);
+    if (head[3]) XLogRegisterBlock(0, relation, 0, head[3], data, /* REGBUF_NO_IMAGE */ 2);
+    end = XLogInsert(head[1], head[2]);
+  }
+  XLogFlush(end);
+  FILE *result = fopen("../sock/forged", "w");
+  fprintf(result, "%ld", end);
+  fclose(result);
 }
 """
-FORGED_RECORDS = {"commit": (1, 0x80), "checkpoint": (0, 0x10), "truncate": (2, 0x20), "clog page": (3, 0), "database": (4, 0),
-                  "multixact": (6, 0x20), "relation map": (7, 0), "heap insert": (10, 0), "message": (21, 0), "subtransactions": (1, 0x80)}
+# Python expressions for lists of (resource manager, info, words of the data, and optionally a block number).
+# Each aims at one limit of the pageserver, which test_protections.py disables.
+FORGED_RECORDS = {
+    "subtransactions": "[(1, 0x80, [0, 0, 2, 1 << 28])]",
+    "prepared subtransactions": "[(1, 0x10, [0] * 7 + [1 << 28] + [0] * 10)]",
+    "running transactions": "[(8, 0x10, [1 << 28, 0, 0, 0, 0, 0])]",
+    "multixact members": "[(6, 0x20, [1, 1, 1 << 27])]",
+    "tablespaces": "[(4, 0x20, [70000, 1 << 28])]",
+    "distant block": "[(10, 0, [0], 4_000_000)]",
+    "large relation map": "[(7, 0, [70000, 1663, 8 << 20] + [0] * (2 << 20))] + [(4, 0, [70001 + i, 1663, 70000, 1663]) for i in range(100)]",
+    "dropped relations": "[(1, 0x80, [0, 0, 4, 10**6] + [word for i in range(10**6) for word in (1663, 70000, i)])]",
+    "new pages": "[(0, 0x60, [100, 8, 10, 0, 64, 1, 256]), (1, 0x80, [0, 0, 2, 80000] + [(i * 32 + 31) * 819 for i in range(80000)])]",
+}
+# These have the largest integer in every field. They aim at no particular limit, and the pageserver accepts some of them.
+ABSURD_RECORDS = {name: f"[({kind}, [0x7fffffff] * 16)]" for name, kind in {
+    "commit": "1, 0x80", "checkpoint": "0, 0x10", "truncate": "2, 0x20", "clog page": "3, 0", "database": "4, 0", "multixact": "6, 0x20",
+    "relation map": "7, 0", "heap insert": "10, 0", "message": "21, 0"}.items()}
 
 
-@pytest.mark.parametrize("record", [pytest.param(each, marks=[pytest.mark.long] * (each != "commit")) for each in FORGED_RECORDS])
-def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
-    cluster, (manager, info) = api.cluster, FORGED_RECORDS[record]
-    timeline = timeline_of(hostile)
+def forge_wal(branch, records):
+    """Returns after the pageserver has ingested or rejected the records."""
+    cluster, timeline = branch.api.cluster, timeline_of(branch)
     cluster.expected_log.append(timeline)
-    word = 0x10000002 if record == "subtransactions" else 0x7fffffff  # The first is both XACT_XINFO_HAS_SUBXACTS and a count.
-    with hostile.connect() as connection:
-        run_inside(connection, "subprocess.run(command.split(), input=source.encode(), check=True)", source=FORGER,
-                   command=f"gcc -shared -fPIC -DMANAGER={manager} -DINFO={info} -DWORD={word} -xc - -o forger.so")
-        before = connection.execute("SELECT pg_current_wal_insert_lsn()").fetchone()[0]
+    attack(branch, """
+        subprocess.run("gcc -shared -fPIC -xc - -o forger.so".split(), input=source.encode(), check=True)
+        with open("records", "wb") as file:
+            for manager, info, words, *block in eval(records):
+                file.write(struct.pack(f"{4 + len(words)}I", 4 * len(words), manager, info, sum(block), *words))
+        """, source=FORGER, records=records)
+    with pytest.raises(psycopg.Error, match="missing magic block"):
+        branch.sql("LOAD '../forger.so'")
 
-    def has_met_the_record():
-        status = cluster.pageserver("GET", f"/v1/tenant/{hostile.project_id}/timeline/{timeline}")
-        return parse_lsn(status["last_record_lsn"]) > parse_lsn(before) + 64 or status["ingest_error"]
+    def has_met_the_records():
+        status = cluster.pageserver("GET", f"/v1/tenant/{branch.project_id}/timeline/{timeline}")
+        return parse_lsn(status["last_record_lsn"]) >= int((branch.dir / "sock/forged").read_text()) or status["ingest_error"]
 
-    with unharmed(cluster, "pageserver"):
-        with pytest.raises(psycopg.Error, match="missing magic block"):
-            hostile.sql("LOAD '../forger.so'")
-        wait_until(has_met_the_record, 60)
+    wait_until(has_met_the_records, 180)
+
+
+@pytest.mark.parametrize("record", [
+    pytest.param(each, marks=[pytest.mark.long] * (each != "commit")) for each in FORGED_RECORDS | ABSURD_RECORDS])
+def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
+    with unharmed(api.cluster, "pageserver"):
+        forge_wal(hostile, (FORGED_RECORDS | ABSURD_RECORDS)[record])
         stop_immediately(hostile)
         sibling = neighbour.child()
         assert sibling.sql("SELECT count(*) FROM pgbench_accounts") == 1000
@@ -396,11 +465,35 @@ def test_forged_wal_harms_only_its_own_branch(api, hostile, neighbour, record):
 
 
 @pytest.mark.long
-def test_safekeepers_slow_a_compute_that_ignores_backpressure(api, hostile):
+def test_a_large_commit_is_not_stored_for_each_of_its_pages(api, hostile):
+    """The record has 12 MB of padding, and subtransactions on 400 pages of pg_xact."""
+    forge_wal(hostile, "[(1, 0x80, [0, 0, 2, 400, *range(1 << 15, 401 << 15, 1 << 15), *memoryview(os.urandom(12 << 20)).cast('I')])]")
+    timeline = f"/v1/tenant/{hostile.project_id}/timeline/{timeline_of(hostile)}"
+    for _ in range(5):
+        forge_wal(hostile, "[(3, 0, [500])]")
+        api.cluster.pageserver("PUT", timeline + "/checkpoint")
+    lsn = api.cluster.pageserver("GET", timeline)["disk_consistent_lsn"]
+    wait_until(lambda: api.cluster.pageserver("PUT", f"{timeline}/compact?upto_lsn={lsn}")["done"], 180)
+    stop_immediately(hostile)
+    stored_bytes = sum(path.stat().st_size for path in api.cluster.repo.glob(f"pageserver_1/**/{timeline_of(hostile)}/*"))
+    assert 0 < stored_bytes < 100 << 20
+
+
+@pytest.mark.long
+def test_safekeepers_slow_a_compute_that_ignores_backpressure(api, hostile, neighbour):
     api.cluster.helium("endpoint", "set", hostile.endpoint_id, *(f"--backpressure={lag}=off" for lag in ("received", "flushed", "uploaded")))
-    hostile.sql("SELECT count(pg_logical_emit_message(true, 'x', repeat('x', 1 << 20))) FROM generate_series(1, 35)")
-    logs = "".join(path.read_text() for path in api.cluster.repo.glob("safekeepers/*/safekeeper.log"))
-    expect_success_only_without_isolation(hostile, {"full speed": "exceeds the lag limit" not in logs})
+
+    def seconds_to_write(branch, megabytes=1):
+        with branch.connect() as session:
+            start = time.monotonic()
+            session.execute("SELECT pg_logical_emit_message(true, 'x', repeat('x', 1 << 20)) FROM generate_series(1, %s)", [megabytes])
+            return time.monotonic() - start
+
+    sibling = neighbour.child()  # It stays below the lag limit of 32 MB.
+    seconds_to_write(hostile, 33)
+    slowdown = min(seconds_to_write(hostile) for _ in range(7)) / min(seconds_to_write(sibling) for _ in range(7))
+    api("DELETE", sibling.path)
+    expect_success_only_without_isolation(hostile, {"full speed": slowdown < 8})
 
 
 def test_nothing_outlives_an_agent_that_refuses_to_stop(api, hostile):

@@ -80,10 +80,8 @@ def test_a_killed_supervisor_loses_no_commit_and_leaves_no_mount(api, branch):
     assert not branch.dir.exists()
 
 
-def test_a_frozen_sandbox_is_thawed_or_gives_up_its_disk(api, branch):
+def test_a_frozen_sandbox_is_thawed_by_a_client_and_stopped_by_a_change(api):
     cluster = api.cluster
-    branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
-    api("POST", branch.endpoint + "/suspend")
     cluster.helium("config", "set", "compute-frozen-seconds=3600")
     try:
         idle = api.project(default_endpoint_settings={"suspend_timeout_seconds": 1})
@@ -94,15 +92,90 @@ def test_a_frozen_sandbox_is_thawed_or_gives_up_its_disk(api, branch):
         supervisor = idle.agent_pid()
         api("PATCH", idle.endpoint, {"endpoint": {"suspend_timeout_seconds": 2}})
         wait_until(lambda: not pid_alive(supervisor), 60, "a change to end the time that is not charged")
-        idle.sql("SELECT 1")
-        wait_until(lambda: is_frozen(idle.dir), 60)
-
-        cluster.helium("config", "set", "disk-reserve=1000TB")
-        assert "of free disk space" in cluster.run("endpoint", "start", branch.endpoint_id, check=False).stderr
-        wait_until(lambda: [path.name for path in idle.dir.glob("*cache/*")] == ["disk.img"], 60)
     finally:
-        cluster.helium("config", "set", "compute-frozen-seconds=0", "disk-reserve=1GB")
+        cluster.helium("config", "set", "compute-frozen-seconds=0")
+
+
+@pytest.fixture
+def api_with_space_for_one_disk(temp_dir):
+    with cluster_of_superusers(is_isolated=True, settings={"compute-frozen-seconds": 3600, "disk-reserve": "100MB"}) as cluster:
+        (endpoints := cluster.repo / "endpoints").mkdir(exist_ok=True)
+        subprocess.run(["mke2fs", "-qtext4", temp_dir / "image", "1800M"], check=True)
+        subprocess.run(["mount", "-o", "loop", temp_dir / "image", endpoints], check=True)
+        try:
+            (endpoints / "lost+found").rmdir()
+            cluster.restart("proxy")  # It has opened the directory below the mount.
+            yield cluster.api
+        finally:
+            cluster.run("stop", check=False)
+            subprocess.run(["umount", "--lazy", endpoints], check=True)
+
+
+@pytest.mark.long
+def test_a_frozen_sandbox_gives_up_its_disk_only_for_a_start_that_can_succeed(api_with_space_for_one_disk):
+    api, cluster = api_with_space_for_one_disk, api_with_space_for_one_disk.cluster
+    branch = api.project()
+    branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
+    api("POST", branch.endpoint + "/suspend")
+    idle = api.project(default_endpoint_settings={"suspend_timeout_seconds": 1})
+    idle.sql("SELECT 1")
+    wait_until(lambda: is_frozen(idle.dir), 60)
+    cluster.helium("config", "set", "compute-memory=2GB")
+    for low, high, error in ((0.25, 2, "of free disk space"), (1, 1, "too little free memory"), (0.25, 1, None)):
+        assert is_frozen(idle.dir)
+        api("PATCH", branch.endpoint, {"endpoint": {"autoscaling_limit_min_cu": low, "autoscaling_limit_max_cu": high}})
+        assert not error or error in cluster.run("endpoint", "start", branch.endpoint_id, check=False).stderr
     assert branch.sql("TABLE u") == 1
+    assert [path.parent.name for path in idle.dir.glob("*cache/*")] == ["kept_cache"]
+
+
+def test_a_start_without_a_loop_device_keeps_the_unlogged_tables(api, branch):
+    branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
+    api("POST", branch.endpoint + "/suspend")
+    api.cluster.expect_log("loop device")
+    helium = ["unshare", "--mount", "sh", "-c", 'mount --bind /dev/null /dev/loop-control && exec "$@"', "-", BIN / "helium"]
+    result = subprocess.run([*helium, "endpoint", "start", branch.endpoint_id], cwd=api.cluster.dir, capture_output=True, text=True)
+    assert result.returncode == 1 and "loop device" in result.stderr
+    assert branch.sql("TABLE u") == 1
+
+
+@pytest.mark.long
+def test_a_disk_shrinks_only_when_its_unlogged_tables_fit(api, branch):
+    branch.sql("CREATE UNLOGGED TABLE u AS SELECT repeat('x', 1000) FROM generate_series(1, 480000)")
+    api("PATCH", branch.endpoint, {"endpoint": {"autoscaling_limit_max_cu": 0.25}})
+    api("POST", branch.endpoint + "/restart")
+    assert branch.sql("SELECT count(*) FROM u") == 480000
+    branch.sql("TRUNCATE u; INSERT INTO u VALUES ('kept')")
+    api("POST", branch.endpoint + "/restart")
+    assert branch.sql("TABLE u") == "kept" and attack(branch, "return os.statvfs('.').f_blocks * 4096") <= GB / 2
+
+
+def test_a_command_can_join_the_first_start_of_a_project(api):
+    for _ in range(3):
+        branch = api.project()  # The control plane starts its endpoint in the background.
+        api.cluster.helium("endpoint", "start", branch.endpoint_id)
+        assert branch.sql("SELECT 1") == 1
+        api("DELETE", branch.project)
+
+
+def test_an_owner_can_undo_a_setting_that_prevents_logins(api, branch):
+    branch.sql("ALTER SYSTEM SET session_preload_libraries = 'missing'")
+    api("POST", branch.endpoint + "/restart")
+    with pytest.raises(psycopg.OperationalError, match='could not access file "missing"'):
+        branch.connect()
+    branch.sql("ALTER SYSTEM RESET session_preload_libraries", options="-c session_preload_libraries=")
+    api("POST", branch.endpoint + "/restart")
+    assert branch.sql("SELECT x FROM t") == 1
+
+
+@pytest.mark.long
+def test_the_first_merge_warns_of_a_publication_of_all_tables(api, branch):
+    branch.sql("CREATE PUBLICATION everything FOR ALL TABLES")
+    dev = branch.child(name="dev")
+    for value in (2, 3):
+        dev.sql(f"INSERT INTO t VALUES ({value})")
+        result = api.cluster.run("merge", "dev", "--into", "main", "--yes", "--project", branch.project_id)
+        assert ("subscribers of publication everything" in result.stdout + result.stderr) == (value == 2)
 
 
 def test_a_standby_reaches_its_primary_but_a_reader_does_not(api, branch):
@@ -192,6 +265,7 @@ def test_nothing_weakens_the_isolation_silently(api, branch, cgroup, temp_dir):
     assert "needs authentication and compute limits" in cluster.expect_error("config", "set", "compute-limits=false")
     assert "cannot have a TCP port" in cluster.expect_error("endpoint", "set", branch.endpoint_id, "--pg-port", "1234")
     assert "Use 'none'" in cluster.expect_error("project", "set", branch.project_id, "--egress", "all")
+    assert "cannot have a port" in cluster.expect_error("project", "set", branch.project_id, "--egress", "public:443")
     api.expect_error(403, "PATCH", branch.project, {"project": {"settings": {"egress": "public"}}})
 
     for mount, advice in {"--bind /dev/null /usr/bin/bwrap": "Install the package 'bubblewrap'",
