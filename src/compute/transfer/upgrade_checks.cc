@@ -28,11 +28,14 @@ constexpr const char* kOldClusterFacts = R"(
   UNION ALL SELECT 'subscription', subname::text FROM pg_subscription)";
 
 // Lists each stored column with the row types that its values contain, also within arrays, domains and ranges.
+// A GiST index gives a multirange the type anyrange, so all types in the expressions of such an index count.
 constexpr const char* kFindCompositeColumns = R"(
 CREATE TEMP TABLE composite_columns AS
 WITH RECURSIVE parts (table_oid, column_name, type_oid) AS (
   SELECT attrelid, attname, atttypid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
   WHERE relkind IN ('r', 'm', 'i') AND relpersistence = 'p' AND atttypid >= 16384
+  UNION SELECT attrelid, attname, ids[1]::oid FROM pg_attribute JOIN pg_index ON indexrelid = attrelid,
+    regexp_matches(indexprs::text, 'type(?:id|Id)? ([0-9]+)', 'g') AS found (ids) WHERE atttypid = 'anyrange'::regtype
   UNION SELECT table_oid, column_name, part FROM parts JOIN pg_type t ON t.oid = type_oid, LATERAL (
     VALUES (typelem), (typbasetype)
     UNION ALL SELECT rngsubtype FROM pg_range WHERE t.oid IN (rngtypid, rngmultitypid)

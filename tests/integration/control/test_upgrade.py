@@ -265,6 +265,7 @@ def test_an_upgrade_never_leaves_composite_values_unreadable(api, new, is_old_ty
         with main.admin() as admin:
             admin.execute("UPDATE pg_attribute SET attoptions = NULL WHERE attrelid = 'public.pair'::regclass")
     main.sql("""CREATE TABLE t (x int, plain pair, nested pairs, spans span_multirange); CREATE INDEX i ON t (((x, '')::pair));
+                CREATE INDEX g ON t USING gist (span_multirange(span((x, '')::pair, NULL)));
                 INSERT INTO t VALUES (1, (1, 'x'), ARRAY[(2, 'y')::pair], '{["(3,z)",)}')""")
     query = "SELECT concat(plain, nested, spans) FROM t"
     before, result = main.sql(query), upgrade(main, new, check=False)
@@ -272,7 +273,7 @@ def test_an_upgrade_never_leaves_composite_values_unreadable(api, new, is_old_ty
         upgrade(main, 19)
     assert main.sql(query) == before
     if result.returncode != 0 and not is_old_type:
-        assert all(each in result.stderr for each in ("t.plain", "t.nested", "t.spans", "public.i.", "newest minor release")), result.stderr
-        main.sql("DROP INDEX i; ALTER TABLE t ALTER plain TYPE text, ALTER nested TYPE text, ALTER spans TYPE text")
+        assert all(each in result.stderr for each in ("t.plain", "t.nested", "t.spans", "public.i.", "public.g.", "newest minor release")), result.stderr
+        main.sql("DROP INDEX i, g; ALTER TABLE t ALTER plain TYPE text, ALTER nested TYPE text, ALTER spans TYPE text")
         upgrade(main, new)
         assert main.sql(query) == before
