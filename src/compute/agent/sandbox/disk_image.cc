@@ -27,6 +27,7 @@ namespace fs = std::filesystem;
 
 constexpr const char* kMountedImage = "cache/disk.img";
 constexpr const char* kSavedImage = "kept_cache/disk.img";
+constexpr const char* kUnloggedMarker = "kept_cache/has_unlogged_tables";
 
 // Frees the blocks that are allocated but were never written. lseek() reports them as holes.
 void free_unwritten_blocks(const Fd& file) {
@@ -66,7 +67,7 @@ Status limit_io_in_flight(int loop_number) {
 }
 
 // The kernel frees the loop device when its last mount has gone, even if this process is killed.
-// Returns kCorrupt if the mount itself fails. After any other error, the image is unchanged.
+// Returns kCorrupt if the file system is damaged. After any other error, the image is unchanged.
 Status mount_image(const Fd& file, const fs::path& mount_point, unsigned long flags = 0) {
   HELIUM_ASSIGN(const Fd control, open_file("/dev/loop-control", O_RDWR));
   ::mkdir(mount_point.c_str(), 0700);
@@ -92,9 +93,17 @@ Status mount_image(const Fd& file, const fs::path& mount_point, unsigned long fl
     if (::mount(path.c_str(), mount_point.c_str(), "ext4", flags | MS_NOSUID | MS_NODEV | MS_NOATIME,
                 "nobarrier,noinit_itable,errors=remount-ro") == 0)
       return {};
+    if (errno != EINVAL && errno != EUCLEAN && errno != EBADMSG) return fail_errno("mount the disk image", errno);
     return fail(ErrorCode::kCorrupt, fmt::format("could not mount the disk image: {}", std::strerror(errno)));
   }
   return fail_errno("set up a loop device", errno);
+}
+
+Status with_advice(Error error) {
+  if (error.hint.empty())
+    error.hint =
+        "Try again. To start with empty unlogged tables instead, remove kept_cache from the endpoint's directory.";
+  return fail(std::move(error));
 }
 
 // Returns true for a directory with a few regular files and nothing else.
@@ -121,7 +130,7 @@ Status DiskImage::create(uint64_t bytes, uint64_t reserve_bytes) {
   return mount_image(file_, mount_point_);
 }
 
-// Carries the saved cache over from an image of another size. Returns kCorrupt if a retry would not help.
+// Carries the saved cache over from an image of another size.
 Status DiskImage::copy_saved_cache() const {
   const fs::path old = mount_point_.string() + ".old";
   HELIUM_ASSIGN(const Fd file, open_file(kSavedImage, O_RDONLY));
@@ -129,28 +138,30 @@ Status DiskImage::copy_saved_cache() const {
   const Status copied = sandbox::run_tool("coreutils", {"cp", "--archive", old / kSavedCache, mount_point_});
   ::umount2(old.c_str(), MNT_DETACH);
   if (std::error_code ignored; !copied) fs::remove_all(mount_point_ / kSavedCache, ignored);
-  return copied ? copied : fail(ErrorCode::kCorrupt, copied.error().message);
+  return copied;
 }
 
 Status DiskImage::mount(uint64_t bytes, uint64_t reserve_bytes, uid_t owner) {
   std::error_code missing, ignored;
   Status reused;
-  const auto can_retry = [&] { return !reused && reused.error().code != ErrorCode::kCorrupt; };
+  const auto must_keep_image = [&] {
+    return !reused && reused.error().code != ErrorCode::kCorrupt && fs::exists(kUnloggedMarker, ignored);
+  };
   if (fs::file_size(kSavedImage, missing) == bytes) {
     HELIUM_ASSIGN(file_, open_file(kSavedImage, O_RDWR));
     HELIUM_TRY(allocate_image(file_, bytes, reserve_bytes));
     if (::rename(kSavedImage, kMountedImage) != 0) return fail_errno("rename the disk image", errno);
-    HELIUM_TRY(sync_dir(kSavedCache));
-    reused = mount_image(file_, mount_point_);
-    if (can_retry()) {
+    if ((reused = sync_dir(kSavedCache))) reused = mount_image(file_, mount_point_);
+    if (must_keep_image()) {
       free_unwritten_blocks(file_);
-      return ::rename(kMountedImage, kSavedImage) == 0 ? reused : fail_errno("rename the disk image", errno);
+      return ::rename(kMountedImage, kSavedImage) == 0 ? with_advice(reused.error())
+                                                       : fail_errno("rename the disk image", errno);
     }
     if (!reused) HELIUM_TRY(create(bytes, reserve_bytes));
   } else {
     HELIUM_TRY(create(bytes, reserve_bytes));
     if (!missing) reused = copy_saved_cache();
-    if (can_retry()) return reused;
+    if (must_keep_image()) return with_advice(reused.error());
     if (::unlink(kSavedImage) == 0) HELIUM_TRY(sync_dir(kSavedCache));
   }
   if (!reused)
@@ -184,7 +195,7 @@ Status DiskImage::save() {
   if (::fsync(file_.get()) != 0) return fail_errno("sync the disk image", errno);
   HELIUM_TRY(make_dirs(kSavedCache));
   // The budget for saved caches reads this marker.
-  if (has_unlogged_tables) HELIUM_TRY(open_file(fs::path(kSavedCache) / "has_unlogged_tables", O_CREAT | O_WRONLY));
+  if (has_unlogged_tables) HELIUM_TRY(open_file(kUnloggedMarker, O_CREAT | O_WRONLY));
   if (::rename(kMountedImage, kSavedImage) != 0) return fail_errno("rename the disk image", errno);
   return sync_dir(kSavedCache);
 }
