@@ -475,7 +475,7 @@ def test_a_large_commit_is_not_stored_for_each_of_its_pages(api, hostile):
     lsn = api.cluster.pageserver("GET", timeline)["disk_consistent_lsn"]
     wait_until(lambda: api.cluster.pageserver("PUT", f"{timeline}/compact?upto_lsn={lsn}")["done"], 180)
     stop_immediately(hostile)
-    stored_bytes = sum(path.stat().st_size for path in api.cluster.repo.glob(f"pageserver_1/**/{timeline_of(hostile)}/*"))
+    stored_bytes = api.cluster.pageserver("GET", timeline)["layers"]["file_bytes"]
     assert 0 < stored_bytes < 100 << 20
 
 
