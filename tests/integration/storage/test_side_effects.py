@@ -6,6 +6,8 @@ Method: SQL makes PostgreSQL write such records. The tests then check a compute 
 compute on a branch.
 """
 
+import contextlib
+
 import psycopg
 import pytest
 
@@ -53,6 +55,37 @@ def test_prepared_transactions_on_a_branch(cluster):
     assert other.value("SELECT to_regclass('born') IS NULL")
     endpoint.amcheck()
     other.amcheck()
+
+
+def test_records_that_change_several_slru_pages_are_stored_completely(cluster):
+    """The pageserver divides such records among their pages. PostgreSQL's own pages before the restart are the oracle."""
+    endpoint = cluster.endpoint(settings={"track_commit_timestamp": "on", "max_prepared_transactions": "5", "autovacuum": "off"})
+    endpoint.sql("CREATE TABLE t (i int); CREATE TABLE locked AS SELECT 1")
+    first_xid = endpoint.value("SELECT txid_current()")
+    for ending in (["COMMIT"], ["ROLLBACK"], ["PREPARE TRANSACTION 'p'", "COMMIT PREPARED 'p'"]):
+        with endpoint.connect() as connection:
+            # A page of pg_xact has 32,768 transactions. Every seventh subtransaction is rolled back.
+            connection.execute("""BEGIN; DO $$BEGIN FOR i IN 1..35000 LOOP
+                                    BEGIN INSERT INTO t VALUES (i); PERFORM 1 / (i % 7); EXCEPTION WHEN division_by_zero THEN END;
+                                  END LOOP; END$$""")
+            for statement in ending:
+                connection.execute(statement)
+    last_xid = endpoint.value("SELECT txid_current()")
+    with contextlib.ExitStack() as stack:  # Each lock creates a multixact with one more member.
+        for i in range(64):
+            stack.enter_context(endpoint.connect(autocommit=False)).execute(f"TABLE locked FOR {'KEY' if i % 3 else ''} SHARE")
+        last_multixact = endpoint.value("SELECT xmax::text FROM locked")
+
+    def read_slrus():
+        return (endpoint.sql(f"""SELECT txid_status(x), pg_xact_commit_timestamp(x::text::xid), count(*), sum(x)
+                                 FROM generate_series({first_xid + 1}, {last_xid - 1}) x GROUP BY 1, 2 ORDER BY 1, 2"""),
+                endpoint.sql(f"SELECT * FROM generate_series(1, {last_multixact}) m, pg_get_multixact_members(m::text::xid)"))
+
+    transactions, members = read_slrus()
+    assert len(members) > 1636, "the members fill more than one page"
+    restart_without_local_files(endpoint)
+    assert read_slrus() == (transactions, members)
+    assert endpoint.value("SELECT count(*) FROM t") == 60000
 
 
 def test_commit_timestamps_are_switched_on_and_off(cluster):
