@@ -129,14 +129,27 @@ def test_a_frozen_sandbox_gives_up_its_disk_only_for_a_start_that_can_succeed(ap
     assert [path.parent.name for path in idle.dir.glob("*cache/*")] == ["kept_cache"]
 
 
-def test_a_start_without_a_loop_device_keeps_the_unlogged_tables(api, branch):
+@pytest.mark.parametrize("max_cu, mount, error", [(1, "/dev/null /dev/loop-control", "loop device"), (2, "/bin/false /bin/cp", "cp")],
+                         ids=["no loop device", "failed copy"])
+def test_a_start_that_cannot_use_the_saved_disk_keeps_the_unlogged_tables(api, branch, max_cu, mount, error):
     branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
     api("POST", branch.endpoint + "/suspend")
-    api.cluster.expect_log("loop device")
-    helium = ["unshare", "--mount", "sh", "-c", 'mount --bind /dev/null /dev/loop-control && exec "$@"', "-", BIN / "helium"]
+    api("PATCH", branch.endpoint, {"endpoint": {"autoscaling_limit_max_cu": max_cu}})  # Another size requires a copy.
+    api.cluster.expect_log("remove kept_cache|loop device")
+    helium = ["unshare", "--mount", "sh", "-c", f'mount --bind {mount} && exec "$@"', "-", BIN / "helium"]
     result = subprocess.run([*helium, "endpoint", "start", branch.endpoint_id], cwd=api.cluster.dir, capture_output=True, text=True)
-    assert result.returncode == 1 and "loop device" in result.stderr
+    assert result.returncode == 1 and error in result.stderr and "remove kept_cache" in result.stderr
     assert branch.sql("TABLE u") == 1
+
+
+def test_a_damaged_saved_disk_costs_only_the_unlogged_tables(api, branch):
+    branch.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
+    api("POST", branch.endpoint + "/suspend")
+    api.cluster.expect_log("unlogged tables will be empty")
+    with open(branch.dir / "kept_cache/disk.img", "r+b") as image:
+        image.write(bytes(4096))  # This overwrites the superblock.
+    assert (branch.sql("SELECT count(*) FROM u"), branch.sql("SELECT x FROM t")) == (0, 1)
+    assert "unlogged tables will be empty" in (branch.dir / "compute.log").read_text()
 
 
 @pytest.mark.long
