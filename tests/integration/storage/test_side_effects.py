@@ -57,9 +57,10 @@ def test_prepared_transactions_on_a_branch(cluster):
     other.amcheck()
 
 
-def test_records_that_change_several_slru_pages_are_stored_completely(cluster):
+@pytest.mark.parametrize("version", [15, 19])  # 19 has another format for multixacts.
+def test_records_that_change_several_slru_pages_are_stored_completely(cluster_of_version):
     """The pageserver divides such records among their pages. PostgreSQL's own pages before the restart are the oracle."""
-    endpoint = cluster.endpoint(settings={"track_commit_timestamp": "on", "max_prepared_transactions": "5", "autovacuum": "off"})
+    endpoint = cluster_of_version.endpoint(settings={"track_commit_timestamp": "on", "max_prepared_transactions": "5", "autovacuum": "off"})
     endpoint.sql("CREATE TABLE t (i int); CREATE TABLE locked AS SELECT 1")
     first_xid = endpoint.value("SELECT txid_current()")
     for ending in (["COMMIT"], ["ROLLBACK"], ["PREPARE TRANSACTION 'p'", "COMMIT PREPARED 'p'"]):
