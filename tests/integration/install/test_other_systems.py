@@ -11,8 +11,8 @@ from harness.cluster import ROOT
 from harness.debian_machine import CACHE, one_worker_at_a_time
 
 HOURS = 3600
-# qemu-user replaces vfork() with fork(), and has no robust mutexes. One test needs each of them.
-NOT_EMULATED = "*.Long*:WaitsForDisk.SeesAnUninterruptibleThread*:ArenaTest.TheLockOfADeadProcessIsTakenOver"
+# qemu-user replaces vfork() with fork(), and has neither robust mutexes nor subreapers. One test needs each of them.
+NOT_EMULATED = "*.Long*:WaitsForDisk.SeesAnUninterruptibleThread*:ArenaTest.TheLockOfADeadProcessIsTakenOver:EndDescendants.*"
 
 
 def deps(system, *arguments, **environment):

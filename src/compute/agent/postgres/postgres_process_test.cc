@@ -43,16 +43,24 @@ TEST(CleanEnvironment, DropsWhatWouldChangeHowPostgresRuns) {
 
 TEST(EndDescendants, KillsOrphansThatHaveTheirOwnSession) {
   become_subreaper();
+  int ends[2];
+  ASSERT_EQ(::pipe(ends), 0);
+  const Fd read_end(ends[0]);
   const pid_t child = ::fork();
   if (child == 0) {
     if (::fork() == 0) {
-      ::setsid();
-      ::pause();
+      const pid_t self = ::setsid();
+      if (self > 0 && ::write(ends[1], &self, sizeof self) > 0) ::pause();
     }
     ::_exit(0);
   }
-  ASSERT_GT(child, 0);
+  ::close(ends[1]);
+  pid_t orphan = 0;
+  ASSERT_EQ(::read(read_end.get(), &orphan, sizeof orphan), ssize_t{sizeof orphan});
+  ASSERT_EQ(::waitpid(child, nullptr, 0), child);
+
   EXPECT_TRUE(kill_and_reap_descendants(5));
+  EXPECT_EQ(::kill(orphan, SIGKILL), -1) << "the orphan has survived";
   EXPECT_EQ(::waitpid(-1, nullptr, WNOHANG), -1);
 }
 
