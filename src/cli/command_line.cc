@@ -15,7 +15,7 @@
 #include "control/state/suggest.h"
 #include "control/core/endpoints/routes.h"
 #include "control/core/webhooks/events.h"
-#include "cli/upgrade.h"
+#include "common/base/output.h"
 #include "cli/commands/backup.h"
 
 namespace helium::cli {
@@ -115,7 +115,6 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 int run(int argc, char** argv) {
   state::Cluster::on_change = control::publish_changes;
   state::Cluster::documents_for_changes = control::branch_event_documents;
-  state::Cluster::on_upgrade = upgrade_and_restart_control;
   CommandLine line;
   line.app.set_help_flag("-h,--help", "Print this help and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");

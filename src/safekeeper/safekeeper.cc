@@ -299,13 +299,6 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   if (timeline) {
     timeline->stop();
     if (backup_) backup_->remove_timeline(id);
-    // Remove the partial segments that an earlier release of this safekeeper uploaded. Finished segments and chunks
-    // stay, since the timeline may go on with other members.
-    const Status removed = timeline->archive() ? timeline->archive()->remove_partials(options_.id) : Status();
-    if (!removed) {
-      log::warn("could not remove a deleted timeline's partial segment from the object store",
-                {{"timeline", to_string(id)}, {"error", removed.error()}});
-    }
   }
   remove_files(id);
   log::info("timeline deleted", {{"timeline", to_string(id)}});

@@ -31,8 +31,8 @@ constexpr Timeout kStateUploadTimeout = std::chrono::seconds(5), kFailingStoreTi
 
 Status print_cluster_key() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  // A cluster of an earlier release has no key yet.
-  if (!cluster.config.cluster_id.empty()) HELIUM_TRY(backup::ensure_cluster_key(cluster));
+  // An interrupted init may have left the cluster without a key.
+  HELIUM_TRY(backup::ensure_cluster_key(cluster));
   HELIUM_ASSIGN(const backup::ClusterKey key, backup::load_cluster_key(cluster));
   print_line("{}", backup::format_cluster_key(key));
   return {};

@@ -285,11 +285,10 @@ Status start_cluster(bool with_endpoints) {
     {
       HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
       HELIUM_TRY(cluster.load());
-      HELIUM_TRY(cluster.ensure_id());
       HELIUM_TRY(control::sync_derived_files(cluster));
     }
     state::select_all_postgres(cluster);
-    first_error = create_cluster_key(cluster);  // A cluster of an earlier release has none.
+    first_error = create_cluster_key(cluster);  // An interrupted init may have left none.
     HELIUM_TRY(has_nodes ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }

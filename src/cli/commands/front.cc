@@ -278,7 +278,6 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
   {
     HELIUM_ASSIGN(const state::ClusterLock cluster_lock, cluster.take_lock());
     HELIUM_TRY(cluster.load());
-    HELIUM_TRY(cluster.ensure_id());
     HELIUM_TRY(state::sync_state_files(cluster));
     // Rewrite the routing files, which map endpoints to addresses, before the proxy reads them, because a power loss
     // may have left stale ones.

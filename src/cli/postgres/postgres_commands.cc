@@ -131,7 +131,7 @@ Status list_builds(bool as_json) {
 Status install_build(int pg_version) {
   HELIUM_TRY(check_pg_version(pg_version));
   HELIUM_ASSIGN(state::Cluster cluster, open_cluster_if_any());
-  // A cluster of an earlier release may not have recorded its builds yet.
+  // Record the builds first, because their records may be missing.
   if (cluster.exists()) state::select_all_postgres(cluster);
   HELIUM_TRY(download_postgres(pg_version));
   const PgBuild build{pg_version, downloaded_postgres_dir(pg_version) / "bin", PgBuild::Source::kDownload};

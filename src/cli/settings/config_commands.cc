@@ -200,7 +200,7 @@ Status change_settings(const Assignments& assignments, bool may_restart) {
     previous.emplace_back(setting, setting->get(cluster.config));
   }
   HELIUM_TRY(check_new_settings(cluster.config, planned, effects.contains(Effect::kProxyRestart)));
-  // A cluster of an earlier release may not have recorded its builds yet.
+  // Record the builds first, because their records may be missing.
   if (planned.pg_distrib_dir != cluster.config.pg_distrib_dir) state::select_all_postgres(cluster);
   // Removing settings needs no trial, and must be possible while another one is invalid.
   if (!std::ranges::includes(cluster.config.postgres.settings, planned.postgres.settings))

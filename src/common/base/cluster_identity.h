@@ -3,7 +3,7 @@
 //
 // The control plane generates an id during `helium init` and passes it to every process, together with the cluster's
 // directory. Each process sends both in every HTTP request and response, and in the handshakes of the page service, the
-// WAL service and the broker. A peer without a cluster identity (a process of an earlier release, psql, curl) is
+// WAL service and the broker. A peer without a cluster identity (such as psql or curl) is
 // compatible with every cluster.
 //
 // Set the identity once, at the start of main(). After that, any thread may read it.

@@ -43,7 +43,7 @@ std::string format_headers(const auth::ClientToken& pass, std::string_view metho
         fmt::format("{}: {}\r\n{}: {}\r\n", kClusterIdName, cluster.id, kClusterDirName, encode_dir(cluster.dir));
   }
   if (body_bytes > 0) headers += "Content-Type: application/json\r\n";
-  // Servers of earlier releases wait for the body of a POST or PUT that has no Content-Length.
+  // A POST or PUT states its length even if it has no body (RFC 9110, section 8.6).
   if (body_bytes > 0 || method != "GET") headers += fmt::format("Content-Length: {}\r\n", body_bytes);
   return headers + "\r\n";
 }

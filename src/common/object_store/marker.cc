@@ -278,7 +278,7 @@ Result<std::optional<MarkerRecord>> Marker::read_if_owner() const {
   HELIUM_ASSIGN(std::optional<MarkerRecord> current, read_marker(*store_, options_.cluster.id, options_.node));
   if (!current) {
     HELIUM_ASSIGN(const std::vector<MarkerVersion> own, local_versions());
-    // The claims name the directories of other nodes, and no earlier release had nodes.
+    // With nodes, the claims rightly name the directories of other nodes.
     if (own.empty() && !options_.is_store_inside && options_.node == 0)
       HELIUM_TRY(check_claims_name_no_other_dir(*store_, options_.cluster));
     return current;

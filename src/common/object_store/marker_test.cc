@@ -108,7 +108,7 @@ TEST(Marker, EachNodeHasItsOwnMarkerUntilItIsRevoked) {
   EXPECT_TRUE(node(3, "c").check());
 }
 
-TEST(Marker, ACopyOfAClusterOfAnEarlierReleaseDoesNotBecomeTheOwner) {
+TEST(Marker, ACopyOfAClusterWithoutAMarkerDoesNotBecomeTheOwner) {
   MarkerRig rig;
   const auto put_claim = [&](const std::string& key, const std::string& cluster, const std::string& dir) {
     const std::string text =

@@ -234,7 +234,7 @@ bool holds_lock_in_directory(const fs::path& pid_file, pid_t pid) {
 }
 
 // Returns true if FILE.identity shows that `pid` is still the daemon and not a reused pid. This is needed for a daemon
-// that holds no lock on its pid file, because it is from an earlier release or adopt_daemon() wrote the file.
+// that holds no lock on its pid file, because adopt_daemon() wrote the file.
 bool matches_identity_file(const fs::path& pid_file, pid_t pid, const ProcessStat& stat) {
   const Result<std::string> identity = read_untrusted_file(identity_file(pid_file), kPidFileBytesMax);
   return identity && *identity == describe_identity(pid, stat.start_ticks) && directory_owner_may_signal(pid_file, pid);

@@ -5,7 +5,7 @@
 // at any moment, a running daemon can therefore be found, and two daemons never share a pid file. The kernel reports
 // the lock's holder, so the number in the file is only for people. Only the holder's exit releases the lock.
 //
-// Daemons of an earlier release hold no lock. For them, FILE.identity records the boot id and the start time (clock
+// After adopt_daemon(), a daemon holds no lock. Then FILE.identity records the boot id and the start time (clock
 // ticks since boot, from /proc/PID/stat), so that a reused pid is never signalled. In another user's directory, that
 // file is trusted only for a process of the same user. A zombie counts as exited, because in a container it may never
 // be reaped.

@@ -61,7 +61,7 @@ TEST_F(ProcessTest, APidThatBelongsToAnotherProcessIsNeverSignalled) {
   write(stale.pid_file, std::to_string(*bystander) + "\n");
   EXPECT_EQ(running_pid(stale.pid_file), std::nullopt);
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
-  // Simulate a stale pid file of an earlier Helium release, which identified a daemon by an identity file and not by a
+  // Simulate a stale pid file of an adopted daemon, which is identified by an identity file and not by a
   // lock. The pid belongs to a running process, but the start time in the identity file does not match.
   write(fs::path(stale.pid_file) += ".identity", std::to_string(*bystander) + " started 1 boot x\n");
   EXPECT_FALSE(signal_daemon(stale.pid_file, SIGKILL));
@@ -131,7 +131,7 @@ TEST_F(ProcessTest, ItsChildrenDoNotCountAsTheDaemon) {
   EXPECT_EQ(kill(child, SIGKILL), 0) << "the child must still be running, or the test proves nothing";
 }
 
-TEST_F(ProcessTest, ADaemonOfAnEarlierReleaseAndALostPidFileAreFound) {
+TEST_F(ProcessTest, ADaemonWithoutALockAndALostPidFileAreFound) {
   const DaemonFiles lost{dir_, dir_ / "lost.pid", dir_ / "lost.log"};
   const Result<pid_t> pid = spawn_daemon({"/bin/sleep", "60"}, lost);
   ASSERT_TRUE(pid);

@@ -12,20 +12,6 @@ using pg::Rmgr;
 
 namespace {
 
-// Returns whether earlier Helium versions had no redo for this resource manager and instead took its pages from the
-// images that wal_consistency_checking logs.
-bool formerly_used_check_images(uint8_t rmgr) {
-  switch (static_cast<Rmgr>(rmgr)) {
-    case Rmgr::kGin:
-    case Rmgr::kGist:
-    case Rmgr::kSpgist:
-    case Rmgr::kHash:
-    case Rmgr::kBrin:
-    case Rmgr::kGeneric: return true;
-    default: return false;
-  }
-}
-
 bool has_applied_image(const pg::BlockRef& ref) { return ref.image && ref.image->apply; }
 
 Status restore(const pg::BlockImage& image, MutableByteView page) {
@@ -71,7 +57,7 @@ Status redo_page(const BlockRedo& redo) {
     if (redo_has_no_effect(redo.record, redo.ref)) return {};
     return redo_error("record has no full-page image");
   }
-  if (redo_takes_check_image(redo.record, redo.ref, redo.page)) return redo_image(redo);
+  if (redo_takes_check_image(redo.record, redo.ref)) return redo_image(redo);
   if (!redo_is_native(redo.record.rmgr))
     return redo_error(
         "record has no page image, which Helium needs for a custom resource manager (the endpoint must list it "
@@ -88,10 +74,8 @@ Status redo_page(const BlockRedo& redo) {
 
 bool redo_is_native(uint8_t rmgr) { return rmgr <= pg::kLastBuiltinRmgr; }
 
-bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref, ByteView page) {
-  if (!ref.image || ref.image->apply) return false;
-  if (!redo_is_native(record.rmgr)) return true;
-  return formerly_used_check_images(record.rmgr) && !ref.will_init && pg::page_is_new(page);
+bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref) {
+  return ref.image && !ref.image->apply && !redo_is_native(record.rmgr);
 }
 
 RedoBase redo_base(const pg::DecodedRecord& record, const pg::BlockRef& ref) {

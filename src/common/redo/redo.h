@@ -71,10 +71,8 @@ Status redo_block_in_place(const pg::DecodedRecord& record, const pg::BlockRef& 
 bool redo_is_native(uint8_t rmgr);
 
 // Returns whether the check image (the copy of the page that wal_consistency_checking logs) is used as the page instead
-// of running redo. That is always so for custom resource managers. It is also so if the page does not exist yet and
-// belongs to an index type for which earlier Helium versions had no redo. Data stored by those versions can begin a
-// page's history at such a record.
-bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref, ByteView page);
+// of running redo. That is so only for custom resource managers.
+bool redo_takes_check_image(const pg::DecodedRecord& record, const pg::BlockRef& ref);
 
 // ---- Visibility map pages that a record changes without a block reference ----
 

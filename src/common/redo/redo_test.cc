@@ -113,16 +113,13 @@ TEST(Redo, CustomResourceManagersUseTheCheckImageAndFailWithoutIt) {
   EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
 }
 
-// Data stored before these index types had native redo can begin a page's history at any record with a check image.
-TEST(Redo, AnIndexPageThatDoesNotExistComesFromItsCheckImageAndOneThatDoesIsReplayed) {
+TEST(Redo, AnIndexRecordIsReplayedEvenIfItHasACheckImage) {
   PageBytes image = empty_page(8);
   pg::set_page_lsn(image, Lsn(5));
   TestRecord gin(pg::Rmgr::kGin, 0x20, pack<uint16_t>(0x03));
   gin.block(0, 3).image(0, image, /*apply=*/false);
   EXPECT_FALSE(redo_initializes_page(gin.record, gin.record.blocks[0]));
-  PageBytes page{};
-  ASSERT_TRUE(gin.redo(0, page, Lsn(0x77)));
-  EXPECT_EQ(pg::page_lsn(page), Lsn(0x77));
+  PageBytes page = image;
   EXPECT_FALSE(gin.redo(0, page, Lsn(0x88))) << "redo must fail, because the record does not match the existing page";
 }
 

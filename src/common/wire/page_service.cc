@@ -601,13 +601,9 @@ Bytes encode(const ReplyPart& message) {
   return out.finish();
 }
 
-Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_version, size_t frame_max) {
+Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, size_t frame_max) {
   const size_t length = reply.size() - sizeof(uint32_t);
   if (length <= frame_max) return reply;
-  if (client_version < 2)
-    return fail(ErrorCode::kInvalid,
-                "the response of " + std::to_string(length) + " bytes is too large for a client of an earlier release",
-                "Restart the endpoint with the pageserver's release.");
   if (length > kMaxReplyLength)
     return fail(ErrorCode::kInvalid, "the response of " + std::to_string(length) +
                                          " bytes exceeds the protocol's limit of " + std::to_string(kMaxReplyLength));

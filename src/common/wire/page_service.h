@@ -12,7 +12,7 @@
 // request carries a nonzero id chosen by the client. It gets exactly one response with that id, either its reply or an
 // ErrorReply. Responses may arrive in any order. An ErrorReply with id 0 applies to the connection. With the code
 // kFenced, it means that the pageserver has seen a later term and the compute must stop.
-// Since protocol version 2, a reply longer than a frame is sent in parts, which ReplyAssembler joins.
+// A reply longer than a frame is sent in parts, which ReplyAssembler joins.
 //
 // Views in decoded messages point into the frame's bytes. Decoding treats its input as untrusted and fails with
 // kCorrupt. The functions are pure and can be called from any thread.
@@ -41,7 +41,7 @@ namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
 inline constexpr uint16_t kPageServiceVersion = 4;         // The current version. A client sends its own in Hello.
-inline constexpr uint16_t kPageServiceVersionMin = 1;      // The oldest client version that a server accepts.
+inline constexpr uint16_t kPageServiceVersionMin = 3;      // The oldest client version that a server accepts.
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
 inline constexpr size_t kReplyPartLength = 4 * 1024 * 1024;
@@ -67,10 +67,10 @@ enum class PageMessageType : uint8_t {
   kListSlruReply = 17,
   kBootstrapRequest = 18,
   kBootstrapReply = 19,
-  kReplyPart = 20,  // This and the following types exist since version 2.
+  kReplyPart = 20,
   kBootstrapFilesRequest = 21,
   kBootstrapFilesReply = 22,
-  kProgressRequest = 23,  // This and the following type exist since version 3.
+  kProgressRequest = 23,
   kProgressReply = 24,
 };
 
@@ -270,7 +270,7 @@ struct BootstrapReply {
   pg::Checkpoint checkpoint;
   Bytes control_file;             // A template for pg_control, 8192 bytes.
   std::vector<std::string> dirs;  // Directories to create in the data directory, such as "base/1".
-  // PG_VERSION, relation maps and similar files. A version 1 client also gets the two-phase and auxiliary files here.
+  // PG_VERSION, relation maps and similar files.
   std::vector<BootstrapFile> files;
   std::vector<SlruSize> slru_segments;
   bool is_branch = false;  // The timeline has an ancestor, so subscriptions in its catalogs may belong to the ancestor.
@@ -327,9 +327,8 @@ Bytes encode(const BootstrapFilesReply& message);
 Bytes encode(const ReplyPart& message);
 
 // Returns the bytes to send for an encoded reply: the reply itself if it fits in a frame, or else a sequence of
-// ReplyPart frames. Returns kInvalid if the reply is too long for the client's version or for the protocol.
-Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, uint16_t client_version,
-                              size_t frame_max = kMaxFrameLength);
+// ReplyPart frames. Returns kInvalid if the reply is too long for the protocol.
+Result<Bytes> frames_of_reply(Bytes reply, uint64_t request_id, size_t frame_max = kMaxFrameLength);
 
 struct FrameHeader {
   uint8_t type = 0;           // A PageMessageType, or an unknown value.
@@ -339,7 +338,7 @@ struct FrameHeader {
 Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderSize> bytes);
 
 // A server decodes ClientMessages and a client decodes ServerMessages. Decoding returns kCorrupt for a message that is
-// malformed, unknown or meant for the other side, and kTooNew for a Hello of a later protocol version.
+// malformed, unknown or meant for the other side, and kTooNew for a Hello of an unsupported protocol version.
 using ClientMessage = std::variant<Hello, ClusterName, RelInfoRequest, ListRelsRequest, GetPagesRequest,
                                    ListSlruRequest, BootstrapRequest, BootstrapFilesRequest, ProgressRequest>;
 using ServerMessage = std::variant<HelloAck, ErrorReply, RelInfoReply, ListRelsReply, GetPagesReply, ListSlruReply,

@@ -98,12 +98,9 @@ std::vector<ServerMessage> received(ByteView frames, ReplyAssembler& assembler) 
 
 TEST(PageService, AReplyLongerThanAFrameComesInParts) {
   const Bytes whole = encode(files_reply());
-  EXPECT_EQ(*frames_of_reply(whole, 5, 2), whole);
-  EXPECT_EQ(*frames_of_reply(whole, 5, 1), whole);
-  EXPECT_EQ(frames_of_reply(whole, 5, 1, 20).error().code, ErrorCode::kInvalid)
-      << "a client with an older protocol version cannot receive a reply in parts";
+  EXPECT_EQ(*frames_of_reply(whole, 5), whole);
   for (size_t frame_max = 1; frame_max < whole.size(); ++frame_max) {
-    const auto frames = frames_of_reply(whole, 5, 2, frame_max);
+    const auto frames = frames_of_reply(whole, 5, frame_max);
     ASSERT_TRUE(frames.has_value());
     ReplyAssembler assembler;
     const auto messages = received(*frames, assembler);
@@ -142,13 +139,12 @@ TEST(PageService, PartsOfSeveralRepliesMayMix) {
 // The reply lists four million forks and has 68 MB.
 TEST(PageService, AReplyOverTheFrameLimitDoesNotCrash) {
   ListRelsReply reply{3, std::vector<RelSize>(kMaxFrameLength / 17 + 1, {{1663, 5, 16384, pg::Fork::kMain}, 7})};
-  const auto frames = frames_of_reply(encode(reply), 3, 2);
+  const auto frames = frames_of_reply(encode(reply), 3);
   ASSERT_TRUE(frames.has_value());
   ReplyAssembler assembler;
   const auto messages = received(*frames, assembler);
   ASSERT_EQ(messages.size(), 1u);
   EXPECT_EQ(std::get<ListRelsReply>(messages[0]).rels.size(), reply.rels.size());
-  EXPECT_FALSE(frames_of_reply(encode(reply), 3, 1).has_value());
 }
 
 TEST(PageService, APieceLiesInsideItsFile) {
@@ -161,12 +157,12 @@ TEST(PageService, APieceLiesInsideItsFile) {
   }
 }
 
-TEST(PageService, HelloOfAnEarlierVersionIsAccepted) {
+TEST(PageService, HelloOfAnEarlierVersionIsRefused) {
   Bytes frame = encode(Hello{});
   frame[kFrameHeaderSize + 4] = std::byte{1};
   const auto decoded = decode_client_message(header_of(frame).type, payload_of(frame));
-  ASSERT_TRUE(decoded.has_value());
-  EXPECT_EQ(std::get<Hello>(*decoded).version, 1);
+  ASSERT_FALSE(decoded.has_value());
+  EXPECT_TRUE(decoded.error().message.contains("protocol version 1"));
 }
 
 TEST(PageService, ClientMessagesSurviveTheTrip) {

@@ -40,7 +40,7 @@ struct Route {
   // control plane a wake request and wait for the response, even if the endpoint is running.
   bool gated = false;
 
-  // Routes written by earlier releases lack the following fields.
+  // The following fields are optional in the encoding.
   int pg_version = 0;  // The major version (0 if unknown), which determines the protocol version offered to clients.
   // The hex-encoded names of the roles and databases that an unfinished operation creates or changes. Clients that use
   // one of them must wait.

@@ -54,7 +54,7 @@ struct OwnerRights {
 };
 
 struct EndpointSpec {
-  // The Helium cluster that owns the storage. It is unset if an earlier release wrote endpoint.json.
+  // The Helium cluster that owns the storage. It is unset if endpoint.json names none.
   ClusterIdentity cluster;
   std::string name;
   TenantTimelineId timeline;

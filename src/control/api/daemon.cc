@@ -11,7 +11,6 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/threads/periodic_task.h"
-#include "control/core/branch_parents.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/housekeeper.h"
@@ -216,22 +215,6 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   return tasks;
 }
 
-// Corrects the parents of branches that an earlier release restored, and writes nothing if there are none. An error,
-// such as a full disk, must not prevent the start. The next start repeats the repair.
-void repair_restored_branches(state::Cluster& cluster) {
-  const auto needs_repair = [](const state::TenantConfig& tenant) {
-    state::TenantConfig repaired = tenant;
-    control::repair_parents_of_restored_branches(repaired);
-    return repaired != tenant;
-  };
-  if (std::ranges::none_of(cluster.config.tenants, needs_repair)) return;
-  (void)cluster.update([](state::ClusterConfig& config) {
-    for (state::TenantConfig& tenant : config.tenants.change_all())
-      control::repair_parents_of_restored_branches(tenant);
-    return Status();
-  });
-}
-
 Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
                        const DirWatch& dir) {
   HELIUM_TRY(nodes::RouteFeed::claim_routes(cluster));
@@ -245,7 +228,6 @@ Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::
     HELIUM_TRY(control::publish_routes_at_start(cluster));
   }
   HELIUM_TRY(route_feed.start(cluster));
-  repair_restored_branches(cluster);
   HELIUM_TRY(jobs::open_jobs(cluster));
   merges::enable_merge_runner();
   return engine.resume(cluster);
@@ -364,7 +346,6 @@ Error run_daemon() {
   output_to_log = true;
   state::Cluster::on_change = control::publish_changes;
   state::Cluster::documents_for_changes = control::branch_event_documents;
-  state::Cluster::on_upgrade = control::upgrade_cluster;
   return serve_cluster().error();
 }
 

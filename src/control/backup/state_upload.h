@@ -14,7 +14,7 @@
 
 namespace helium::backup {
 
-// Returns kNotFound for a cluster of an earlier release that has not been started since.
+// Returns kNotFound if the cluster has no key yet.
 Result<ClusterKey> load_cluster_key(const state::Cluster& cluster);
 // Creates the key if the cluster has none, and returns true in that case. The cluster must have its id.
 Result<bool> ensure_cluster_key(const state::Cluster& cluster);

@@ -17,7 +17,7 @@ Result<uint64_t> next_assignment(uint64_t stored, const TenantClaim& claim) {
 }
 
 Status attach_tenant(state::Cluster& cluster, TenantId id, uint64_t pageserver) {
-  // A pageserver of an earlier release has no such route, and ignores the number.
+  // kNotFound counts as no claim.
   const auto response = call_pageserver(cluster.config, pageserver, "GET", tenant_path(id) + "/claim");
   if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
   TenantClaim claim;

@@ -164,7 +164,6 @@ Result<PageserverHistory> pageserver_history(const state::ClusterConfig& config,
                                                  info.value("reason", "")));
   PageserverHistory found;
   HELIUM_ASSIGN(found.last_record_lsn, lsn_field(info, "last_record_lsn"));
-  // A pageserver of an earlier release does not report known_commit_lsn.
   found.known_commit_lsn = lsn_field(info, "known_commit_lsn").value_or(found.last_record_lsn);
   found.latest_term = number_field(info, "latest_term");
   found.has_ingest_error = !info.value("ingest_error", "").empty();

@@ -2,14 +2,13 @@
 
 #include <utility>
 
-#include "common/wire/membership_json.h"
 #include "control/clients/pageserver_call.h"
 
 namespace helium::clients {
 namespace {
 
-// Returns nullopt or throws nlohmann::json::exception if the entry is invalid.
-std::optional<SafekeeperListing::Entry> decode_listed_timeline(const nlohmann::json& listed) {
+// Throws nlohmann::json::exception if the entry is invalid.
+SafekeeperListing::Entry decode_listed_timeline(const nlohmann::json& listed) {
   using enum WalCopy::State;
   SafekeeperListing::Entry entry;
   entry.copy.state = listed.at("state") == "broken" ? kDamaged : kNotReady;
@@ -23,12 +22,6 @@ std::optional<SafekeeperListing::Entry> decode_listed_timeline(const nlohmann::j
   entry.remote_consistent_lsn = lsn("remote_consistent_lsn");
   entry.generation = static_cast<uint32_t>(number("generation"));
   entry.is_joint = listed.value("is_joint", false);
-  // An earlier release responds with the whole status.
-  if (listed.contains("membership")) {
-    const auto membership = wire::decode_membership_json(listed["membership"].dump());
-    if (!membership) return std::nullopt;
-    entry.is_joint = membership->is_joint();
-  }
   return entry;
 }
 
@@ -40,20 +33,18 @@ bool SafekeeperListing::update(const state::ClusterConfig& config, uint64_t safe
 }
 
 bool SafekeeperListing::apply(const nlohmann::json& response) try {
-  // An earlier release ignores the cursor, and returns an array of all timelines.
-  const bool has_cursor = !response.is_array();
-  const nlohmann::json& entries = has_cursor ? response.at("timelines") : response;
+  const nlohmann::json& entries = response.at("timelines");
   if (!entries.is_array()) return false;
   std::map<TenantTimelineId, std::optional<Entry>> updates;
   for (const nlohmann::json& listed : entries) {
     const auto tenant = parse_tenant_id(listed.value("tenant_id", ""));
     const auto timeline = parse_timeline_id(listed.value("timeline_id", ""));
     const std::optional<Entry> entry = decode_listed_timeline(listed);
-    if (!tenant || !timeline || !entry) return false;
+    if (!tenant || !timeline) return false;
     updates[{*tenant, *timeline}] = listed["state"] == "deleted" ? std::nullopt : entry;
   }
-  const bool is_complete = !has_cursor || response.at("is_complete").get<bool>();
-  if (has_cursor) cursor = response.at("cursor").get<std::string>();
+  const bool is_complete = response.at("is_complete").get<bool>();
+  cursor = response.at("cursor").get<std::string>();
   if (is_complete) {
     for (const auto& [id, entry] : std::exchange(timelines, {})) changed.insert(id);
   }

@@ -38,7 +38,7 @@ struct BranchPoint {
 };
 
 // Returns the cluster identity that the pageserver reports, or kUnavailable if it does not respond. The identity is
-// empty if an earlier release started the pageserver.
+// empty if the pageserver was started without one.
 Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id);
 Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, const TenantId& tenant);
 // Chooses a pageserver for a tenant. Returns the responding one with the fewest tenants.

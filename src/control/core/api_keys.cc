@@ -17,7 +17,7 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   if (!key.user.empty()) out["user"] = key.user;
   if (!key.organization.empty()) out["organization"] = key.organization;
   if (!key.is_restricted()) return;
-  // An earlier release ignores `branches_of`. It must then find no project, instead of granting the whole project.
+  // A reader that ignores `branches_of` must find no project, instead of granting the whole project.
   out["project"] = "restricted";
   out["branches_of"] = {{"project", key.project}, {"branch", key.branches_of}};
 }

@@ -1,7 +1,7 @@
 #include "control/core/branch_parents.h"
 
 #include <algorithm>
-#include <map>
+#include <set>
 
 #include "control/state/history_timelines.h"
 
@@ -85,44 +85,6 @@ void swap_names_keeping_parents(state::TenantConfig& tenant, state::TimelineConf
   new_timeline.parent_name = has_parent ? parent : name;
   old_timeline.parent_name = has_parent ? parent : backup_name;
   std::swap(old_timeline.branch_name, new_timeline.branch_name);
-}
-
-void repair_parents_of_restored_branches(state::TenantConfig& tenant) {
-  const auto needs_repair = [](const auto& each) { return each.branch.reset_at != 0 && each.parent_name.empty(); };
-  if (std::ranges::none_of(tenant.timelines, needs_repair)) return;
-  // A backup branch is recognized by its id, which the restore derived from the id of the new timeline.
-  std::map<std::string, state::TimelineConfig*> by_branch_id;
-  for (state::TimelineConfig& each : tenant.timelines) by_branch_id[each.branch.id] = &each;
-  std::map<const state::TimelineConfig*, state::TimelineConfig*> replacement_of;
-  std::vector<const state::TimelineConfig*> repaired_backups;
-  for (state::TimelineConfig& each : tenant.timelines) {
-    const auto found =
-        by_branch_id.find(state::readable_id("br", to_string(state::first_timeline_of(tenant, each).id)));
-    if (each.branch.is_history() || found == by_branch_id.end()) continue;
-    // Timelines are listed in the order of their creation. A later one with that id is the branch that has left `each`.
-    if (&state::first_timeline_of(tenant, *found->second) >= &state::first_timeline_of(tenant, each)) continue;
-    const state::TimelineConfig& backup = *found->second;
-    replacement_of[&backup] = &each;
-    if (!each.parent_name.empty() || descends_from(tenant, backup, each)) continue;
-    const std::string parent = parent_name_of(tenant, backup);
-    each.parent_name = parent == backup.branch_name ? each.branch_name : parent;
-    repaired_backups.push_back(&backup);
-  }
-  // Follows the later restores of a backup's branch to the timeline that it is on now.
-  const auto latest = [&](const state::TimelineConfig* timeline) {
-    while (replacement_of.contains(timeline)) timeline = replacement_of[timeline];
-    return timeline;
-  };
-  for (const state::TimelineConfig* backup : repaired_backups) {
-    const state::TimelineConfig* current = latest(backup);
-    if (!current->branch.is_listed()) continue;
-    for (const state::TimelineConfig* child : direct_children(tenant, *backup)) {
-      // A branch that was created from the backup after the restore stays its child.
-      if (latest(child)->branch.created_at < backup->branch.created_at && latest(child) != current &&
-          !descends_from(tenant, *current, *child))
-        tenant.find_timeline(child->id)->parent_name = current->branch_name;
-    }
-  }
 }
 
 const state::TimelineConfig* branch_to_promote_for_purge(const state::TenantConfig& tenant,

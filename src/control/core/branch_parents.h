@@ -21,9 +21,6 @@ std::vector<const state::TimelineConfig*> listed_children(const state::TenantCon
 // Exchanges the names of two timelines, such that the branch of `old_timeline` keeps its parent and its children.
 void swap_names_keeping_parents(state::TenantConfig& tenant, state::TimelineConfig& old_timeline,
                                 state::TimelineConfig& new_timeline);
-// Gives the branches that an earlier release restored through the API their parents and children back. That release
-// left both with the backup branch. Repeating the call changes nothing.
-void repair_parents_of_restored_branches(state::TenantConfig& tenant);
 
 // Returns the restored branch whose promotion would leave the deleted timeline without children in storage, so that it
 // can be purged. Returns null if there is none, or if the promotion would copy the data of further ancestors.

@@ -78,24 +78,6 @@ TEST_F(BranchParents, ASwapWithAnAncestorMakesNoCycle) {
   EXPECT_EQ(parent("target") + parent("middle") + parent("restored"), "maintargetmain");
 }
 
-TEST_F(BranchParents, RestoresOfAnEarlierReleaseAreRepaired) {
-  branch("dev", "main");
-  restore("main", "main", "first");
-  branch("between", "main");
-  restore("main", "main", "second");
-  restore("dev", "dev", "third");
-  branch("inspect", "first");
-  for (state::TimelineConfig& each : tenant().timelines) each.parent_name.clear();
-  ASSERT_EQ(parent("main") + parent("second") + parent("dev"), "secondfirstthird");
-
-  repair_parents_of_restored_branches(tenant());
-  EXPECT_EQ(parent("main") + parent("first") + parent("second"), "nonenonenone");
-  EXPECT_EQ(parent("dev") + parent("between") + parent("third") + parent("inspect"), "mainmainmainfirst");
-  const state::TenantConfig repaired = tenant();
-  repair_parents_of_restored_branches(tenant());
-  EXPECT_TRUE(tenant() == repaired);
-}
-
 TEST_F(BranchParents, ARestoredBranchIsPromotedOnlyIfThatFreesItsDeletedBackup) {
   branch("older", "main", 8);
   branch("younger", "main", 24);

@@ -51,19 +51,6 @@ void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope = std:
   }
 }
 
-// Merges the tenants from an old-format config.json, which stay valid until the next store() moves them to control.db.
-// If that move was interrupted, control.db is newer and takes precedence.
-void import_tenants(const ClusterConfig& file_config, ClusterConfig& config) {
-  if (config.tenants.empty() && config.deletions.empty()) {
-    config.default_tenant = file_config.default_tenant;
-    config.deletions = file_config.deletions;
-  }
-  for (const TenantConfig& tenant : file_config.tenants) {
-    if (config.find_tenant(tenant.id) == nullptr) config.tenants.push_back(tenant);
-  }
-  assign_ids_and_times(config);
-}
-
 Result<std::string> choose_cluster_dir() {
   if (const char* chosen = std::getenv("HELIUM_REPO_DIR"); chosen != nullptr && *chosen != '\0') return chosen;
   const std::optional<fs::path> packaged = packaged_cluster_dir();
@@ -109,7 +96,7 @@ Result<ClusterLock> Cluster::take_lock() const {
   is_unmodified_ = false;
   HELIUM_ASSIGN(Fd lock, open_file(dir_ / "lock", O_CREAT | O_RDWR));
   std::error_code ignored;
-  fs::permissions(dir_, fs::perms::owner_all, ignored);  // Earlier releases left it open to all users.
+  fs::permissions(dir_, fs::perms::owner_all, ignored);  // The directory holds the cluster's keys.
   const auto begin = std::chrono::steady_clock::now();
   const auto deadline = begin + kLockTimeout;
   bool printed_notice = false;
@@ -177,7 +164,6 @@ Status Cluster::refresh() { return read(is_unmodified_ ? writable_ : std::nullop
 
 Status Cluster::share_tenants_of(Cluster& source) {
   HELIUM_TRY(source.refresh());
-  if (source.needs_upgrade_) return {};
   HELIUM_TRY(open_state(false));
   state_->share_cache_of(*source.state_);
   for (Cluster* each : {this, &source}) {
@@ -197,15 +183,9 @@ Status Cluster::read_config_file(bool is_first_read) {
     file_text_ = text;
     return {};
   };
-  if (is_first_read || needs_upgrade_) {
-    // In the earliest formats, config.json holds the tenants and there is no control.db.
-    const Result<std::string> text = read_text_file(config_file());
-    if (text) HELIUM_TRY(decode(*text));
-    HELIUM_TRY(open_state(text && has_legacy_format()));
-    const Result<Document> stored = state_->find(kFileKind, kConfigFile);
-    if (!stored && stored.error().code != ErrorCode::kNotFound) return fail(stored.error());
-    needs_upgrade_ = !stored || (text && has_legacy_format());
-    if (needs_upgrade_) return text ? Status() : fail(text.error());
+  if (is_first_read) {
+    // Decode the file before control.db is opened, so that a directory in another format is left untouched.
+    if (const Result<std::string> text = read_text_file(config_file())) HELIUM_TRY(decode(*text));
   }
   HELIUM_TRY(open_state(false));
   // Only a first read writes a missing file. A daemon would otherwise keep its directory from being removed.
@@ -234,8 +214,6 @@ Status Cluster::identify_own_node() {
 }
 
 Status Cluster::read(const TenantScope& modified, TenantScope writable) {
-  // With an old-format config.json, `config` has tenants that are not in control.db yet.
-  const bool had_legacy_format = has_legacy_format();
   const bool is_first_read = state_ == nullptr;
   writable_.reset();
   is_store_limited_ = false;
@@ -246,23 +224,14 @@ Status Cluster::read(const TenantScope& modified, TenantScope writable) {
   config = file_config_;
   config.tenants = std::move(tenants_buffer);
   HELIUM_TRY(identify_own_node());
-  HELIUM_TRY(state_->load(config, had_legacy_format ? std::nullopt : modified));
-  if (has_legacy_format()) import_tenants(file_config_, config);
+  HELIUM_TRY(state_->load(config, modified));
   for (const uint64_t id : state_->used_pageservers()) HELIUM_TRY(config.find_pageserver(id));
   set_own_cluster(identity());  // From now on, this process includes the cluster's identity in its requests to daemons.
   authenticate_process(*this);
-  if (is_first_read && needs_upgrade_ && on_upgrade != nullptr) HELIUM_TRY(on_upgrade(*this));
-  writable_ = has_legacy_format() ? std::nullopt : std::move(writable);
+  writable_ = std::move(writable);
   is_store_limited_ = writable_ && !writable_->empty();
   is_unmodified_ = true;
   return {};
-}
-
-Status Cluster::ensure_id() {
-  if (!config.cluster_id.empty()) return {};
-  config.cluster_id = new_cluster_id();
-  set_own_cluster(identity());
-  return store();
 }
 
 Status Cluster::open_state(bool may_create) {
@@ -301,11 +270,10 @@ Status Cluster::store() {
     if (on_change != nullptr) on_change(*this, changes);
     return {};
   };
-  if (const std::string text = encode_config(config); text != file_text_ || needs_upgrade_) {
+  if (const std::string text = encode_config(config); text != file_text_) {
     HELIUM_TRY(StateFiles(dir_, *state_).store(kConfigFile, text, commit));
     HELIUM_ASSIGN(file_config_, decode_config(text));
     file_text_ = text;
-    needs_upgrade_ = false;
   } else {
     HELIUM_TRY(commit(std::nullopt));
   }

@@ -71,13 +71,6 @@ class Cluster {
   // Refreshes `source` and takes its tenants, so that both objects keep each unchanged tenant in the same memory. That
   // is much faster than loading them. It invalidates all references to the tenants of both. Call refresh() afterwards.
   Status share_tenants_of(Cluster& source);
-  // True if config.json still holds the tenants. The next store() moves them to control.db.
-  bool has_legacy_format() const { return file_text_.contains("\"tenants\":"); }
-  // True if an earlier release wrote the cluster, and control.db does not hold all of its state yet. The next store()
-  // completes the upgrade, so on_upgrade must have imported everything else before.
-  bool needs_upgrade() const { return needs_upgrade_; }
-  // Called by the first load of a cluster that needs an upgrade, without the cluster lock. Set it in main().
-  static inline Status (*on_upgrade)(Cluster&) = nullptr;
   // True in helium_node. The process then authenticates as its node, and may store the node's orders. Set it in main().
   static inline bool acts_as_node = false;
   // Valid only after the cluster has been loaded or stored.
@@ -105,8 +98,6 @@ class Cluster {
 
   // Returns the identity that the cluster's processes are started with and include in their requests.
   ClusterIdentity identity() const { return {config.cluster_id, dir_.string()}; }
-  // Assigns an id to a cluster that an earlier release created without one. The caller must hold the lock.
-  Status ensure_id();
 
   ClusterConfig config;
 
@@ -128,7 +119,6 @@ class Cluster {
   ClusterConfig file_config_;
   std::unique_ptr<StateStore> state_;
   std::vector<Document> staged_;
-  bool needs_upgrade_ = false;
   NodeId own_node_ = 0;
   TenantScope writable_;           // The tenants in `config` that the caller may have modified since the last read.
   bool is_store_limited_ = false;  // True if store() needs to compare only the tenants in writable_.

@@ -8,6 +8,7 @@
 #include <map>
 #include <nlohmann/json.hpp>
 
+#include "common/base/format_version.h"
 #include "common/base/quantity.h"
 #include "control/state/names.h"
 #include "control/state/release.h"
@@ -35,38 +36,6 @@ using nlohmann::json;
 struct MalformedConfig : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
-
-template <typename T>
-T value_or_throw(Result<T> result) {
-  if (!result) throw MalformedConfig(result.error().message);
-  return *std::move(result);
-}
-
-TimelineConfig decode_timeline_config(const json& in) {
-  TimelineConfig timeline;
-  timeline.id = value_or_throw(parse_timeline_id(in.at("timeline_id").get<std::string>()));
-  timeline.branch_name = in.at("branch_name").get<std::string>();
-  timeline.start_lsn = value_or_throw(parse_lsn(in.at("start_lsn").get<std::string>()));
-  timeline.pg_version = in.at("pg_version").get<int>();
-  timeline.system_id = in.at("system_id").get<std::string>();
-  timeline.generation = in.at("generation").get<uint32_t>();
-  timeline.members = in.at("members").get<std::vector<uint64_t>>();
-  timeline.confirmed_by = in.at("confirmed_by").get<std::vector<uint64_t>>();
-  if (in.contains("ancestor_timeline_id")) {
-    timeline.ancestor_id = value_or_throw(parse_timeline_id(in["ancestor_timeline_id"].get<std::string>()));
-  }
-  timeline.parent_name = in.value("parent_name", "");
-  if (in.contains("creation")) {
-    const json& creation_params = in["creation"];
-    PendingCreation creation;
-    creation.ancestor_lsn = value_or_throw(parse_lsn(creation_params.at("ancestor_lsn").get<std::string>()));
-    creation.exact = creation_params.at("exact").get<bool>();
-    if (creation_params.contains("data_checksums"))
-      creation.data_checksums = creation_params["data_checksums"].get<bool>();
-    timeline.creation = creation;
-  }
-  return timeline;
-}
 
 // Decodes the optional field "advertised": {"host": …, "port": …}.
 std::optional<HostPort> decode_advertised(const json& daemon) {
@@ -99,7 +68,7 @@ json encode_pageserver(const PageserverConfig& pageserver) {
 void decode_pageservers(const json& in, ClusterConfig& config) {
   config.pageservers.clear();
   config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
-  for (const json& each : in.at("format_version") == 1 ? json::array({in.at("pageserver")}) : in.at("pageservers")) {
+  for (const json& each : in.at("pageservers")) {
     const auto id = each.at("id").get<uint64_t>();
     if (config.find_pageserver(id)) throw MalformedConfig(fmt::format("pageserver {} is listed twice", id));
     config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
@@ -108,17 +77,6 @@ void decode_pageservers(const json& in, ClusterConfig& config) {
     config.last_pageserver_id = std::max(config.last_pageserver_id, id);
   }
   if (config.pageservers.empty()) throw MalformedConfig("no pageserver is configured");
-}
-
-TenantConfig decode_tenant(const json& in, const ClusterConfig& config) {
-  const auto known = [&](const json& id) { return value_or_throw(config.find_pageserver(id.get<uint64_t>())).id; };
-  TenantConfig tenant;
-  tenant.id = value_or_throw(parse_tenant_id(in.at("tenant_id").get<std::string>()));
-  for (const json& timeline : in.at("timelines")) tenant.timelines.push_back(decode_timeline_config(timeline));
-  tenant.pageserver = in.contains("pageserver") ? known(in["pageserver"]) : config.pageservers.front().id;
-  if (in.contains("moving_to")) tenant.moving_to = known(in["moving_to"]);
-  for (const json& id : in.value("left_at", json::array())) tenant.left_at.insert(known(id));
-  return tenant;
 }
 
 constexpr std::pair<SafekeeperRole, const char*> kRoles[] = {
@@ -161,7 +119,7 @@ json encode_safekeeper(const SafekeeperConfig& safekeeper) {
 
 ClusterConfig decode_or_throw(const json& in) {
   ClusterConfig config;
-  config.cluster_id = in.value("cluster_id", "");
+  config.cluster_id = in.at("cluster_id").get<std::string>();
   config.host = in.at("host").get<std::string>();
   config.broker_port = in.at("storage_broker").at("port").get<uint16_t>();
   config.broker_http_port = in.at("storage_broker").at("http_port").get<uint16_t>();
@@ -193,14 +151,6 @@ ClusterConfig decode_or_throw(const json& in) {
   config.nodes = in.value("nodes", config.nodes);
   config.cluster_version = in.value("cluster_version", 0u);
   config.last_node_id = in.value("last_node_id", NodeId{0});
-  if (in.contains("default_tenant_id")) {
-    config.default_tenant = value_or_throw(parse_tenant_id(in["default_tenant_id"].get<std::string>()));
-  }
-  for (const json& tenant : in.value("tenants", json::array())) config.tenants.push_back(decode_tenant(tenant, config));
-  for (const json& deleted : in.value("deletions", json::array())) {
-    config.deletions.push_back({value_or_throw(parse_tenant_id(deleted.at("tenant_id").get<std::string>())),
-                                value_or_throw(parse_timeline_id(deleted.at("timeline_id").get<std::string>()))});
-  }
   return config;
 }
 
@@ -477,9 +427,12 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   const json in = json::parse(text, nullptr, false);
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
-    if (const int version = in.at("format_version").get<int>(); version > kConfigWithIsolationFormatVersion) {
+    const int format_version = in.at("format_version").get<int>();
+    if (format_version < kConfigFormatVersion)
+      return old_format_error("the configuration", format_version, kConfigFormatVersion);
+    if (format_version > kConfigWithIsolationFormatVersion) {
       return fail(ErrorCode::kTooNew,
-                  fmt::format("format_version {} is too new: this program supports up to {}", version,
+                  fmt::format("format_version {} is too new: this program supports up to {}", format_version,
                               kConfigWithIsolationFormatVersion),
                   "Update helium.");
     }

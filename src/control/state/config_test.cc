@@ -51,24 +51,13 @@ TEST(Config, RoundTrip) {
   EXPECT_EQ(*decoded, config);
 }
 
-TEST(Config, AClusterOfAnEarlierReleaseHasNoIdYet) {
-  std::string text = encode_config(sample());
-  const size_t at = text.find("\"cluster_id\"");
-  text.erase(at, text.find('\n', at) - at);
-  const Result<ClusterConfig> decoded = decode_config(text);
-  ASSERT_TRUE(decoded) << decoded.error().message;
-  EXPECT_EQ(decoded->cluster_id, "");
-}
-
-TEST(Config, TheOnePageserverOfFormat1HasAllTenants) {
-  const Result<ClusterConfig> decoded = decode_config(R"({
-    "format_version": 1, "host": "127.0.0.1", "storage_broker": {"port": 1, "http_port": 2}, "safekeepers": [],
-    "pageserver": {"id": 7, "port": 3, "http_port": 4, "disk_budget": "1GB", "advertised": {"host": "there", "port": 5}},
-    "endpoint_port": 6, "pg_distrib_dir": "", "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": []}]})");
-  ASSERT_TRUE(decoded) << decoded.error().message;
-  EXPECT_EQ(decoded->pageserver_of(decoded->tenants.at(0).id),
-            (PageserverConfig{7, 3, 4, HostPort{"there", 5}, "1GB", ""}));
-  EXPECT_EQ(decoded->last_pageserver_id, 7u);
+TEST(Config, AnOlderFormatIsRefusedAndIsNotDamage) {
+  for (const char* text : {R"({"format_version": 1})", R"({"format_version": 2})"}) {
+    const Result<ClusterConfig> decoded = decode_config(text);
+    ASSERT_FALSE(decoded);
+    EXPECT_EQ(decoded.error().code, ErrorCode::kTooNew);
+    EXPECT_THAT(decoded.error().message, testing::HasSubstr("too old"));
+  }
 }
 
 TEST(Config, NewPageserverGetsANewIdAndHasTheFewestTenants) {
@@ -112,7 +101,7 @@ TEST(Config, ANewerFormatIsNamed) {
 
 TEST(Config, WrongTypesAreErrors) {
   EXPECT_FALSE(decode_config(R"({"format_version": "one"})"));
-  EXPECT_FALSE(decode_config(R"({"format_version": 1, "host": 5})"));
+  EXPECT_FALSE(decode_config(R"({"format_version": 3, "cluster_id": "", "host": 5})"));
   EXPECT_FALSE(decode_config("[]"));
 }
 

@@ -63,7 +63,7 @@ Result<fs::path> select_postgres(const Cluster& cluster, int pg_version) {
     register_as_user(cluster, *found);
     return found;
   }
-  // A cluster of an earlier release has no records, and a full disk must not keep its endpoints from starting.
+  // A full disk must not keep existing endpoints from starting, even if the record is missing.
   if (Status stored = record_postgres(cluster, pg_version, *found); !stored && !is_in_use(cluster.config, pg_version))
     return fail(std::move(stored).error());
   return found;

@@ -1,4 +1,4 @@
-// Goal: one process loads what another stored, a change writes only its own rows, earlier formats are migrated, and
+// Goal: one process loads what another stored, a change writes only its own rows, other formats are refused, and
 // damage is reported.
 #include "control/state/state_store.h"
 
@@ -7,7 +7,6 @@
 
 #include <nlohmann/json.hpp>
 #include <random>
-#include <sstream>
 
 #include "control/state/cluster.h"
 #include "common/io/durable_file.h"
@@ -143,25 +142,6 @@ TEST_F(StateTest, DocumentsAreCommittedAtomicallyAndDeletedWithTheirTenant) {
   EXPECT_FALSE(cluster.state().find("note", "kept"));
 }
 
-TEST_F(StateTest, LegacyTenantsAreMigratedEvenAfterAnInterruption) {
-  auto earlier = nlohmann::json::parse(encode_config({}));
-  earlier.update(nlohmann::json::parse(R"({"format_version": 2, "default_tenant_id": "0123456789abcdef0123456789abcdef",
-    "tenants": [{"tenant_id": "0123456789abcdef0123456789abcdef", "timelines": [{"timeline_id": "ff23456789abcdef0123456789abcdef",
-      "branch_name": "main", "start_lsn": "0/8", "pg_version": 15, "system_id": "7", "generation": 1, "members": [1], "confirmed_by": []}]}]})"));
-  // The second iteration writes the old config.json again, which simulates a crash after store() wrote control.db but
-  // before it wrote config.json.
-  for (const uint32_t generation : {1, 2}) {
-    ASSERT_TRUE(write_durable(dir_ / "config.json", as_bytes(earlier.dump())));
-    Cluster cluster = Cluster::open().value();
-    ASSERT_EQ(cluster.config.tenants.size(), 1u);
-    EXPECT_EQ(cluster.config.default_tenant, cluster.config.tenants[0].id);
-    EXPECT_EQ(cluster.config.tenants[0].timelines.at(0).generation++, generation);
-    ASSERT_TRUE(cluster.store());
-    EXPECT_FALSE(Cluster::open()->has_legacy_format());
-    EXPECT_EQ(Cluster::open()->config, cluster.config);
-  }
-}
-
 TEST_F(StateTest, AnUnrelatedCommitIsNoConflict) {
   Cluster cluster = stored_cluster();
   ASSERT_TRUE(Cluster::open()->state().put({{"note", "a", "", "1"}}));
@@ -196,22 +176,13 @@ TEST_F(StateTest, ConfigJsonIsDerivedAndItsEditsAreImported) {
   EXPECT_EQ(port_without_the_file(), ClusterConfig().endpoint_port);
 }
 
-TEST_F(StateTest, TheGoldenDatabaseOfFormat1BecomesTheGoldenDocuments) {
-  {
-    Sqlite db;
-    ASSERT_TRUE(db.open(dir_ / "control.db", true));
-    std::istringstream statements(read_text_file(source_path("tests/compat/control_db_v1.sql")).value());
-    for (std::string sql; std::getline(statements, sql);) ASSERT_TRUE(db.run(sql)) << sql;
-  }
+TEST_F(StateTest, TheGoldenDocumentsAreRead) {
+  const RecordChanges golden =
+      decode_changes(read_text_file(source_path("tests/compat/control_db_v2.json")).value()).value();
+  ASSERT_TRUE(create_control_db(dir_ / "control.db", {golden}));
   StateStore store;
   ASSERT_TRUE(store.open(dir_ / "control.db", false));
-  const RecordChanges converted = store.records().load_all().value();
-  if (const char* dir = std::getenv("HELIUM_WRITE_GOLDEN")) {
-    const std::string text = nlohmann::json::parse(encode_changes(converted)).dump(1) + "\n";
-    ASSERT_TRUE(write_durable(std::filesystem::path(dir) / "control_db_v2.json", as_bytes(text)));
-  }
-  const auto golden = decode_changes(read_text_file(source_path("tests/compat/control_db_v2.json")).value());
-  EXPECT_EQ(converted, golden.value());
+  EXPECT_EQ(store.records().load_all().value(), golden);
   ClusterConfig config;
   ASSERT_TRUE(store.load(config));
   ASSERT_EQ(config.tenants.size(), 1u);
@@ -234,6 +205,7 @@ TEST_F(StateTest, DamagedOrMissingDatabaseIsAnError) {
               testing::HasSubstr("no pageserver 3"));
   EXPECT_THAT(error_after("UPDATE documents SET body = replace(body, 'members 1 2', 'members 1 x')"),
               testing::HasSubstr("members"));
+  EXPECT_THAT(error_after("PRAGMA user_version = 1"), testing::HasSubstr("too old"));
   EXPECT_THAT(error_after("PRAGMA user_version = 99"), testing::HasSubstr("too new"));
   std::filesystem::remove(dir_ / "control.db");
   EXPECT_FALSE(Cluster::open());

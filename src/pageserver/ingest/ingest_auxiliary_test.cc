@@ -20,13 +20,13 @@ constexpr const char* kStatistics = "pg_stat/pgstat.stat";
 class IngestAuxiliary : public TestTimeline {
  protected:
   static Files files(const Timeline& timeline, Lsn lsn) {
-    const auto reply = build_bootstrap(timeline, lsn);
+    const auto reply = build_bootstrap_files(timeline, lsn, {}, SIZE_MAX);
     if (!reply) {
       ADD_FAILURE() << reply.error().message;
       return {};
     }
     Files found;
-    for (const wire::BootstrapFile& file : reply->files)
+    for (const wire::BootstrapPiece& file : reply->pieces)
       if (pg::auxiliary_kind(file.path) != pg::AuxiliaryKind::kNone) found[file.path] = as_text(file.content);
     return found;
   }
@@ -40,7 +40,7 @@ class IngestAuxiliary : public TestTimeline {
     return RecordBuilder(pg::Rmgr::kLogicalMsg, 0)
         .main(pg::encode_auxiliary_message({path, false, as_bytes(content)}, key()));
   }
-  // Fetches the files like a compute of protocol version 2, with a limit of three bytes per response. Returns the size
+  // Fetches the files like a compute, with a limit of three bytes per response. Returns the size
   // of each file that has all its pieces.
   static std::map<std::string, uint64_t> complete_files(const Timeline& timeline, Lsn lsn) {
     std::map<std::string, uint64_t> bytes, sizes;
@@ -102,9 +102,7 @@ TEST_F(IngestAuxiliary, AFileInPiecesIsUsedOnlyWhenComplete) {
   EXPECT_EQ(complete_files(*timeline_, lsn), (Sizes{{kSlot, 3}}));
   const Lsn whole = ingest(piece(kSnapshot, 1, kTwo));
   EXPECT_EQ(complete_files(*timeline_, whole), (Sizes{{kSlot, 3}, {kSnapshot, kTwo}}));
-  EXPECT_EQ(build_bootstrap(*timeline_, whole).error().code, ErrorCode::kInvalid)
-      << "the request must fail, because an older compute cannot receive a file in pieces";
-  EXPECT_TRUE(build_bootstrap(*timeline_, whole, false).has_value());
+  EXPECT_TRUE(build_bootstrap(*timeline_, whole).has_value());
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(18, std::byte{0xFF})).error().code, ErrorCode::kCorrupt);
   EXPECT_EQ(build_bootstrap_files(*timeline_, whole, Bytes(3)).error().code, ErrorCode::kCorrupt);
   // While a longer version of the snapshot file is only partly written, as after a compute crash, neither its old nor

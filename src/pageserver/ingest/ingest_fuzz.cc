@@ -64,7 +64,8 @@ void ingest_all(Timeline& timeline, std::mt19937 random) {
     if (timeline.ingest({start, end, record})) last_start = std::exchange(start, end);
     CHECK(timeline.last_record_lsn() == start);
   }
-  (void)build_bootstrap(timeline, start, true);
+  (void)build_bootstrap(timeline, start);
+  (void)build_bootstrap_files(timeline, start, {});
 }
 
 }  // namespace

@@ -323,7 +323,7 @@ TEST_F(IngestRecords, ForgedPathsAndMapsCannotInflateABootstrap) {
   EXPECT_FALSE(try_ingest(with_payload(pg::Rmgr::kTblspc, words({20000}), 1025)));
   Lsn lsn;
   for (uint32_t oid = 20'000; oid < 85'000; ++oid) lsn = ingest(with_payload(pg::Rmgr::kTblspc, words({oid}), 1024));
-  const auto reply = build_bootstrap(*timeline_, lsn, false);
+  const auto reply = build_bootstrap(*timeline_, lsn);
   EXPECT_TRUE(!reply && reply.error().message.contains("too many databases"));
 }
 

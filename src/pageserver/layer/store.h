@@ -21,7 +21,7 @@
 // Errors of the store and all its parts:
 // - kCorrupt, kTruncated: a file is damaged. The error names the file and the offset, and affects only the reads that
 //   need those bytes.
-// - kTooNew: a later version of Helium wrote the file.
+// - kTooNew: the file has a format version that this program does not read.
 // - kNoSpace, kIo: a disk operation failed.
 // - kInvalid: the call violates a stated precondition.
 // - kCanceled: stop() was called.

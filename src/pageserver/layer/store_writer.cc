@@ -131,13 +131,12 @@ Status StoreWriter::flush_and_wait() {
 
 // Returns true if flushes must wait until compaction has reduced the number of level 0 files. This bounds the cost of
 // reads when WAL arrives faster than jobs run. Flushes do not wait if the last level 0 compaction failed or the
-// timeline is archived. Nor do they wait for files written by Helium's first release, which kept all history in level
-// 0.
+// timeline is archived.
 bool StoreWriter::is_stalled_by_compaction() const {
   const std::shared_ptr<const LayerMap> map = state_.map();
   const std::vector<LayoutEntry>& level0 = map->index.layout.level0;
-  return level0.size() >= options_.limits.level0_files_max && level0.front().layer->id != 0 &&
-         compactor_.interpreter() != nullptr && !compactor_.level0_job_failed() && !map->index.is_archived();
+  return level0.size() >= options_.limits.level0_files_max && compactor_.interpreter() != nullptr &&
+         !compactor_.level0_job_failed() && !map->index.is_archived();
 }
 
 Result<NextStep> StoreWriter::flush_step() {

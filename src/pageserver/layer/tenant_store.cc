@@ -105,7 +105,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
   if (!index) {
     member.broken_reason = index.error().code == ErrorCode::kNotFound ? missing_file_message(dir_of(id) / "index")
                                                                       : index.error().full_text();
-    // If a later release of Helium wrote the local index, treat it as having the highest possible generation, so that
+    // If the local index has an unsupported format, treat it as having the highest possible generation, so that
     // no index from the object store counts as newer and replaces it.
     if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
     return member;

@@ -19,9 +19,6 @@ using layer::KeyRange;
 using layer::Version;
 using pg::database_dir;
 
-// The maximum total size of two-phase and auxiliary files for a client that receives all of them in one frame.
-constexpr size_t kFilesTotalMax = size_t{48} << 20;
-
 Bytes text_bytes(const std::string& text) {
   const ByteView bytes = as_bytes(text);
   return Bytes(bytes.begin(), bytes.end());
@@ -91,26 +88,6 @@ struct BootstrapBuilder {
     return {};
   }
 
-  // Adds the two-phase and auxiliary files for a client of protocol version 1.
-  Status add_all_files() {
-    Bytes cursor;
-    size_t total = 0;
-    do {
-      HELIUM_ASSIGN(wire::BootstrapFilesReply batch, build_bootstrap_files(timeline, lsn, cursor));
-      for (wire::BootstrapPiece& piece : batch.pieces) {
-        total += piece.content.size();
-        if (piece.file_size != piece.content.size() || total > kFilesTotalMax)
-          return fail(ErrorCode::kInvalid,
-                      "the timeline's two-phase and auxiliary files are too large for a "
-                      "compute of an earlier release",
-                      "Start the endpoint with the same Helium release as the pageserver.");
-        reply.files.push_back({std::move(piece.path), piece.mode, std::move(piece.content)});
-      }
-      cursor = std::move(batch.next);
-    } while (!cursor.empty());
-    return {};
-  }
-
   Status add_slru_segments() {
     HELIUM_ASSIGN(const auto segments, timeline.reader().list_slru(lsn));
     for (const PageReader::SlruSegmentSize& fork : segments) reply.slru_segments.push_back({fork.segment, fork.npages});
@@ -175,7 +152,7 @@ Result<wire::BootstrapFilesReply> build_bootstrap_files(const Timeline& timeline
   return reply;
 }
 
-Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, bool all_files) {
+Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn) {
   HELIUM_ASSIGN(const Timeline::StartPoint start, timeline.start_point(lsn));
   HELIUM_ASSIGN(const pg::ControlFile control, timeline.reader().control_file(lsn));
   wire::BootstrapReply reply;
@@ -192,7 +169,6 @@ Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, 
   if (!builder.fits_in_a_frame())
     return fail(ErrorCode::kInvalid, "the timeline has too many databases or tablespaces");
   HELIUM_TRY(builder.add_replication_origins());
-  if (all_files) HELIUM_TRY(builder.add_all_files());
   HELIUM_TRY(builder.add_slru_segments());
   return reply;
 }

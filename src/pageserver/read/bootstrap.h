@@ -15,9 +15,7 @@
 namespace helium::pageserver {
 
 // Builds the bootstrap at `lsn`, which must not exceed timeline.readable_lsn(). The caller sets request_id.
-// With `all_files`, the response also contains the two-phase and auxiliary files, for clients that cannot request them
-// separately. The function then returns kInvalid if those files are too large.
-Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn, bool all_files = true);
+Result<wire::BootstrapReply> build_bootstrap(const Timeline& timeline, Lsn lsn);
 
 // build_bootstrap_files() returns two-phase and auxiliary files, starting at `cursor`, until their size reaches
 // `target_bytes`. It returns at least one file if any remain.

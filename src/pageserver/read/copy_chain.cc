@@ -9,7 +9,7 @@ ForkCopier::ForkCopier(const PageReader& reader, std::span<const PageReader::Rel
     : reader_(reader), source_lsn_(source_lsn), out_(out) {
   for (const PageReader::RelFork& source : sources) {
     if (!source.size.copied_from) continue;
-    // `copies` counts how many copies of copies led to the source. Earlier releases did not store it, so 0 means
+    // `copies` counts how many copies of copies led to the source. The field is optional, and 0 means
     // unknown. Assume a long chain in that case, so that this copy shortens it.
     const uint32_t copies = source.size.copied_from->copies;
     copies_ = std::max(copies_, copies == 0 ? kCopiesBetweenShortening : copies + 1);

@@ -138,7 +138,7 @@ TEST_F(CopyChain, AForkThatGrewTooMuchToBeStoredAgainStaysASource) {
     EXPECT_EQ(fill_of(rel(0), blkno, timeline_->last_record_lsn()), fill);
 }
 
-TEST_F(CopyChain, ADeepChainOfAnEarlierVersionIsReadAndThenShortened) {
+TEST_F(CopyChain, ADeepChainWithoutCountsIsReadAndThenShortened) {
   Lsn source_lsn = ingest(full_page(rel(0), 1, 7));
   for (uint32_t copy = 0; copy < 1000; ++copy) {
     const layer::Put drop{layer::Key::rel_size(rel(0)), layer::ValueKind::kTombstone, true, {}};

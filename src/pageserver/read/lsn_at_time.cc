@@ -138,17 +138,15 @@ class TimeSearch {
                         : "");
   }
 
-  // --- WAL before the first commit, and WAL that earlier versions ingested ---
+  // --- The search before the first commit that run() has examined ---
 
   struct HighestTime {
     Timestamp time;
     bool is_estimate = false;
   };
 
-  // Returns the highest time of all commits and aborts up to `lsn`, which is what earlier releases stored in
-  // WalPosition::time. If a WalPosition has no time, the search continues with the previous one, down to the LSN
-  // `floor`. The time is missing in values that the first release stored for records other than commits and aborts, and
-  // in values stored between an upgrade and the next commit.
+  // Returns the WalPosition::time at `lsn`, which this search takes as the highest time so far. If a WalPosition has no
+  // time, the search continues with the previous one, down to the LSN `floor`.
   Result<std::optional<HighestTime>> highest_time_at(Lsn lsn, Lsn floor) const {
     while (true) {
       HELIUM_ASSIGN(const StoredPosition position, position_at(lsn));
@@ -161,16 +159,15 @@ class TimeSearch {
   }
 
   // Returns the time at which the store flushed `lsn`, which is an upper bound for the time of a commit there. It
-  // replaces a stored time that lies in the future. Earlier releases stored only the highest time so far, so one commit
-  // with a future time hides the times of all later ones.
+  // replaces a stored time that lies in the future.
   Timestamp flush_time_of(Lsn lsn) const {
     const auto index = store_.index();
     const auto sample = std::ranges::lower_bound(index->samples, lsn, {}, &layer::LsnAndTime::lsn);
     return sample == index->samples.end() ? now_ : Timestamp(std::chrono::seconds(sample->time + 1));
   }
 
-  // Searches for the requested time in the WAL up to `end`, whose stored WalPosition values have no commit_lsn. They
-  // hold only the highest commit or abort time so far, so an increase of that time marks the end of a transaction.
+  // Searches for the requested time in the WAL up to `end`, without using WalPosition::commit_lsn. An increase of the
+  // stored time marks the end of a transaction.
   Result<Lsn> search_without_commits(Lsn end) const {
     HELIUM_ASSIGN(const auto time_at_oldest, highest_time_at(oldest_lsn_, oldest_lsn_));
     HELIUM_ASSIGN(const Timestamp oldest_time,

@@ -1,5 +1,5 @@
 // Goal: a time means the end of the last commit at or before it, also when one commit has a wrong time.
-// Method: hand-made WAL, a pageserver clock that the test sets, and positions in the format of earlier versions.
+// Method: hand-made WAL, a pageserver clock that the test sets, and positions without a commit LSN.
 
 #include "pageserver/read/lsn_at_time.h"
 
@@ -34,8 +34,8 @@ class LsnAtTime : public TestTimeline {
     for (int i = 0; i < 9; ++i) ingest(full_page(kRel, 0, 1));
     return end_transaction(0x20, clock_);
   }
-  // Adds a commit with a WalPosition in the format of earlier releases, which holds the highest time so far.
-  Lsn old_position(std::optional<int> highest_second) {
+  // Adds a commit with a WalPosition that has no commit LSN, and holds the highest time so far.
+  Lsn short_position(std::optional<int> highest_second) {
     const Lsn lsn = ingest(commit(1000));
     const int64_t time = highest_second ? to_pg_time(at(*highest_second)) : 0;
     const Bytes value = encode(WalPosition{last_start_, 1001, 1, 0, time});
@@ -162,29 +162,15 @@ TEST_F(LsnAtTime, ACommitFromTheFutureAtTheStartOfTheWindowRefusesNoLaterTime) {
   EXPECT_EQ(lsn_at(35), later);
 }
 
-TEST_F(LsnAtTime, PositionsOfEarlierVersionsAreRoundedDownToATransactionEnd) {
+TEST_F(LsnAtTime, PositionsWithoutACommitLsnAreRoundedDownToATransactionEnd) {
   clock_ = 30;
-  const Lsn first = old_position(10);
-  old_position(10);
-  const Lsn second = old_position(20);
-  old_position(20);
+  const Lsn first = short_position(10);
+  short_position(10);
+  const Lsn second = short_position(20);
+  short_position(20);
   restart();
   const Lsn newer = commit_at(40);
   EXPECT_EQ(lsn_at(9), kStart);
-  EXPECT_EQ(lsn_at(15), first);
-  EXPECT_EQ(lsn_at(39), second);
-  EXPECT_EQ(lsn_at(40), newer);
-}
-
-TEST_F(LsnAtTime, CommitsOfTheFirstReleaseAreFoundAfterNewPositionsWithoutATime) {
-  clock_ = 30;
-  const Lsn first = old_position(10), second = old_position(20);
-  old_position(std::nullopt);  // The shutdown checkpoint before the upgrade.
-  restart();
-  other_wal();
-  EXPECT_EQ(lsn_at(15), first);
-  EXPECT_EQ(lsn_at(25), second);
-  const Lsn newer = commit_at(40);
   EXPECT_EQ(lsn_at(15), first);
   EXPECT_EQ(lsn_at(39), second);
   EXPECT_EQ(lsn_at(40), newer);
@@ -226,11 +212,11 @@ TEST(CommitTimes, ACommitThatWaitedForTheWalBringsNoLaterCommitAlong) {
   EXPECT_EQ(count_until(25'000, {10, 30'000, 20, 21, 30'001}, 30'005), 1u);
 }
 
-TEST_F(LsnAtTime, AFutureTimeThatAnEarlierVersionStoredIsOvercome) {
+TEST_F(LsnAtTime, AFutureTimeWithoutACommitLsnIsOvercome) {
   clock_ = 30;
-  const Lsn first = old_position(10);
-  old_position(kYear);
-  const Lsn last = old_position(kYear);
+  const Lsn first = short_position(10);
+  short_position(kYear);
+  const Lsn last = short_position(kYear);
   restart();
   const Lsn newer = commit_at(40);
   EXPECT_EQ(lsn_at(15), first);

@@ -3,7 +3,7 @@
 // The page images of wal_consistency_checking verify pages but not sizes. If ingest ever started from a size that was
 // too small, it shortened the fork or overwrote existing blocks with zeros. The check therefore compares each fork and
 // segment that the record touches before and after the record. This finds a branch that ingested WAL while its ancestor
-// had not reached the branch point, as release 0.1 did after a pageserver crash.
+// had not reached the branch point.
 //
 // The check only reads stored history, and returns the store's errors. Thread safe.
 

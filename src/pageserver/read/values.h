@@ -29,7 +29,7 @@ struct RelSizeValue {
     uint32_t dbnode = 0;
     Lsn lsn;
     uint32_t nblocks = 0;
-    // Earlier releases did not store `copied_lsn` and `copies`. Both are zero in values that they wrote.
+    // `copied_lsn` and `copies` are optional in the encoding. Both are zero if they are absent.
 
     // When the copy was made. It normally equals `lsn`. It is later if the source was itself a copy and this fork links
     // directly to an earlier source, to keep reads short (copy_chain.h).
@@ -112,11 +112,10 @@ struct WalPosition {
   uint64_t next_full_xid = 0;
   uint32_t next_multi = 0;
   uint64_t next_multi_offset = 0;
-  // The time in the commit record that ends at `commit_lsn`. Earlier releases stored no commit_lsn, and this field then
-  // holds the highest time of all commits and aborts so far, or 0 if that is unknown.
+  // The time in the commit record that ends at `commit_lsn`, or 0 if it is unknown.
   int64_t time = 0;
   Lsn commit_lsn{};  // The end of the last commit up to the version's LSN. Invalid if none is known.
-  // When the pageserver stored this value, by its own clock. It is 0 in values from earlier releases.
+  // When the pageserver stored this value, by its own clock. It is 0 in a root timeline's first value.
   int64_t arrival = 0;
   friend bool operator==(const WalPosition&, const WalPosition&) = default;
 };

@@ -78,8 +78,8 @@ Result<Bytes> handle_bootstrap_files(const Timeline& timeline, const wire::Boots
   return encode(reply);
 }
 
-Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files) {
-  HELIUM_ASSIGN(wire::BootstrapReply reply, build_bootstrap(timeline, request.lsn, all_files));
+Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request) {
+  HELIUM_ASSIGN(wire::BootstrapReply reply, build_bootstrap(timeline, request.lsn));
   reply.request_id = request.request_id;
   return encode(reply);
 }

@@ -26,8 +26,7 @@ struct GetPagesResult {
 // An error that concerns only one page is encoded in the response, in place of that page.
 Result<GetPagesResult> handle_get_pages(const Timeline& timeline, const wire::GetPagesRequest& request, Lsn lsn);
 Result<Bytes> handle_list_slru(const Timeline& timeline, const wire::ListSlruRequest& request, Lsn lsn);
-// Set `all_files` for clients of protocol version 1, which do not request two-phase and auxiliary files separately.
-Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request, bool all_files);
+Result<Bytes> handle_bootstrap(const Timeline& timeline, const wire::BootstrapRequest& request);
 Result<Bytes> handle_bootstrap_files(const Timeline& timeline, const wire::BootstrapFilesRequest& request);
 
 }  // namespace helium::pageserver

@@ -416,7 +416,7 @@ Result<Bytes> PageServiceServer::execute_request(const Connection& connection, c
       if (const auto tenant = tenants_.tenant(timeline.id().tenant)) HELIUM_TRY((*tenant)->check_primary_may_start());
       HELIUM_TRY(timeline.check_primary_start(bootstrap->lsn));
     }
-    return handle_bootstrap(timeline, *bootstrap, connection.hello.version < 2);
+    return handle_bootstrap(timeline, *bootstrap);
   }
   if (const auto* files = std::get_if<wire::BootstrapFilesRequest>(&message))
     return handle_bootstrap_files(timeline, *files);
@@ -447,7 +447,7 @@ std::optional<Bytes> PageServiceServer::build_response(const Connection& connect
   // may be in the result, or layers may have been removed.
   if (Status allowed = connection.check_may_serve(); !allowed) frame = fail(std::move(allowed).error());
   const uint64_t id = request_id_of(request.message);
-  if (frame) frame = wire::frames_of_reply(std::move(*frame), id, connection.hello.version);
+  if (frame) frame = wire::frames_of_reply(std::move(*frame), id);
   metrics_->count_request(kind_of(request.message), Clock::now() - request.arrived, request.waited);
   return frame ? std::move(*frame) : encode_error_reply(id, std::move(frame).error());
 }

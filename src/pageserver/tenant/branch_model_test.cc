@@ -1,7 +1,6 @@
 // Goal: after a pageserver crash, each branch has exactly the data that its WAL describes, however far each timeline
 // had progressed.
-// Method: random schedules from branch_model.h. The model must also detect injected bugs, including one from an earlier
-// release.
+// Method: random schedules from branch_model.h. The model must also detect injected bugs.
 // HELIUM_BRANCH_SEED=N runs only the schedule with that seed. HELIUM_BRANCH_COUNT=N sets the number of schedules.
 
 #include "common/base/testing/sanitized.h"

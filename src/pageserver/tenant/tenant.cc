@@ -274,8 +274,8 @@ Status Tenant::load_config() {
   return config_ ? Status() : fail(config_.error());
 }
 
-// Checks that the object store has a timeline and its local layers. A timeline from the first release may exist only on
-// this disk. A pageserver uploads what the store lacks when it attaches the tenant.
+// Checks that the object store has a timeline and its local layers. A timeline that was created without a store
+// exists only on this disk. A pageserver uploads what the store lacks when it attaches the tenant.
 Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& remote_objects) const {
   const auto local_only_error = [&](std::string_view what) {
     return fail(ErrorCode::kExists, fmt::format("{} {} is only on this pageserver's disk", what, id),

@@ -108,7 +108,7 @@ TEST_F(Window, AClockThatJumpsAheadCostsADayAtMost) {
   EXPECT_EQ(HistoryClock(*real_disk(), dir_ / "clock").read(kNow + 500, start), kNow + 500);
 }
 
-// Pageserver "a" starts with a timeline that was created without an object store, as in the first release.
+// Pageserver "a" starts with a timeline that was created without an object store.
 class Owners : public TestTimeline {
  protected:
   void SetUp() override {

@@ -387,6 +387,8 @@ class StockClusterTest : public testing::Test {
     EXPECT_GE(reply->checkpoint.next_full_xid, next_xid);
     std::map<std::string, const Bytes*> files;
     for (const auto& file : reply->files) files[file.path] = &file.content;
+    const auto separate_files = build_bootstrap_files(timeline, timeline.last_record_lsn(), {}).value();
+    for (const auto& piece : separate_files.pieces) files[piece.path] = &piece.content;
     uint32_t compared = 0;
     for (const auto& [path, content] : files) {
       auto postgres_page = read_file(data_dir / path);

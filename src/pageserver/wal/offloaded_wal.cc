@@ -1,7 +1,6 @@
 #include "pageserver/wal/offloaded_wal.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "common/pg/constants.h"
 
@@ -9,16 +8,11 @@ namespace helium::pageserver {
 namespace {
 
 // Returns the LSN up to which WAL was committed according to the name of a WAL object, or 0. A safekeeper offloads a
-// whole segment only when it is committed to its end, and a chunk holds only committed WAL. Earlier releases uploaded
-// partial segments, which are named SEGMENT_TERM_FLUSH_COMMIT_CRC_skN.partial.
+// whole segment only when it is committed to its end, and a chunk holds only committed WAL.
 Lsn commit_lsn_in_name(std::string_view name) {
   if (const auto segno = parse_segment_name(name)) return pg::wal_segment_start(*segno + 1);
   if (name.starts_with(kChunkDir)) return parse_chunk_name(name.substr(kChunkDir.size())).value_or(WalRange()).end;
-  if (!name.ends_with(".partial") || std::ranges::count(name, '_') != 5) return Lsn();
-  for (int field = 0; field < 3; ++field) name.remove_prefix(name.find('_') + 1);
-  uint64_t commit = 0;
-  std::from_chars(name.data(), name.data() + name.size(), commit, 16);
-  return Lsn(commit);
+  return Lsn();
 }
 
 }  // namespace

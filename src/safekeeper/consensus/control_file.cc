@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/crc32c.h"
+#include "common/base/format_version.h"
 #include "common/base/pg_version.h"
 
 namespace helium::safekeeper {
@@ -49,22 +50,7 @@ bool get_flag(ByteReader& in, bool& valid) {
   return flag == 1;
 }
 
-// Version 1 stores one list of members followed by the generation. It has no fields for a membership change.
-void get_membership_v1(ByteReader& in, AcceptorState& state, bool& valid) {
-  const uint32_t count = in.u32();
-  if (count > wire::kMaxMembers) valid = false;
-  for (uint32_t i = 0; valid && i < count && !in.failed(); ++i) {
-    wire::Member member;
-    member.id = in.u64();
-    member.host = in.text();
-    member.pg_port = in.u16();
-    member.http_port = in.u16();
-    state.membership.members.push_back(std::move(member));
-  }
-  state.membership.generation = in.u32();
-}
-
-void get_membership_v2(ByteReader& in, AcceptorState& state, bool& valid) {
+void get_membership_state(ByteReader& in, AcceptorState& state, bool& valid) {
   state.membership = wire::get_membership(in, valid);
   state.promised_generation = in.u32();
   state.changer.bytes = in.array<16>();
@@ -84,7 +70,7 @@ void get_acceptor(ByteReader& in, AcceptorState& state, bool& valid) {
   state.commit_lsn = in.lsn();
 }
 
-void get_wal_location_v2(ByteReader& in, ControlFile& control, bool& valid) {
+void get_wal_location(ByteReader& in, ControlFile& control, bool& valid) {
   control.local_start_lsn = in.lsn();
   control.backup_lsn = in.lsn();
   control.remote_consistent_lsn = in.lsn();
@@ -104,7 +90,7 @@ bool is_consistent(const ControlFile& control) {
          control.local_start_lsn <= control.flushed_lsn;
 }
 
-Result<ControlFile> decode_payload(ByteView payload, uint32_t version) {
+Result<ControlFile> decode_payload(ByteView payload) {
   ByteReader in(payload);
   ControlFile control;
   bool valid = true;
@@ -113,16 +99,11 @@ Result<ControlFile> decode_payload(ByteView payload, uint32_t version) {
   control.id.timeline.bytes = in.array<16>();
   control.pg_version = in.u32();
   control.system_id = in.u64();
-  if (version == 1) {
-    get_membership_v1(in, control.acceptor, valid);
-  } else {
-    get_membership_v2(in, control.acceptor, valid);
-  }
+  get_membership_state(in, control.acceptor, valid);
   get_acceptor(in, control.acceptor, valid);
   control.flushed_lsn = in.lsn();
   control.verify_lsn = in.lsn();
-  control.local_start_lsn = control.acceptor.start_lsn;
-  if (version >= 2) get_wal_location_v2(in, control, valid);
+  get_wal_location(in, control, valid);
   if (!in.done()) return fail(ErrorCode::kCorrupt, "the payload size does not match its fields");
   if (!is_supported_pg_version(control.pg_version)) {
     return fail(ErrorCode::kInvalid, fmt::format("PostgreSQL {} is not supported, only versions {} to {} are",
@@ -158,11 +139,12 @@ Result<ControlFile> decode_control_file(ByteView file) {
                             kControlFormatVersion));
   }
   if (version == 0) return fail(ErrorCode::kCorrupt, "control file: invalid format version 0");
+  if (version < kControlFormatVersion) return old_format_error("the control file", version, kControlFormatVersion);
   if (in.remaining() < size) return fail(ErrorCode::kTruncated, "control file: shorter than the size in its header");
   if (in.remaining() > size) return fail(ErrorCode::kCorrupt, "control file: longer than the size in its header");
   const ByteView payload = in.raw(size);
   if (crc32c(payload) != crc) return fail(ErrorCode::kCorrupt, "control file: checksum mismatch");
-  Result<ControlFile> control = decode_payload(payload, version);
+  Result<ControlFile> control = decode_payload(payload);
   if (!control) return fail(std::move(control).error().context("control file"));
   return control;
 }

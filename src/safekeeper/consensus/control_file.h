@@ -44,19 +44,18 @@ struct ControlFile {
   Lsn flushed_lsn;
   Lsn verify_lsn;
 
-  // These fields describe where the WAL is stored. For a version 1 file, local_start_lsn is start_lsn and nothing is in
-  // the object store.
+  // These fields describe where the WAL is stored.
   Lsn local_start_lsn;         // Earlier WAL is not on the local disk.
   Lsn backup_lsn;              // WAL up to here is in the object store. Invalid if there is none.
   Lsn remote_consistent_lsn;   // The pageserver last reported that it needs no earlier WAL. Invalid if unknown.
   bool evicted = false;        // No segment file is on the disk. The last part of the WAL is in partial_object.
-  std::string partial_object;  // Name of the file or object that holds the unfinished segment, or empty.
+  std::string partial_object;  // Name of the file that holds the unfinished segment, or empty.
   bool clean_close = false;    // No WAL was written after flushed_lsn, so recovery need not read the WAL.
 
   friend bool operator==(const ControlFile&, const ControlFile&) = default;
 };
 
-Bytes encode_control_file(const ControlFile& control);  // Always writes version 2.
+Bytes encode_control_file(const ControlFile& control);
 Result<ControlFile> decode_control_file(ByteView file);
 
 }  // namespace helium::safekeeper

@@ -1,5 +1,5 @@
-// Decodes arbitrary bytes as a control file. A file that decodes must encode to the same bytes or, for version 1, to
-// bytes with the same meaning. The checksum is corrected first so that the fuzzer reaches the payload decoder.
+// Decodes arbitrary bytes as a control file. A file that decodes must encode to the same bytes.
+// The checksum is corrected first so that the fuzzer reaches the payload decoder.
 
 #include <algorithm>
 
@@ -14,7 +14,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (bytes.size() >= 16) store(bytes.data() + 12, crc32c(ByteView(bytes).subspan(16)));
   if (const auto control = safekeeper::decode_control_file(bytes)) {
     const Bytes again = safekeeper::encode_control_file(*control);
-    if (load<uint32_t>(bytes.data() + 4) == safekeeper::kControlFormatVersion) CHECK(again == bytes);
+    CHECK(again == bytes);
     CHECK(*safekeeper::decode_control_file(again) == *control);
   }
   return 0;

@@ -95,11 +95,11 @@ TEST(SafekeeperControlFile, TheBytesAreThoseOfTheGoldenFile) {
   EXPECT_TRUE(golden("safekeeper_control_v2.bin") == as_text(bytes));
 }
 
-TEST(SafekeeperControlFile, AFileOfTheFirstVersionIsRead) {
-  const std::string file = golden("safekeeper_control_v1.bin");
-  const auto control = decode_control_file(as_bytes(file));
-  ASSERT_TRUE(control.has_value()) << control.error().message;
-  EXPECT_EQ(*control, sample());
+TEST(SafekeeperControlFile, AnOlderFormatIsRefusedAndIsNotDamage) {
+  Bytes bytes = encode_control_file(sample());
+  bytes[4] = std::byte{1};
+  EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_TRUE(decode_control_file(bytes).error().message.contains("too old"));
 }
 
 }  // namespace

@@ -502,27 +502,6 @@ TEST(TimelineResidency, AcceptorWithADamagedPartialSegmentDoesNotVote) {
   fixture.check_nothing_is_lost();
 }
 
-TEST(TimelineResidency, PartialSegmentThatAnEarlierReleaseUploadedIsUsedAndMovedToTheDisk) {
-  for (const bool is_backed_up_first : {false, true}) {
-    TestTimeline fixture;
-    ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(100'000));
-    fixture.run_offloader(Age(0));
-    const fs::path file = fixture.partial_files().at(0);
-    const std::string key = WalDir(*fixture.store, fixture.timeline->id()).prefix() + file.stem().string();
-    const Bytes content = decompress_wal(*read_file(file), pg::wal_segment_offset(fixture.acknowledged)).value();
-    ASSERT_TRUE(fixture.store->put(key, content, PutMode::kIfAbsent));
-    fs::remove(file);
-    if (is_backed_up_first) {
-      ASSERT_TRUE(fixture.back_up());
-      EXPECT_EQ(fixture.timeline->view().residency, Residency::kEvicted) << "an upload must not restore the timeline";
-      EXPECT_FALSE(fixture.store->size(key));
-      fixture.check_store_has_everything();
-    }
-    ASSERT_TRUE(fixture.elect());
-    fixture.check_nothing_is_lost();
-  }
-}
-
 TEST(TimelineBackup, OnlyNewCommittedWalIsUploadedAndALostStoreIsRefilled) {
   TestTimeline fixture;
   ASSERT_TRUE(fixture.open() && fixture.elect() && fixture.write(kSegment));

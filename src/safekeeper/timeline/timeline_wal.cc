@@ -208,8 +208,7 @@ Result<Bytes> TimelineWal::read_evicted_segment(Lsn lsn) {
   return content || state_.wal_location().residency == Residency::kEvicted ? content : Bytes();
 }
 
-// Reads the partial segment from one of three places. An eviction saves it compressed, WalEvictor::skip_expired() saves
-// it uncompressed, and earlier releases uploaded it to the object store.
+// Reads the partial segment. An eviction saves it compressed, and WalEvictor::skip_expired() saves it uncompressed.
 Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) const {
   HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(control.partial_object));
   if (name.flush_lsn != control.flushed_lsn || name.safekeeper_id != control.safekeeper_id) {
@@ -229,18 +228,10 @@ Result<Bytes> TimelineWal::read_partial_segment(const ControlFile& control) cons
     }
     return content;
   }
-  if (!context_.archive) {
-    return fail(
-        ErrorCode::kUnavailable,
-        fmt::format("the WAL of timeline {} is in an object store, but none is configured", to_string(context_.id())),
-        "Start the safekeeper with the same --object-store as before.");
-  }
-  Result<Bytes> content = context_.archive->get_partial(control.partial_object);
-  if (content) return content;
-  Error error = std::move(content).error();
-  // The timeline exists, only its WAL is missing.
-  if (error.code == ErrorCode::kNotFound) error.code = ErrorCode::kUnavailable;
-  return fail(std::move(error).context(fmt::format("restore evicted timeline {}", to_string(context_.id()))));
+  // The code is not kNotFound, because the timeline exists and only its WAL is missing.
+  return fail(ErrorCode::kUnavailable,
+              fmt::format("could not restore evicted timeline {}: partial WAL segment '{}' is missing",
+                          to_string(context_.id()), compressed_partial_path(control.partial_object).string()));
 }
 
 void TimelineWal::remove_partial_segments(const std::string& keep) {

@@ -68,26 +68,6 @@ Status WalEvictor::evict() {
   return finish_eviction(partial_name);
 }
 
-Status WalEvictor::fetch_partial_segment() {
-  CHECK(context_.archive);
-  const auto saved_name = [&] {
-    const MutexLock control_lock(control_file_.mutex);
-    return control_file_.saved().partial_object;
-  };
-  Disk& disk = context_.disk();
-  const std::string name = saved_name();
-  if (name.empty() || disk.exists(wal_.compressed_partial_path(name)) || disk.exists(context_.dir / name)) return {};
-  const Result<Bytes> content = context_.archive->get_partial(name);
-  {
-    const MutexLock write_lock(wal_.write_mutex);
-    HELIUM_TRY(state_.check_running());
-    if (saved_name() != name) return {};  // The timeline was restored meanwhile.
-    if (!content) return fail(content.error());
-    HELIUM_TRY(disk.replace_file(wal_.compressed_partial_path(name), compress_wal(*content)));
-  }
-  return context_.archive->remove_partials(context_.constants.safekeeper_id);
-}
-
 Status WalEvictor::finish_eviction(const std::string& partial_object) {
   const Lsn flush_lsn = state_.flush_lsn();
   // Step 2: record in the control file where the WAL is. Any later recovery starts in the last segment.

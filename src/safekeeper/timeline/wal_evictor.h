@@ -22,9 +22,6 @@ class WalEvictor {
   // nothing while the timeline has writers. Returns kInvalid if the object store lacks a finished segment. Requires an
   // object store.
   Status evict();
-  // If an earlier release has evicted the timeline, moves its partial segment from the object store to the local disk.
-  // Requires an object store.
-  Status fetch_partial_segment();
 
   // Removes local WAL before `to` (see trim_to() in retention.h). Returns kInvalid if the object store does not have
   // it. Requires an object store.

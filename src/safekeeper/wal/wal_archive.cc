@@ -148,29 +148,6 @@ Result<Lsn> WalArchive::end_of_segments(Lsn from) const {
   return pg::wal_segment_start(next);
 }
 
-Result<Bytes> WalArchive::get_partial(std::string_view text) const {
-  HELIUM_ASSIGN(const PartialSegmentName name, parse_partial_name(text));
-  HELIUM_ASSIGN(Bytes content, store_->get(wal_dir_.prefix() + std::string(text)));
-  if (!matches_name(name, content)) {
-    return fail(
-        ErrorCode::kCorrupt,
-        fmt::format(
-            "object '{}{}' in {} does not match the size and checksum in its name: it has {} bytes and CRC {:08X}",
-            wal_dir_.prefix(), text, store_->describe(), content.size(), crc32c(content)));
-  }
-  return content;
-}
-
-Status WalArchive::remove_partials(uint64_t safekeeper_id) {
-  HELIUM_ASSIGN(const auto objects, store_->list(wal_dir_.prefix()));
-  for (const ObjectInfo& object : objects) {
-    const std::string_view text = std::string_view(object.key).substr(wal_dir_.prefix().size());
-    const auto name = parse_partial_name(text);
-    if (name && name->safekeeper_id == safekeeper_id) HELIUM_TRY(store_->remove(object.key));
-  }
-  return {};
-}
-
 struct SegmentVerifier::State {
   pg::WalStreamDecoder decoder;
 };

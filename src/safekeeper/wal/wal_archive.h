@@ -1,9 +1,8 @@
-// WalArchive accesses one timeline's WAL in the object store. That consists of finished segments, and of the partial
-// last segments that earlier releases uploaded when they evicted a timeline. WalBackup uploads unfinished segments.
+// WalArchive accesses one timeline's finished WAL segments in the object store. WalBackup uploads unfinished segments.
 //
 // docs/formats/object_store.md defines the names and contents, and retention.h decides what is uploaded.
-// Besides store errors, calls return kCorrupt if an object does not match its name or a finished segment already exists
-// with other bytes. read() returns kLsnTooOld if the WAL is not in the store. All calls block and are thread safe.
+// Besides store errors, calls return kCorrupt if a finished segment already exists with other bytes.
+// read() returns kLsnTooOld if the WAL is not in the store. All calls block and are thread safe.
 
 #pragma once
 
@@ -29,7 +28,7 @@ struct PartialSegmentName {
   uint64_t safekeeper_id = 0;
   friend bool operator==(const PartialSegmentName&, const PartialSegmentName&) = default;
 };
-// Returns the name of the file, or of the object without its key prefix.
+// Returns the name of the file.
 std::string to_string(const PartialSegmentName& name);
 Result<PartialSegmentName> parse_partial_name(std::string_view text);
 // Returns true if the size and checksum of `content` match the name.
@@ -58,11 +57,6 @@ class WalArchive {
   // Returns the expiry horizon, the point where the retained WAL begins. Earlier segments are older than the retention
   // period and may have been deleted.
   Result<WalHorizon> horizon() const { return wal_dir_.horizon(); }
-
-  // Downloads a partial segment and verifies it against its name.
-  Result<Bytes> get_partial(std::string_view name) const;
-  // Removes this safekeeper's partial segments.
-  Status remove_partials(uint64_t safekeeper_id);
 
   // Returns the key prefix and the store's name, for messages.
   std::string describe() const;

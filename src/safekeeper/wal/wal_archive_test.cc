@@ -2,7 +2,6 @@
 
 #include <gtest/gtest.h>
 
-#include "common/base/crc32c.h"
 #include "safekeeper/test_support.h"
 #include "common/object_store/memory_store.h"
 
@@ -19,12 +18,6 @@ class Archive : public ::testing::Test {
   Bytes segment(uint8_t filler) const { return Bytes(kArchiveSegment, static_cast<std::byte>(filler)); }
   std::string key(std::string_view name) const {
     return fmt::format("wal/{}/{}/{}", to_string(id_.tenant), to_string(id_.timeline), name);
-  }
-  // Uploads a partial segment as earlier releases did, and returns its name.
-  Result<std::string> put_partial(PartialSegmentName name, ByteView content) {
-    name.crc = crc32c(content);
-    HELIUM_TRY(store_->put(key(to_string(name)), content, PutMode::kReplace));
-    return to_string(name);
   }
   const TenantTimelineId id_{random_id<TenantId>(), random_id<TimelineId>()};
   const std::shared_ptr<MemoryStore> store_ = std::make_shared<MemoryStore>();
@@ -98,44 +91,6 @@ TEST(PartialNames, RoundTripAndEveryDamagedName) {
   }
   EXPECT_FALSE(parse_partial_name("000000010000000000000004" + text.substr(24)))
       << "a name whose flush_lsn is in another segment must be rejected";
-}
-
-TEST_F(Archive, APartialSegmentComesBackAsItWas) {
-  const Bytes content(1000, std::byte{'p'});
-  const auto name = put_partial({.segno = 2,
-                                 .log_term = 7,
-                                 .flush_lsn = Lsn(2 * kArchiveSegment + 1000),
-                                 .commit_lsn = Lsn(2 * kArchiveSegment + 800),
-                                 .safekeeper_id = 3},
-                                content);
-  ASSERT_TRUE(name) << name.error().message;
-  EXPECT_EQ(*archive_.get_partial(*name), content);
-  // Damage is found.
-  Bytes damaged = content;
-  damaged[5] = std::byte{'q'};
-  ASSERT_TRUE(store_->put(key(*name), damaged, PutMode::kReplace));
-  EXPECT_EQ(archive_.get_partial(*name).error().code, ErrorCode::kCorrupt);
-  ASSERT_TRUE(store_->put(key(*name), ByteView(content).first(999), PutMode::kReplace));
-  EXPECT_EQ(archive_.get_partial(*name).error().code, ErrorCode::kCorrupt);
-  ASSERT_TRUE(store_->remove(key(*name)));
-  EXPECT_EQ(archive_.get_partial(*name).error().code, ErrorCode::kNotFound);
-}
-
-TEST_F(Archive, PartialsOfThisSafekeeperAreRemovedAndNothingElse) {
-  ASSERT_TRUE(archive_.put_segment(1, segment('a')));
-  const auto put = [&](uint64_t safekeeper, uint64_t size) {
-    return *put_partial({.segno = 2,
-                         .log_term = 1,
-                         .flush_lsn = Lsn(2 * kArchiveSegment + size),
-                         .commit_lsn = Lsn(2 * kArchiveSegment),
-                         .safekeeper_id = safekeeper},
-                        Bytes(size, std::byte{'x'}));
-  };
-  const std::string own = put(3, 8), others = put(4, 8);
-  ASSERT_TRUE(archive_.remove_partials(3));
-  EXPECT_EQ(archive_.get_partial(own).error().code, ErrorCode::kNotFound);
-  EXPECT_TRUE(archive_.get_partial(others));
-  EXPECT_EQ(store_->list("")->size(), 2u);
 }
 
 // Goal: damage anywhere in a segment is detected before the upload, including in a record that spans two segments.

@@ -159,7 +159,6 @@ Result<Lsn> WalBackup::upload_to_store(Timeline& timeline, bool must_compare) {
                      .read = [&](WalRange range) { return read_tail(timeline, range); }};
   HELIUM_ASSIGN(const TailUpload result, upload_wal_tail(*timeline.environment().store, tail));
   if (result.bytes > 0) metrics_.count_chunk(result.bytes);
-  if (must_compare) HELIUM_TRY(timeline.evictor().fetch_partial_segment());
   return result.uploaded_lsn;
 }
 

@@ -322,7 +322,7 @@ def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluste
     assert "auth enable" in cluster.helium("auth", "status") and "auth enable" in cluster.expect_error("auth", "rotate")
     assert {"push", "pageserver"} <= opened_by(cluster, "")
     agent, without_password = main.agent_pid, main.lsn()
-    os.chown(main.dir / "endpoint.json", main.dir.stat().st_uid, -1)  # as earlier releases left it
+    os.chown(main.dir / "endpoint.json", main.dir.stat().st_uid, -1)
     assert cluster.run("auth", "enable", check=False, env={"HELIUM_CLI_DIES_AT_STEP": "1"}).returncode == -signal.SIGKILL
     assert not pid_alive(agent)
     cluster.start()

@@ -254,17 +254,6 @@ def test_two_clusters_on_one_set_of_ports(make_cluster):
     refusal = startup_response(first.safekeeper_port, greeting | foreign)
     assert refusal[:1] == b"E" and ids[0].encode() in refusal and ids[1].encode() in refusal, refusal
     assert startup_response(first.safekeeper_port, greeting)[:1] == b"R"
-    # A cluster of an earlier release has no id. It gets one at its next start, and processes without an id keep
-    # working.
-    first.stop()
-    config = json.loads((first.repo / "config.json").read_text())
-    del config["cluster_id"]
-    (first.repo / "config.json").write_text(json.dumps(config))
-    first.helium("pageserver", "start")
-    first.start()
-    assert "cluster_id" in json.loads((first.repo / "config.json").read_text())
-    endpoint = first.endpoint()
-    assert endpoint.value("SELECT 1") == 1
 
 
 def cluster_processes(cluster):

@@ -295,7 +295,7 @@ def test_granting_helium_owner_to_a_role_of_the_operator_gains_nothing(api):
     api("DELETE", branch.project)
 
 
-def test_a_project_of_an_earlier_release_gets_the_rights_for_its_first_owner(api):
+def test_a_project_without_the_owner_role_gets_the_rights_for_its_first_owner(api):
     branch = new_project(api, 17)
     limited = new_role(branch, "limited")
     as_admin(branch, "DROP ROLE helium_owner; ALTER ROLE cloud_admin RESET helium.owner_rights")

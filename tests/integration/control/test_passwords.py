@@ -150,7 +150,7 @@ def test_a_password_set_by_sql_is_known_after_the_endpoint_is_gone(api, main, ho
     assert working(child_of(dev, parent_id=source, parent_lsn=before), dev.password, "fresh") == ["fresh"]
 
 
-def test_a_password_that_an_earlier_release_reset_does_not_come_back(api, main):
+def test_a_password_that_was_reset_at_an_unknown_lsn_does_not_come_back(api, main):
     dev = main.child()
     dev.sql("UPDATE t SET x = 2")
     before = lsn_of(dev)

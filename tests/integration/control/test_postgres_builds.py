@@ -99,7 +99,7 @@ def test_projects_keep_their_build_until_the_operator_switches(make_cluster_of, 
     cluster, version = make_cluster_of(ControlPlaneCluster), str(PG_VERSION)
     shop = cluster.api.project(name="shop")
     assert shop.sql("SELECT 1") == 1
-    shutil.rmtree(cluster.repo / "postgresql")  # as in a cluster of an earlier release
+    shutil.rmtree(cluster.repo / "postgresql")  # the records of the builds are lost
     installed = cluster.run("postgres", "install", version)
     assert f"keeps using the build in '{PG_BIN}'" in installed.stdout and "has no postgis" in installed.stderr
     assert bin_dir_after_restart(shop) == str(PG_BIN)

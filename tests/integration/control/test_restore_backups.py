@@ -1,7 +1,6 @@
 """Goal: the backup branch of a restore can be deleted, the children follow the restored branch, and storage is freed."""
 
 import json
-import re
 
 from harness.cluster import wait_until
 
@@ -30,11 +29,7 @@ def test_the_backup_can_be_deleted_and_is_freed_when_no_child_needs_it(api):
     expected = {"main": None, "backup": None, "older": "main", "younger": "main"}
     assert parents(main) == expected
 
-    # An earlier release stored no parents, so it showed the ancestors in storage.
     cluster.kill("control")
-    for document, body in cluster.state_sql("SELECT id, body FROM documents WHERE kind = 'timeline' AND body LIKE '%parent_name%'"):
-        cluster.state_sql("UPDATE documents SET body = ? WHERE id = ?", re.sub("parent_name .*\n", "", body), document)
-    assert cluster.state_sql("SELECT count(*) FROM documents WHERE kind = 'timeline' AND body LIKE '%parent_name%'") == [(0,)]
     cluster.helium("control", "start")
     assert parents(main) == expected
 

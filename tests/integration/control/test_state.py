@@ -5,14 +5,13 @@ import json
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 import urllib.request
 
 import psycopg
+import pytest
 
-from harness.cluster import ROOT, wait_until
-from harness.control_plane import ControlPlaneCluster
+from harness.cluster import wait_until
 
 DERIVED_FILES = ["config.json", "keys/keyring", "keys/passwords.key", "keys/last_start", "proxy/ca.crt", "proxy/ca.key"]
 
@@ -74,53 +73,31 @@ def test_a_project_keeps_its_newest_1000_finished_operations(api):
     assert 999 <= len(ids) <= 1000 and {newest, "copy 1100"} <= ids and "copy 1" not in ids
 
 
-def convert_to_format_1(cluster):
-    """Replaces control.db with what the previous release would have written. The other files already have its layout."""
-    documents = cluster.state_sql("SELECT number, kind, id, owner, body FROM documents ORDER BY number")
-    for path in cluster.repo.glob("control.db*"):
-        path.unlink()
-    for statement in ["PRAGMA journal_mode = WAL", *(ROOT / "tests/compat/control_db_v1.sql").read_text().splitlines()]:
-        if not statement.startswith("INSERT"):
-            cluster.state_sql(statement)
-    cluster.state_sql("INSERT INTO cluster VALUES (1, 0, '', '')")
-    for number, kind, key, owner, body in documents:
-        if kind in ("tenant", "timeline"):
-            fields = {"revision": 1, "tenant": owner} | dict(line.split(" ", 1) for line in body.splitlines())
-            fields.pop("assignment", None)
-            cluster.state_sql(f"INSERT INTO {kind}s ({', '.join(fields)}) VALUES ({', '.join('?' * len(fields))})", *fields.values())
-        elif kind not in ("cluster", "endpoint", "system_settings", "launch", "file"):
-            cluster.state_sql("INSERT INTO documents VALUES (?, ?, ?, ?, ?)", number, kind, key, owner, body)
+def directory_content(root):
+    """Omits what SQLite creates for any reader: the index of its log, and an empty log."""
+    content = {path.relative_to(root).as_posix(): (path.stat().st_mode, path.is_file() and path.read_bytes()) for path in root.rglob("*")}
+    return {name: each for name, each in content.items() if name != "control.db-shm" and (name, each[1]) != ("control.db-wal", b"")}
 
 
-def test_an_earlier_layout_is_upgraded_by_any_command_even_if_it_is_killed(make_cluster_of):
-    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
-    main = cluster.api.project()
-    main.sql("CREATE TABLE t (x int)")
-    session = psycopg.connect(cluster.helium("connection-string", main.endpoint_id, "-d", "neondb").strip(), autocommit=True)
-    session.execute("ALTER SYSTEM SET work_mem = '13MB'")
-    cluster.helium("control", "stop")
-    command = ["endpoint", "list", "--json"]
-    listed = [(each["name"], each["timeline_id"], "running") for each in json.loads(cluster.helium(*command))]
-    convert_to_format_1(cluster)
-    old_database = cluster.dir / "old"
-    old_database.mkdir()
-    subprocess.run(["cp", "-a", *cluster.repo.glob("control.db*"), old_database], check=True)
-    for step in range(1, 30):
+@pytest.mark.parametrize("old_file", ["config.json", "control.db"])
+def test_a_directory_in_an_older_format_is_refused_and_left_untouched(make_cluster, old_file):
+    cluster = make_cluster(start=False)
+    cluster.init()
+    if old_file == "control.db":
+        cluster.state_sql("PRAGMA user_version = 1")
+    else:
+        config = cluster.repo / "config.json"
+        config.write_text(json.dumps(json.loads(config.read_text()) | {"format_version": 2, "tenants": []}))
         for path in cluster.repo.glob("control.db*"):
             path.unlink()
-        subprocess.run(["cp", "-a", *old_database.iterdir(), cluster.repo], check=True)
-        first = cluster.run("tenant", "list", check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
-        assert first.returncode in (0, -signal.SIGKILL), first
-        assert [(each["name"], each["timeline_id"], each["status"]) for each in json.loads(cluster.helium(*command))] == listed
-        assert "13MB" in stored_settings(cluster, main.endpoint_id)
-        assert {key for key, in cluster.state_sql("SELECT id FROM documents WHERE kind = 'file'")} >= set(DERIVED_FILES)
-        if first.returncode == 0:
-            break
-    assert step > 5 and first.returncode == 0
-    session.execute("INSERT INTO t VALUES (7)")  # the compute ran all the time
-    assert_derived_files_return(cluster)
-    assert (main.sql("TABLE t"), main.sql("SHOW work_mem")) == (7, "13MB")
-    assert main.get()["id"] == main.id
+    before = directory_content(cluster.repo)
+    for command in "start", "stop", "tenant create", "pageserver start", "safekeeper start 1", "control start":
+        message = cluster.expect_error(*command.split())
+        assert old_file in message and "too old" in message and "pg_dump" in message, command
+    cluster.expect_error("init")
+    daemon = subprocess.run([cluster.bin / "helium_control", "--dir", cluster.repo], capture_output=True, text=True, timeout=60)
+    assert daemon.returncode != 0 and "too old" in daemon.stdout + daemon.stderr
+    assert directory_content(cluster.repo) == before
 
 
 def tcp_listeners(pids):

@@ -35,7 +35,7 @@ def test_the_proxy_rejects_superusers_until_the_operator_allows_them(api, main):
     check_refused(branch, "boss")
     assert branch.state() == "idle"
     copy = branch.dir / "roles"
-    copy.write_text(copy.read_text().replace(" superuser\n", "\n"))  # as an earlier release wrote it
+    copy.write_text(copy.read_text().replace(" superuser\n", "\n"))  # as if the copy were outdated
     check_refused(branch, "boss", "only if the operator allows it")
 
     config = json.loads((api.cluster.repo / "config.json").read_text())

@@ -3,14 +3,12 @@
 Method: after the disk is removed, a compute without local files checks pgbench's sums and runs amcheck.
 """
 
-import json
 import re
-import tarfile
 
 import pytest
 
 from harness.expected_logs import STORAGE_UNAVAILABLE
-from harness.cluster import ROOT, wait_until
+from harness.cluster import wait_until
 
 
 def metric(cluster, name):
@@ -74,28 +72,3 @@ def test_missing_layers_are_downloaded_and_fsck_checks_the_store(cluster):
     assert found.returncode == 1 and layer.name in found.stdout
     (cluster.repo / "object_store").rename(cluster.repo / "away")
     assert cluster.run("fsck", check=False).returncode == 1 and not (cluster.repo / "object_store").exists()
-
-
-def test_data_of_the_first_release_is_still_readable(make_cluster):
-    """tests/compat/README.md describes the archive. It has no safekeeper data, so computes run on new branches."""
-    cluster = make_cluster(start=False)
-    cluster.init()
-    with tarfile.open(ROOT / "tests" / "compat" / "pageserver_v1.tar.xz") as stored:
-        stored.extractall(cluster.repo / "pageserver_1")
-    facts = json.loads((cluster.repo / "pageserver_1" / "facts.json").read_text())
-    cluster.tenant_id = facts["tenant"]["tenant_id"]
-    config = cluster.repo / "config.json"
-    config.write_text(json.dumps(json.loads(config.read_text()) | {"tenants": [facts["tenant"]], "default_tenant_id": cluster.tenant_id}))
-    cluster.start()
-    cluster.wait_for_attach()
-    cluster.helium("timeline", "branch", "--branch-name", "then", "--at", facts["time"])
-    cluster.branch("now", "kid", facts["kid_lsn"])
-    cluster.helium("tenant", "config", "--pitr-interval", "0")
-    cluster.helium("tenant", "compact", "--images")
-    cluster.helium("tenant", "gc")
-    cluster.lose_pageserver_disk()
-    assert cluster.endpoint("then").value("SELECT sum(x) FROM t") == 500_500
-    now = cluster.endpoint("now")
-    assert now.value("SELECT sum(x) FROM t") == 2 * 500_500 + 1000
-    assert now.value("SELECT count(*) FROM pg_class", database="copy") > 0
-    now.amcheck()

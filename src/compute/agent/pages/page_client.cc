@@ -25,8 +25,6 @@ constexpr milliseconds kHandshakeTimeout{2000};
 constexpr milliseconds kSilenceTimeout{250};
 constexpr Backoff kRequestBackoff{milliseconds(20), milliseconds(1000)};
 constexpr size_t kReceiveBuffer = 64 * 1024;  // Initial size.
-constexpr uint16_t kVersionWithoutProgress = 2;
-constexpr uint16_t kVersionWithoutHistory = 3;
 // The id of every request for the pageserver's ingest progress. One fixed id is enough, because only one such request
 // is outstanding at a time. No read uses this id.
 constexpr uint64_t kProgressRequestId = UINT64_MAX;
@@ -216,7 +214,7 @@ PageClient::Attempt& PageClient::attempt_for(const HostPort& pageserver) {
     if (!each.is_abandoned && each.pageserver == pageserver) return each;
   Attempt& attempt = attempts_.emplace_back(Attempt{pageserver, Clock::now()});
   Result<std::thread> thread = start_thread([this, &attempt, pageserver] {
-    Result<Connection> link = connect_with_any_version(pageserver);
+    Result<Connection> link = connect(pageserver);
     const MutexLock lock(mutex_);
     attempt.result = attempt.is_abandoned ? Connection() : std::move(link);
     changed_.notify_all();
@@ -289,28 +287,24 @@ Result<PageClient::Connection> PageClient::connect_any() {
   return fail(std::move(*best_error));
 }
 
-Result<PageClient::Connection> PageClient::connect_with_any_version(const HostPort& pageserver) {
-  Result<Connection> link = connect(pageserver, wire::kPageServiceVersion);
-  for (const uint16_t older : {kVersionWithoutHistory, kVersionWithoutProgress})
-    if (!link && link.error().code == ErrorCode::kTooNew) link = connect(pageserver, older);
-  return link;
-}
-
-Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver, uint16_t version) {
+Result<PageClient::Connection> PageClient::connect(const HostPort& pageserver) {
   HELIUM_ASSIGN(auth::Channel socket, auth::connect_to_daemon(pageserver, auth::own_client_token(), kConnectTimeout));
   enable_keepalive(socket.fd());
-  HELIUM_TRY(handshake(socket, version));
-  return Connection{std::make_shared<auth::Channel>(std::move(socket)), pageserver, version};
+  HELIUM_TRY(handshake(socket));
+  return Connection{std::make_shared<auth::Channel>(std::move(socket)), pageserver};
 }
 
-Status PageClient::handshake(auth::Channel& socket, uint16_t version) {
+Status PageClient::handshake(auth::Channel& socket) {
   set_recv_timeout(socket.fd(), kHandshakeTimeout);
   Bytes handshake_bytes;
   if (own_cluster().is_known() || auth::is_enabled())
     handshake_bytes = wire::encode(wire::ClusterName{own_cluster(), auth::own_client_token().token});
   const auto last_terms = std::span(options_.history).last(std::min(options_.history.size(), wire::kMaxHelloTerms));
-  const Bytes hello = wire::encode(
-      wire::Hello{options_.timeline, options_.term, options_.primary, version, {last_terms.begin(), last_terms.end()}});
+  const Bytes hello = wire::encode(wire::Hello{options_.timeline,
+                                               options_.term,
+                                               options_.primary,
+                                               wire::kPageServiceVersion,
+                                               {last_terms.begin(), last_terms.end()}});
   handshake_bytes.insert(handshake_bytes.end(), hello.begin(), hello.end());
   HELIUM_TRY(socket.send_all(handshake_bytes));
   Bytes payload;
@@ -331,7 +325,7 @@ void PageClient::use_connection(const Connection& link) {
   const MutexLock lock(mutex_);
   socket_ = link.socket;
   connected_to_ = link.pageserver;
-  may_request_progress_ = link.version > kVersionWithoutProgress;
+  may_request_progress_ = true;
   progress_ = {};
   silence_check_ = {};
   abandon_attempts();

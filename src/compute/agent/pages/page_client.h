@@ -161,7 +161,6 @@ class PageClient {
   struct Connection {
     std::shared_ptr<auth::Channel> socket;
     HostPort pageserver;
-    uint16_t version = 0;
   };
   struct Attempt {
     HostPort pageserver;
@@ -176,9 +175,8 @@ class PageClient {
   void abandon_attempts() REQUIRES(mutex_);
   void leave_if_silent() REQUIRES(mutex_);
   Result<Connection> connect_any();
-  Result<Connection> connect_with_any_version(const HostPort& pageserver);
-  Result<Connection> connect(const HostPort& pageserver, uint16_t version);
-  Status handshake(auth::Channel& socket, uint16_t version);
+  Result<Connection> connect(const HostPort& pageserver);
+  Status handshake(auth::Channel& socket);
   Status read_responses(auth::Channel& socket);
   void use_connection(const Connection& link);
   void disconnect_if_obsolete() REQUIRES(mutex_);

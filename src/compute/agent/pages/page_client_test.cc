@@ -23,8 +23,7 @@ class FakePageserver {
  public:
   using Serve = std::function<void(const Fd& socket, int connection)>;
 
-  explicit FakePageserver(Serve serve, uint16_t version = wire::kPageServiceVersion)
-      : serve_(std::move(serve)), version_(version) {
+  explicit FakePageserver(Serve serve) : serve_(std::move(serve)) {
     Result<Fd> listener = tcp_listen({"127.0.0.1", 0});
     listener_ = std::move(*listener);
     thread_ = std::thread([this] { run(); });
@@ -68,16 +67,12 @@ class FakePageserver {
       }
       const auto hello = receive(*socket);
       if (!hello) continue;
-      if (std::get<wire::Hello>(*hello).version > version_)
-        reply(*socket, wire::ErrorReply{0, {ErrorCode::kTooNew, "too new"}});
-      else
-        serve_(*socket, connection);
+      serve_(*socket, connection);
       shutdown_socket(*socket);
     }
   }
 
   Serve serve_;
-  const uint16_t version_;
   Fd listener_;
   std::atomic<bool> stopping_{false};
   Mutex mutex_;
@@ -212,15 +207,6 @@ TEST(PageClient, APageserverThatLacksTheTenantIsSkipped) {
   EXPECT_EQ(client.pageserver(), two.address());
 }
 
-TEST(PageClient, APageserverOfVersion2ServesAndGetsNoProgressRequests) {
-  FakePageserver old(responding_with(1), 2);
-  PageClient client(options_for(old));
-  ASSERT_EQ(responder(client), 1u);
-  client.request_progress({});
-  EXPECT_EQ(responder(client), 1u);
-  EXPECT_EQ(client.progress().received_lsn, Lsn());
-}
-
 TEST(PageClient, RetryableErrorsAreRetried) {
   std::atomic<int> requested{0};
   FakePageserver server([&](const Fd& socket, int) {
@@ -260,7 +246,7 @@ TEST(PageClient, AReplyInPartsIsPutTogether) {
     while (auto message = FakePageserver::receive(socket)) {
       const uint64_t id = std::get<wire::BootstrapFilesRequest>(*message).request_id;
       wire::BootstrapFilesReply reply{id, {{"pg_twophase/000002DF", 0600, 0, 3000, Bytes(3000, std::byte{7})}}, {}};
-      Bytes frames = *wire::frames_of_reply(wire::encode(reply), id, 2, 100);
+      Bytes frames = *wire::frames_of_reply(wire::encode(reply), id, 100);
       if (connection == 1) frames.resize(frames.size() / 2);  // The client must discard the partial reply.
       if (!send_all(socket, frames) || connection == 1) return;
     }

@@ -12,8 +12,7 @@ namespace helium::agent {
 namespace {
 
 // This statement disables the subscriptions that a branch inherited from its parent. It skips those whose replication
-// origin has progress: a branch does not inherit origins, so such a subscription was created on the branch itself. That
-// can be the case if the branch already ran under an earlier Helium release.
+// origin has progress: a branch does not inherit origins, so such a subscription was created on the branch itself.
 constexpr const char* kDetach = R"(
   UPDATE pg_subscription SET subenabled = false, subslotname = NULL
   WHERE NOT EXISTS (SELECT FROM pg_replication_origin_status WHERE external_id = 'pg_' || oid) RETURNING subname)";

@@ -170,7 +170,7 @@ void restore_branch(Call& call) {
 }
 
 // Starts the ancestor's primary, so that the stored passwords can be compared with PostgreSQL's. This is needed for
-// passwords from an earlier release, which did not record the LSN at which they were set. A branch from a past point
+// passwords that the control plane has not yet seen in PostgreSQL, and that have no LSN. A branch from a past point
 // may get such a password only if PostgreSQL confirms that it is still current. If the primary cannot start, the new
 // branch does not get the stored password.
 void wake_to_check_passwords(Call& call, const state::TimelineConfig& ancestor) {

@@ -161,13 +161,7 @@ Result<CatalogChange> decode_change(std::string_view text) {
 }
 
 Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& timeline) {
-  HELIUM_ASSIGN(Catalog catalog, load_document<Catalog>(cluster, state::kCatalogKind, to_string(timeline)));
-  // A catalog from an earlier release has no `is_pending` flags. There, every role with a password must have it set at
-  // the first start.
-  if (catalog.sets_passwords && catalog.first_start_id.empty()) {
-    for (auto& [name, role] : catalog.roles) role.is_pending = !role.verifier.empty();
-  }
-  return catalog;
+  return load_document<Catalog>(cluster, state::kCatalogKind, to_string(timeline));
 }
 
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now) {
@@ -184,7 +178,6 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
       item.at("can_login").get_to(role.can_login);
       item.at("oid").get_to(role.oid);
-      // An agent from an earlier release sends no verifier.
       record_verifier(role, item.value("verifier", role.verifier), lsn, now);
       observed.roles.emplace(name, std::move(role));
     }

@@ -51,7 +51,7 @@ struct CatalogChange {
   uint32_t oid = 0;  // The OID of the role or database. 0 for a new one.
   // The password verifier or database owner that this change replaces, as of the time it was requested.
   std::string replaces;
-  std::string id;  // Lets the agent recognize a retry. Empty in operations from an earlier release.
+  std::string id;  // Lets the agent recognize a retry.
   bool puts_role() const { return op == "put_role" || op == "put_editor_role" || op == "put_token_role"; }
 };
 std::string encode_change(const CatalogChange& change);
@@ -70,7 +70,7 @@ Status store_current_catalog(state::Cluster& cluster, TenantTimelineId id);
 // Stores what observe_catalog() returns for the timeline of a primary, so that a later restore knows of passwords that
 // SQL has changed. Does nothing for other endpoints, or if the API knows of no role there. Takes the cluster's lock.
 Status save_observed_catalog(state::Cluster& cluster, const Endpoint& endpoint);
-// Returns true if a verifier has no verifier_lsn, as in a catalog from an earlier release. Does no I/O.
+// Returns true if a verifier has no verifier_lsn, because it has not been seen in PostgreSQL yet. Does no I/O.
 bool has_unseen_verifier(const Catalog& catalog);
 // Returns `known` updated with a response of the agent's /v1/catalog. Does no I/O. Errors: kCorrupt.
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now);

@@ -26,14 +26,6 @@ TEST(Catalog, AStoredPasswordIsDroppedWhenPostgresHasAnotherVerifier) {
   }
 }
 
-TEST(Catalog, AChangeStoredByAnEarlierReleaseIsRead) {
-  const Result<CatalogChange> change = decode_change(R"({"op": "put_role", "name": "ann", "new_name": "", "owner": "",
-      "oid": 0, "role": {"can_login": true, "verifier": "a", "sealed_password": "", "created_at": 1, "updated_at": 1,
-      "oid": 7}})");
-  EXPECT_EQ(change.value().role.verifier, "a");
-  EXPECT_EQ(change.value().id, "");
-}
-
 TEST(Catalog, ARestoredBranchKeepsItsPasswordUnlessSqlChangedItLaterOnTheSource) {
   const Role own{.verifier = "a", .updated_at = 2};
   EXPECT_TRUE(keeps_password(own, {.verifier = "b", .updated_at = 3}));

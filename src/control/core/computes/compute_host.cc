@@ -176,7 +176,7 @@ Result<ComputeState> wait_until_ready_for(const state::Cluster& cluster, const E
   for (;; std::this_thread::sleep_for(Timeout(5) + (std::chrono::steady_clock::now() - begin) / 40)) {
     const ComputeState state = compute_state(cluster, endpoint);
     if (state == ComputeState::kRunning) return state;
-    // A leader of an earlier release sends no order to thaw. It starts the endpoint again after this stop.
+    // A frozen compute would never become ready. The leader starts the endpoint again after this stop.
     if (is_paused(cluster, endpoint.name)) signal_agent(cluster, endpoint.name, SIGTERM);
     if (state == ComputeState::kFailed || process::has_exited(launched.pid)) {
       HELIUM_TRY(wait_for_compute(cluster, endpoint, launched));

@@ -9,7 +9,6 @@
 #include <cerrno>
 #include <functional>
 
-#include "common/base/failpoint.h"
 #include "common/base/output.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/io/durable_file.h"
@@ -344,17 +343,6 @@ Status sync_derived_files(const state::Cluster& cluster) {
     if (!is_registered) (void)refresh_registration(cluster, *endpoint);
   }
   return {};
-}
-
-Status upgrade_cluster(state::Cluster& cluster) {
-  hit_cli_failpoint();
-  HELIUM_TRY(state::sync_state_files(cluster));
-  hit_cli_failpoint();
-  HELIUM_TRY(import_endpoint_directories(cluster));
-  hit_cli_failpoint();
-  for (const Endpoint& endpoint : load_endpoints(cluster)) HELIUM_TRY(import_system_settings(cluster, endpoint));
-  // Storing the configuration marks the upgrade as complete.
-  return cluster.update([](state::ClusterConfig&) { return Status(); });
 }
 
 }  // namespace helium::control

@@ -33,8 +33,8 @@ Status sync_system_settings(const state::Cluster& cluster, const Endpoint& endpo
 Result<std::string> stored_system_settings(const state::Cluster& cluster, const std::string& name);
 Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored);
 
-// Imports the endpoints that have a directory but no document, because an earlier release created them or control.db
-// was replaced by an older copy. Skips directories whose registration is damaged or cannot be trusted.
+// Imports the endpoints that have a directory but no document, because control.db was replaced by an older copy. Skips
+// directories whose registration is damaged or cannot be trusted.
 Status import_endpoint_directories(const state::Cluster& cluster);
 // Makes all derived files and control.db consistent: keys, the CA, registrations and ALTER SYSTEM settings. It visits
 // every endpoint, so only the start of the cluster and of helium_control call it. The caller must hold the cluster
@@ -42,8 +42,5 @@ Status import_endpoint_directories(const state::Cluster& cluster);
 // With more than kTenantsCheckedAtStartMax tenants, it leaves an endpoint that has its endpoint.json to its next start.
 Status sync_derived_files(const state::Cluster& cluster);
 inline constexpr size_t kTenantsCheckedAtStartMax = 100;
-// Moves everything that an earlier release stored in files to control.db. It may be interrupted and repeated at any
-// point. Meant to be installed as Cluster::on_upgrade.
-Status upgrade_cluster(state::Cluster& cluster);
 
 }  // namespace helium::control

@@ -152,8 +152,8 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
 }
 
 // After a takeover, kills the PostgreSQL processes of replaced primaries whose agent does not respond. The new
-// primary's agent normally does this through the timeline's primary lock file, but it cannot for a primary that an
-// earlier release started without that lock.
+// primary's agent normally does this through the timeline's primary lock file, but it cannot for a primary that runs on
+// another node.
 void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<RunningPrimary>& primaries,
                              const std::vector<pid_t>& agents) {
   for (size_t i = 0; i < primaries.size(); ++i) {

@@ -452,11 +452,10 @@ Status send_to_agent(const state::Cluster& cluster, const Endpoint& endpoint, co
     const Result<std::string> sent = http::expect_ok(response);
     if (sent) break;
     if (response || std::chrono::steady_clock::now() >= deadline) {
-      const std::string cause = sent.error().code == ErrorCode::kNotFound ? "its agent is from an earlier release"
-                                                                          : sent.error().description();
-      return fail(sent.error().code,
-                  fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, cause),
-                  fmt::format("Run 'helium endpoint restart {}'.", endpoint.name));
+      return fail(
+          sent.error().code,
+          fmt::format("could not send {} to endpoint '{}': {}", description, endpoint.name, sent.error().description()),
+          fmt::format("Run 'helium endpoint restart {}'.", endpoint.name));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }

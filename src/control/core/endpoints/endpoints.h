@@ -53,8 +53,8 @@ struct Endpoint {
   EndpointMode mode = EndpointMode::kPrimary;
   Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
 
-  // The id of the endpoint's branch. If a restore moves the branch to another timeline, the endpoint moves with it. An
-  // endpoint.json from an earlier release lacks the id and identifies the branch by branch_name.
+  // The id of the endpoint's branch. If a restore moves the branch to another timeline, the endpoint moves with it. If
+  // the id is empty, branch_name identifies the branch.
   std::string branch_id{};
   ApiSettings api_settings{};
   bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).
@@ -81,7 +81,7 @@ struct Endpoint {
 };
 
 // Returns the text of endpoint.json. `storage` is the cluster identity that the storage daemons report. It is empty if
-// an earlier release started them.
+// they report none.
 std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig& config,
                             const state::TimelineConfig& timeline, const std::filesystem::path& pg_bin_dir,
                             const ClusterIdentity& storage = {}, const std::vector<std::string>& peer_apis = {});

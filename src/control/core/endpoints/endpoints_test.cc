@@ -66,7 +66,7 @@ TEST(Endpoint, RegistrationHasTheAdvertisedAddresses) {
   EXPECT_EQ(json["safekeepers"][1]["http_port"], 2);
 }
 
-TEST(Endpoint, RegistrationOfAnEarlierReleaseHasNoAutostartAndKeepsItsPorts) {
+TEST(Endpoint, RegistrationWithoutOptionalFieldsHasNoAutostartAndKeepsItsPorts) {
   const Sample s = sample_endpoint();
   auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   json.erase("wanted");

@@ -30,7 +30,7 @@ TEST(HeartbeatWatch, CountsOnlyWatchedTimeWithoutAChange) {
   EXPECT_EQ(at(902, Heartbeat{8, 40}), seconds(0))
       << "a new agent must reset the timer even if the heartbeat file is unchanged";
   EXPECT_EQ(at(903, std::nullopt), seconds(0));
-  EXPECT_EQ(at(904, std::nullopt), seconds(0)) << "an agent of an earlier release has no heartbeat";
+  EXPECT_EQ(at(904, std::nullopt), seconds(0)) << "an agent without a heartbeat must not count as hung";
 }
 
 // posix_spawn() waits uninterruptibly until its child has called exec, and this child first opens a FIFO.

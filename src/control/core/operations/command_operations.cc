@@ -99,7 +99,7 @@ Status resume_command_operations(state::Cluster& cluster, const TenantId& tenant
   return first_error;
 }
 
-// Finishes the creations that commands of earlier releases have left. Those commands stored no operation.
+// Finishes the creations that have no operation, such as those that the restore of a cluster plans.
 Status finish_creations_without_operation(state::Cluster& cluster, const TenantId& tenant_id) {
   std::vector<TimelineId> unfinished;
   if (const state::TenantConfig* tenant = cluster.config.find_tenant(tenant_id)) {

@@ -133,8 +133,7 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   if (!outcome || operation.error.code != kUncleanStop) operation.error = outcome ? Error() : outcome.error();
   if (!tenant || (step.timeline.is_valid() && !timeline) ||
       (step.other.is_valid() && !tenant->find_timeline(step.other))) {
-    // The step's tenant or timeline no longer exists. For example, a command of an earlier release has removed
-    // it.
+    // The step's tenant or timeline no longer exists.
     operation.has_failed = true;
     if (outcome) operation.error = {ErrorCode::kNotFound, "the operation's branch or project no longer exists"};
     return;
@@ -146,7 +145,7 @@ void apply_step_outcome(state::ClusterConfig& config, Operation& operation, cons
   }
   const bool creates =
       step.kind == StepKind::kCreateTimeline || step.kind == StepKind::kUpgrade || step.kind == StepKind::kCopy;
-  // A failed creation step counts as successful if a command of an earlier release has finished the creation.
+  // A failed creation step counts as successful if the creation is already finished.
   if (!outcome && !is_unclean_stop && (!creates || timeline->creation)) {
     ++operation.failures;
     operation.has_failed = is_permanent_failure(operation, step.kind, outcome.error());

@@ -1,4 +1,4 @@
-// Goal: a stored operation keeps all parts of its error, and operations of earlier releases stay readable.
+// Goal: a stored operation keeps all parts of its error, and its optional fields may be absent.
 
 #include "control/core/operations/operation_store.h"
 
@@ -26,7 +26,7 @@ TEST(OperationStore, TheOperationOfACommandStaysOne) {
   }
 }
 
-TEST(OperationStore, AnOperationOfAnEarlierReleaseKeepsItsPublicError) {
+TEST(OperationStore, AnOperationWithoutOptionalFieldsKeepsItsPublicError) {
   const Result<Operation> operation = decode_operation(R"({"id": "1", "action": "start_compute",
       "tenant_id": "0123456789abcdef0123456789abcdef", "branch_id": "", "endpoint_id": "", "request_digest": "",
       "holds": [], "shares": [], "steps": [{"kind": "start", "endpoint": "a"}], "next_step": 0, "failures": 1,

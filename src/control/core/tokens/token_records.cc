@@ -26,7 +26,7 @@ Result<std::vector<nlohmann::json>> jwks_of_branch(const state::Cluster& cluster
   std::vector<nlohmann::json> entries;
   for (const state::Document& document : documents) {
     HELIUM_ASSIGN(nlohmann::json entry, decode_document<nlohmann::json>(kJwksKind, document.body));
-    // An entry of an earlier release has no roles, and so admits nobody.
+    // An entry without roles admits nobody.
     if (entry.contains("role_names") && entry.value("branch_id", branch_id) == branch_id)
       entries.push_back(std::move(entry));
   }

@@ -20,10 +20,6 @@ std::string_view SqlRow::text() {
   return begin == nullptr ? std::string_view("") : std::string_view(begin, sqlite3_value_bytes(value));
 }
 
-std::string_view SqlRow::next_name() const {
-  return next_ < sqlite3_column_count(statement_) ? sqlite3_column_name(statement_, next_) : "";
-}
-
 Status Sqlite::open(const std::filesystem::path& file, bool may_create) {
   file_ = file;
   Status opened = open_as(file_, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0));

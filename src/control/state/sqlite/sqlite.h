@@ -24,8 +24,7 @@ class SqlRow {
  public:
   explicit SqlRow(sqlite3_stmt* statement) : statement_(statement) {}
   int64_t number();
-  std::string_view text();             // The view is valid as long as the row.
-  std::string_view next_name() const;  // Returns the name of the next column, or an empty string after the last one.
+  std::string_view text();  // The view is valid as long as the row.
 
  private:
   sqlite3_stmt* statement_;

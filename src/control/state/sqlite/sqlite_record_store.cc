@@ -8,11 +8,10 @@
 #include <ranges>
 #include <thread>
 
-#include "common/base/failpoint.h"
+#include "common/base/format_version.h"
 #include "common/io/durable_file.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
-#include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
 namespace {
@@ -38,7 +37,8 @@ Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_creat
   int64_t version = 0;
   const auto read_version = [&]() REQUIRES(mutex_) -> Status {
     HELIUM_TRY(db_.run("PRAGMA user_version", {}, [&](SqlRow row) { version = row.number(); }));
-    if (version <= kStateFormatVersion) return {};
+    if (version == 0 || version == kStateFormatVersion) return {};
+    if (version < kStateFormatVersion) return old_format_error("control.db", version, kStateFormatVersion);
     return fail(ErrorCode::kTooNew,
                 fmt::format("control.db has format version {}, which is too new for this program", version),
                 fmt::format("Update helium to read '{}'.", file.string()));
@@ -48,8 +48,8 @@ Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_creat
   // The database holds the cluster's keys from now on.
   for (const char* suffix : {"", "-wal", "-shm"}) ::chmod((file.string() + suffix).c_str(), 0600);
   return db_.transaction(true, [&]() NO_THREAD_SAFETY_ANALYSIS -> Status {
-    HELIUM_TRY(read_version());  // Another process may have converted the file in the meantime.
-    return version == kStateFormatVersion ? Status() : upgrade(version);
+    HELIUM_TRY(read_version());  // Another process may have created the tables in the meantime.
+    return version == kStateFormatVersion ? Status() : create_tables();
   });
 }
 
@@ -58,15 +58,11 @@ bool SqliteRecordStore::can_write() const {
   return db_.can_write();
 }
 
-Status SqliteRecordStore::upgrade(int64_t version) {
-  if (version == 0) {
-    HELIUM_TRY(db_.run(
-        "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, UNIQUE (kind, id))"));
-    HELIUM_TRY(db_.run("CREATE INDEX documents_by_owner ON documents (owner, kind)"));
-  }
+Status SqliteRecordStore::create_tables() {
   for (const char* sql : {
-           "ALTER TABLE documents ADD COLUMN revision DEFAULT 1",
-           "ALTER TABLE documents ADD COLUMN labels DEFAULT ''",
+           "CREATE TABLE documents (number INTEGER PRIMARY KEY AUTOINCREMENT, kind, id, owner, body, "
+           "revision DEFAULT 1, labels DEFAULT '', UNIQUE (kind, id))",
+           "CREATE INDEX documents_by_owner ON documents (owner, kind)",
            "CREATE INDEX documents_by_revision ON documents (revision)",
            "CREATE TABLE labels (label, document, PRIMARY KEY (label, document)) WITHOUT ROWID",
            "CREATE INDEX labels_by_document ON labels (document)",
@@ -78,32 +74,7 @@ Status SqliteRecordStore::upgrade(int64_t version) {
            "INSERT INTO revisions VALUES (0, 0)",
        })
     HELIUM_TRY(db_.run(sql));
-  if (version == 1) {
-    HELIUM_TRY(convert_rows("tenants", "tenant"));
-    hit_cli_failpoint();
-    HELIUM_TRY(convert_rows("timelines", "timeline"));
-    HELIUM_TRY(convert_rows("cluster", "cluster"));
-    HELIUM_TRY(db_.run("UPDATE revisions SET newest = 1, oldest = 1"));
-  }
   return db_.run(fmt::format("PRAGMA user_version = {}", kStateFormatVersion));
-}
-
-// Replaces a table of format 1 with documents. Its columns have the names and the encoding of their fields.
-Status SqliteRecordStore::convert_rows(const char* table, const char* kind) {
-  std::vector<Document> documents;
-  HELIUM_TRY(db_.run(fmt::format("SELECT * FROM {} ORDER BY rowid", table), {}, [&](SqlRow row) {
-    Document& document = documents.emplace_back(Document{kind, kind});
-    while (!row.next_name().empty()) {
-      const std::string name(row.next_name()), value(row.text());
-      if (name == "tenant") document.id = document.owner = value;
-      if (name == "id" && document.kind == "timeline") document.id += "/" + value;
-      if (name == "branch_id") document.labels = {branch_label(value)};
-      if (name != "number" && name != "tenant" && !name.ends_with("revision") && !value.empty())
-        document.body += fmt::format("{} {}\n", name, escape_value(value));
-    }
-  }));
-  for (const Document& document : documents) HELIUM_TRY(write(document, 1));
-  return db_.run(fmt::format("DROP TABLE {}", table));
 }
 
 Status SqliteRecordStore::read_documents(const std::string& sql, const std::vector<SqlValue>& values,

@@ -18,7 +18,7 @@ class SqliteRecordStore final : public RecordStore {
   static constexpr Revision kRetainedRevisions = 10'000;
 
   explicit SqliteRecordStore(Revision retained_revisions = kRetainedRevisions) : retained_(retained_revisions) {}
-  // Opens the file, and converts it in one transaction if it has an earlier format.
+  // Opens the file, and creates the tables if it is empty. A file in another format is refused and is not changed.
   Status open(const std::filesystem::path& file, bool may_create);
   bool can_write() const;
 
@@ -43,8 +43,7 @@ class SqliteRecordStore final : public RecordStore {
   Status set_revision(Revision revision) REQUIRES(mutex_);
   Result<Revision> try_commit(std::optional<Revision> expected, const std::vector<Document>& writes,
                               const std::vector<std::string>& kinds, bool& is_behind);
-  Status upgrade(int64_t version) REQUIRES(mutex_);
-  Status convert_rows(const char* table, const char* kind) REQUIRES(mutex_);
+  Status create_tables() REQUIRES(mutex_);
   Result<RecordChanges> read_changes(Revision since, const std::vector<std::string>& kinds) REQUIRES(mutex_);
   Status read_documents(const std::string& sql, const std::vector<SqlValue>& values, std::vector<Document>& found)
       REQUIRES(mutex_);

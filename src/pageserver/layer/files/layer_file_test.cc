@@ -220,6 +220,8 @@ TEST(LayerFile, ANewerFormatIsRefusedAsSuch) {
     return decode_layer_header(changed);
   };
   EXPECT_EQ(with(4, 3).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(with(4, 1).error().code, ErrorCode::kTooNew) << "an older format is not damage";
+  EXPECT_TRUE(with(4, 1).error().message.contains("too old"));
   EXPECT_EQ(with(44, 1).error().code, ErrorCode::kTooNew) << "an unknown required feature must be refused";
   EXPECT_TRUE(is_ok(with(120, 1))) << "an unknown optional feature must be ignored";
 }

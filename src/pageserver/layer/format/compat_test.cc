@@ -1,8 +1,7 @@
-// Goal: files that an earlier version wrote stay readable forever.
-// Method: tests/compat/layer_v1 is a timeline directory in format version 1 (an import, two delta layers with all kinds
-// of values, values shared within a block and across blocks, metadata). The test copies it, opens it and compares it
-// with the same history in memory. layer_v2 is that history after compaction, a lease and a cutoff. Set
-// HELIUM_WRITE_GOLDEN=DIR to write the golden files again.
+// Goal: the current formats of layer files and timeline indexes do not change by accident.
+// Method: tests/compat/layer_v2 is a timeline directory (an import, all kinds of values, values shared within a block
+// and across blocks, metadata) after compaction, a lease and a cutoff. The test copies it, opens it and compares it
+// with the same history in memory. Set HELIUM_WRITE_GOLDEN=DIR to write the golden files again.
 
 #include <gtest/gtest.h>
 
@@ -137,15 +136,6 @@ void check_golden(const std::filesystem::path& dir, bool is_compacted) {
   for (const LayerDesc& desc : index.layout.layers()) {
     EXPECT_TRUE(is_ok(LayerFile(real_disk(), BlockCache::process_wide(), dir / "layers", desc).verify()));
   }
-}
-
-TEST(Compat, FormatVersion1IsReadable) {
-  const TemporaryDir dir;
-  std::filesystem::copy(source_path("tests/compat/layer_v1"), dir.path() / "t",
-                        std::filesystem::copy_options::recursive);
-  check_golden(dir.path() / "t", false);
-  compact_golden(dir.path() / "t");
-  check_golden(dir.path() / "t", true);
 }
 
 TEST(Compat, FormatVersion2IsReadable) {

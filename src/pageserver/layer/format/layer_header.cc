@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "common/base/crc32c.h"
+#include "common/base/format_version.h"
 #include "common/base/ids.h"
 
 namespace helium::layer {
@@ -105,6 +106,8 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
                             kLayerFormatVersion));
   }
   if (format_version == 0) return corrupt("invalid format version 0");
+  if (format_version < kLayerFormatVersion)
+    return old_format_error("the layer file", format_version, kLayerFormatVersion);
 
   LayerHeader header;
   const uint16_t kind = in.u16();

@@ -3,7 +3,7 @@
 //
 //   offset  size  field           meaning
 //        0     4  magic           kLayerMagic
-//        4     2  format_version  2; version 1 can be read too
+//        4     2  format_version  2
 //        6     2  kind            LayerKind
 //        8    18  key_start       inclusive
 //       26    18  key_end         exclusive
@@ -74,8 +74,7 @@ struct LayerRange {
 struct LayerDesc {
   LayerRange range;
   uint64_t file_size = 0;
-  // A random id from new_layer_id(). It is 0 in layers written by the first release, which needed no id because it
-  // wrote at most one layer per LSN.
+  // A random id from new_layer_id(). If it is 0, the name has no id.
   uint64_t id = 0;
   uint64_t weight = 0;  // size of its versions in bytes, before compression
 
@@ -113,7 +112,7 @@ std::array<std::byte, kLayerHeaderSize> encode_layer_header(const LayerHeader& h
 
 // Decodes a header from untrusted bytes. Errors:
 // - kTruncated: there are fewer than kLayerHeaderSize bytes.
-// - kTooNew: the format version is newer than ours, or an unknown feature is required.
+// - kTooNew: the format version is not ours, or an unknown feature is required.
 // - kCorrupt: wrong magic or checksum, unknown kind, empty range, or parts that do not add up to the file size.
 Result<LayerHeader> decode_layer_header(ByteView bytes);
 

@@ -6,6 +6,7 @@
 #include <unordered_map>
 
 #include "common/base/crc32c.h"
+#include "common/base/format_version.h"
 
 namespace helium::layer {
 namespace {
@@ -177,23 +178,6 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
   return {};
 }
 
-// Builds the layout for an index of format version 1, which only listed the layers. Its deltas were never compacted, so
-// they go to level 0. Its only image layer came from the import and is added to every partition. That layer consists
-// almost entirely of relation blocks, so its whole size is attributed to their partition.
-Layout layout_of_version_1(const std::vector<LayerDesc>& layers) {
-  Layout layout;
-  for (const LayerDesc& layer : layers) {
-    if (!layer.range.is_image()) {
-      layout.level0.push_back({layer.range, layer, layer.weight});
-      continue;
-    }
-    for (KeyPartition& partition : layout.partitions)
-      partition.stack.push_back({{LayerKind::kImage, partition.keys, layer.range.lsns}, layer});
-    layout.partitions.back().stack.back().weight = layer.weight;
-  }
-  return layout;
-}
-
 }  // namespace
 
 Bytes encode_timeline_index(const TimelineIndex& index) {
@@ -251,6 +235,8 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
                             kTimelineIndexFormatVersion));
   }
   if (format_version == 0) return corrupt_index("invalid format version 0");
+  if (format_version < kTimelineIndexFormatVersion)
+    return old_format_error("the timeline index", format_version, kTimelineIndexFormatVersion);
   if ((flags & ~kHasAncestor) != 0) return corrupt_index("unknown flags");
 
   TimelineIndex index;
@@ -275,13 +261,11 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
   for (uint64_t i = 0; i < layer_count; ++i) {
     LayerDesc& layer = layers.emplace_back();
     HELIUM_ASSIGN(layer.range, get_range(in));
-    layer.weight = layer.file_size = in.u64();
-    if (format_version == 1) continue;
+    layer.file_size = in.u64();
     layer.id = in.u64();
     layer.weight = in.u64();
   }
-  if (format_version == 1) index.layout = layout_of_version_1(layers);
-  while (format_version > 1 && in.remaining() > 0) {
+  while (in.remaining() > 0) {
     const uint32_t tag = in.u32();
     const ByteView content = in.blob();
     if (!in.failed()) HELIUM_TRY(get_section(tag, ByteReader(content), layers, index));

@@ -5,7 +5,7 @@
 //
 //   offset  size  field
 //        0     4  magic                kTimelineIndexMagic
-//        4     2  format_version       2; version 1 can be read too
+//        4     2  format_version       2
 //        6     2  flags                1: has an ancestor
 //        8     8  file_size
 //       16    16  timeline_id
@@ -18,8 +18,8 @@
 //       84     4  layer_count
 //       88     …  metadata, the caller's opaque bytes
 //        …     …  layers: range (kind u16, zero u16, key_start 18, key_end 18, lsn_start u64, lsn_end u64),
-//                 file_size u64, and since version 2 id u64, weight u64
-//        …     …  since version 2, sections: tag u32, size u32, content. A section with an unknown tag is skipped
+//                 file_size u64, id u64, weight u64
+//        …     …  sections: tag u32, size u32, content. A section with an unknown tag is skipped
 //                 if the tag has kOptionalSection set. Otherwise the index is too new.
 //        …     4  crc32c over everything before it
 //

@@ -80,6 +80,14 @@ TEST(TimelineIndex, ANewerFormatIsRefusedAsSuch) {
   EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
 }
 
+TEST(TimelineIndex, AnOlderFormatIsRefusedAndIsNotDamage) {
+  Bytes bytes = encode_timeline_index(example());
+  bytes[4] = std::byte{1};
+  store(&bytes[bytes.size() - 4], crc32c(ByteView(bytes).first(bytes.size() - 4)));
+  EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_TRUE(decode_timeline_index(bytes).error().message.contains("too old"));
+}
+
 TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItIsOptional) {
   const auto with_section = [](uint32_t tag) {
     const Bytes known = encode_timeline_index(example());
