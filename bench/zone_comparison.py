@@ -11,6 +11,7 @@ import statistics
 import subprocess
 import time
 
+from harness import failpoints
 from harness.cluster import BIN, PASSWORD, wait_until
 from harness.nodes import virtual_hosts
 from harness.zones import ViaProxy, three_zones
@@ -145,6 +146,7 @@ def compare_wakes(cluster, options):
 def compare_in_zones(directory, options):
     if reason := virtual_hosts.unsupported_reason() or (not shutil.which("perf") and "the cost of TLS needs perf: run 'scripts/deps bench'"):
         raise SystemExit(reason)
-    del os.environ["HELIUM_COLD"], os.environ["HELIUM_CHECK_STATE"]
+    del os.environ["HELIUM_COLD"]
+    os.environ |= failpoints.env(check_state=False)
     with virtual_hosts.Network(directory, BIN) as network, three_zones(network) as cluster:
         return compare_tpcb(cluster, options) | compare_wakes(cluster, options)

@@ -56,7 +56,6 @@ FIXED_NAMES = [
     r"--cluster-folder\b",
     r'--strangers\b|(?<=add_number_option\()"strangers"',
     # Environment variables.
-    r"\bHELIUM_CACHE_PATIENT\b",
     r"\bHELIUM_VFS_BELL_FD\b",
     # The protocol parameter and HTTP header that has the cluster's directory.
     r"\bhelium-cluster-folder\b",

@@ -34,7 +34,7 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "integration")]
 
-from harness import cluster as harness  # noqa: E402
+from harness import cluster as harness, failpoints  # noqa: E402
 import record_types  # noqa: E402
 import suites  # noqa: E402
 
@@ -95,7 +95,7 @@ class Run:
         bin_dir = pathlib.Path(self.args.pg_bin)
         init = [] if self.tests_cache else ["--check-redo"]
         if self.args.cache_stress:
-            os.environ["HELIUM_CACHE_STRESS"] = "1"
+            os.environ |= failpoints.env(cache_stress=True)
         if self.args.pg_distrib_dir:
             init += ["--pg-distrib-dir", self.args.pg_distrib_dir]
         elif self.args.pgvector:

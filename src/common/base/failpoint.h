@@ -1,53 +1,83 @@
-// Failpoints let a test kill a process with SIGKILL at an exact step, to check that the system recovers from a crash
-// there. An environment variable selects the step, by number or by name. If it is not set, a failpoint does nothing.
+// Failpoints are the hooks through which a test changes a program: they kill it at an exact step, add a check, or
+// replace a limit. docs/internals/failpoints.md describes how a test sets them.
+//
+// A program links one of the two implementations in common/failpoints. In installed programs, no failpoint is ever set.
+// All functions except set_failpoints() are thread safe, and may be called before main() and after it returns.
 
 #pragma once
 
-#include <signal.h>
-
-#include <atomic>
-#include <cstdlib>
+#include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace helium {
 
-// Thread safe. The constructor reads the environment variable once.
-class Failpoint {
- public:
-  explicit Failpoint(const char* variable) {
-    const char* value = std::getenv(variable);
-    selected_ = value == nullptr ? "" : value;
-    remaining_hits_ = std::atoi(selected_.c_str());
-  }
-
-  // Returns true if the variable is a number, so that a later call of hit() will kill the process.
-  bool is_counting() const { return remaining_hits_.load() > 0; }
-  // Kills the process at the Nth call, counted from 1, where N is the value of the variable.
-  void hit() {
-    if (is_counting() && remaining_hits_.fetch_sub(1) == 1) raise(SIGKILL);
-  }
-  // Kills the process if the value of the variable is `step`, which must not be empty.
-  void hit(std::string_view step) const {
-    if (step == selected_) raise(SIGKILL);
-  }
-
- private:
-  std::string selected_;
-  std::atomic<int> remaining_hits_;
+enum class Failpoint {
+  // Kills a command at its Nth step. Each request to a daemon, start of a daemon, and write to the cluster's directory
+  // counts as two steps, one before and one after it.
+  kCliDiesAtStep,
+  // Kills the process after it has sent N messages of a change of safekeepers.
+  kChangeDiesAfterMessages,
+  // Kills helium_control at a step of an operation or a move, such as "before swap" or "after start".
+  kControlDiesAt,
+  // Kills helium_control when a progress line of a major upgrade starts with the given word.
+  kUpgradeDiesAt,
+  // Kills helium_control at a step of a merge request, such as "after commit".
+  kMergeDiesAt,
+  // Kills helium_diff at the Nth step of a merge.
+  kMergeDiesAtStep,
+  // Aborts a process that sleeps, uses the object store, or waits for the network, a process or another lock while it
+  // holds the cluster lock.
+  kCheckBlocking,
+  // Aborts a process when a commit that is limited to some tenants would omit a change to another one. It also makes
+  // the copies of the state share even a few tenants.
+  kCheckState,
+  // Makes the pageserver and helium_diff accept the field planted_bug, which omits one rule of the diff.
+  kPlantedBugs,
+  // Makes helium_diff apply the fork although the two databases have different OIDs.
+  kDatabasesAreCopies,
+  // Disables the primary lock and the killing of a replaced primary, as if each endpoint had its own machine.
+  kSeparateMachines,
+  // Makes the program behave as the Nth release after its own.
+  kReleaseOffset,
+  // Replaces the size at which the pageserver freezes an in-memory layer.
+  kLayerFreezeBytes,
+  // Replaces the target size of a key partition and of a layer file.
+  kLayerPartitionBytes,
+  // Makes writers wait up to an hour for storage before an endpoint's cache may exceed its budget.
+  kCacheWaitsForStorage,
+  // Makes the agent evict every evictable block at once, and compare it with the page in storage.
+  kCacheStress,
+  // Replaces the size of the file layer's shared memory with N MB.
+  kArenaMb,
+  // Keeps the agent from prefetching the first catalogs, so that the benefit can be measured.
+  kNoPrewarm,
+  // Replaces the 30 seconds for which a stopping PostgreSQL may make no progress.
+  kStopStallSeconds,
+  kCount,  // The number of failpoints.
 };
 
-inline constexpr const char* kCliFailpointVariable = "HELIUM_CLI_DIES_AT_STEP";
+bool failpoint_is_set(Failpoint failpoint);
+// Returns the value of a failpoint that takes a number, or nothing if it is not set.
+std::optional<uint64_t> failpoint_number(Failpoint failpoint);
 
-}  // namespace helium
+// Kills the process with SIGKILL at the Nth call, counted from 1, where N is the failpoint's value.
+void hit_failpoint(Failpoint failpoint);
+// Kills the process with SIGKILL if the failpoint's value is `step`.
+void hit_failpoint(Failpoint failpoint, std::string_view step);
 
-namespace helium {
+inline void hit_cli_failpoint() { hit_failpoint(Failpoint::kCliDiesAtStep); }
 
-// Counts one step of a CLI command, and kills the process at step N if HELIUM_CLI_DIES_AT_STEP=N is set. Each request
-// to a daemon, start of a daemon, and write to .helium counts as two steps, one before and one after the operation.
-inline void hit_cli_failpoint() {
-  static auto* const failpoint = new Failpoint(kCliFailpointVariable);  // Threads may use it after main() returns.
-  failpoint->hit();
-}
+// Says which processes inherit a failpoint from the command. Each scope includes the earlier ones.
+enum class FailpointScope { kCommand, kDaemons, kSandboxes };
+
+// Replaces the failpoints in a child's environment (NAME=VALUE) with those of this process that extend to `scope`.
+void pass_failpoints(FailpointScope scope, std::vector<std::string>& environment);
+
+// Replaces all failpoints of a unit test's process with a list like "name=value,name". Aborts if the list is invalid.
+// No other thread may use failpoints meanwhile.
+void set_failpoints(std::string_view list);
 
 }  // namespace helium

@@ -139,8 +139,9 @@ std::vector<std::string> daemon_environment(std::string_view program, const Daem
   for (char** each = environ; *each != nullptr; ++each) {
     const std::string_view text = *each;
     if (must_hide_variable(program, text)) continue;
-    if (!text.starts_with(kLogFileVariable) && !text.starts_with(kCliFailpointVariable)) variables.emplace_back(text);
+    if (!text.starts_with(kLogFileVariable)) variables.emplace_back(text);
   }
+  pass_failpoints(FailpointScope::kDaemons, variables);
   return variables;
 }
 

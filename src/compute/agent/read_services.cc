@@ -3,29 +3,16 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <cstdlib>
 
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/pages/first_catalogs.h"
 #include "compute/agent/pages/page_compare.h"
+#include "common/base/failpoint.h"
 
 namespace helium::agent {
 namespace {
-
-// HELIUM_PREWARM=off disables prefetching the first catalogs, so that its benefit can be measured.
-bool is_prewarm_enabled() {
-  const char* value = std::getenv("HELIUM_PREWARM");
-  return value == nullptr || std::string_view(value) != "off";
-}
-
-// Tests set HELIUM_ARENA_MB=4 to make the table of files and blocks fill up quickly, and check that dropped entries
-// free their space.
-uint64_t arena_bytes() {
-  const char* value = std::getenv("HELIUM_ARENA_MB");
-  return value == nullptr ? vfs::CacheOptions().arena_bytes : std::strtoull(value, nullptr, 10) << 20;
-}
 
 std::string describe_waiters(const std::vector<vfs::ProcessWait>& waits, vfs::WaitKind kind) {
   const auto oldest = std::ranges::find(waits, kind, &vfs::ProcessWait::kind);
@@ -41,13 +28,12 @@ Status ReadServices::make_cache() {
   vfs::CacheOptions options;
   options.pgdata_dir = kPgdata;
   options.cache_dir = kCache;
-  options.arena_bytes = arena_bytes();
+  if (const auto megabytes = failpoint_number(Failpoint::kArenaMb)) options.arena_bytes = *megabytes << 20;
   options.budget_bytes = spec_.cache_bytes;
   options.temporary_limit_bytes = spec_.disk_limits.temporary_limit_bytes;
   options.disk_reserve_bytes = spec_.disk_limits.disk_reserve_bytes;
-  // Tests on slow machines set this variable, so that writers keep waiting for storage and the cache does not grow.
-  if (std::getenv("HELIUM_CACHE_PATIENT") != nullptr) options.stall_timeout = std::chrono::hours(1);
-  if (std::getenv("HELIUM_CACHE_STRESS") != nullptr) options.stress = compare_evicted_page;
+  if (failpoint_is_set(Failpoint::kCacheWaitsForStorage)) options.stall_timeout = std::chrono::hours(1);
+  if (failpoint_is_set(Failpoint::kCacheStress)) options.stress = compare_evicted_page;
   HELIUM_ASSIGN(auto cache, vfs::CacheServer::create(options));
   const MutexLock lock(mutex_);
   cache_ = std::move(cache);
@@ -86,7 +72,7 @@ Status ReadServices::start(const wire::BootstrapReply& bootstrap, const WalRole&
       .prefetch_connection = &prefetch_client(),
   });
   HELIUM_TRY(cache().start(source_.get()));
-  if (is_prewarm_enabled()) cache().prefetch_small_relations(first_catalogs(bootstrap));
+  if (!failpoint_is_set(Failpoint::kNoPrewarm)) cache().prefetch_small_relations(first_catalogs(bootstrap));
   return {};
 }
 

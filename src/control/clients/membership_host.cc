@@ -4,7 +4,6 @@
 #include <signal.h>
 
 #include <chrono>
-#include <cstdlib>
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <thread>
@@ -96,9 +95,9 @@ class MembershipChangeRunner {
         ++outstanding;
       }
       ++sent_count;
-      if (failpoint_.is_counting()) {
+      if (failpoint_is_set(Failpoint::kChangeDiesAfterMessages)) {
         perform(mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request));
-        failpoint_.hit();
+        hit_failpoint(Failpoint::kChangeDiesAfterMessages);
       } else {
         std::thread(perform, mailbox_, call_of(request), request.to.id, is_delete(request), follow_up(request))
             .detach();
@@ -254,10 +253,7 @@ class MembershipChangeRunner {
   std::shared_ptr<Mailbox> mailbox_ = std::make_shared<Mailbox>();
   std::map<uint64_t, std::string> last_errors_;
   std::string reported_;
-  static Failpoint failpoint_;  // Counts the membership messages that were sent.
 };
-
-Failpoint MembershipChangeRunner::failpoint_{"HELIUM_CHANGE_DIES_AFTER_MESSAGES"};
 
 }  // namespace
 

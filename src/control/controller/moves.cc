@@ -175,8 +175,7 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
 }
 
 Status finish_move(state::Cluster& cluster, const Move& move, const std::optional<wire::Membership>& membership) {
-  static const Failpoint failpoint("HELIUM_CONTROL_DIES_AT");
-  failpoint.hit(fmt::format("after {}", kind_name(move.kind)));
+  hit_failpoint(Failpoint::kControlDiesAt, fmt::format("after {}", kind_name(move.kind)));
   return cluster.update(move.tenant, [&](state::ClusterConfig& config) -> Status {
     if (state::TimelineConfig* timeline = config.find_timeline(key_of(move)); timeline != nullptr && membership) {
       std::set<uint64_t> former(timeline->members.begin(), timeline->members.end());

@@ -3,6 +3,7 @@
 #include "control/core/public_error.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
+#include "common/base/failpoint.h"
 
 namespace helium::merges {
 namespace {
@@ -19,7 +20,7 @@ Result<bool> query_target(jobs::Job& job, const MergeRequest& request) {
 Status apply_request(jobs::Job& job, MergeRequest request) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   const int64_t run = request.run;
-  hit_merge_failpoint("before merge");
+  hit_failpoint(Failpoint::kMergeDiesAt, "before merge");
   HELIUM_ASSIGN(request.plan->diff_id, provide_diff(job, request, *request.plan));
   job.set_progress({"start", "connecting to the target"});
   HELIUM_ASSIGN(const PrimaryConnection target,
@@ -33,20 +34,20 @@ Status apply_request(jobs::Job& job, MergeRequest request) {
     stored.plan->diff_id = request.plan->diff_id;
     return {};
   }));
-  hit_merge_failpoint("before program");
+  hit_failpoint(Failpoint::kMergeDiesAt, "before program");
   HELIUM_ASSIGN(const json result, run_merge(job, input, target.connection));
-  hit_merge_failpoint("after commit");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after commit");
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
     return record_merge_result(stored, run, result, job.id(), state::unix_millis());
   }));
-  hit_merge_failpoint("after merge");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after merge");
   return {};
 }
 
 Status verify_request(jobs::Job& job, const MergeRequest& request) {
   job.set_progress({"verify", "checking whether the interrupted merge has committed"});
   const Result<bool> has_committed = query_target(job, request);
-  hit_merge_failpoint("after verification");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after verification");
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   if (!has_committed) {
     HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, request.tenant));

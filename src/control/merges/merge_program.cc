@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include "common/base/failpoint.h"
 #include "control/core/branch_rules.h"
 #include "control/jobs/diffs.h"
 #include "control/jobs/program.h"
@@ -25,11 +24,6 @@ json resolutions_input(const Choices& choices) {
 json text_or_null(const std::string& text) { return text.empty() ? json() : json(text); }
 
 }  // namespace
-
-void hit_merge_failpoint(std::string_view step) {
-  static const Failpoint* const failpoint = new Failpoint("HELIUM_MERGE_DIES_AT");
-  failpoint->hit(step);
-}
 
 Result<state::TenantConfig*> find_project(state::Cluster& cluster, const TenantId& id) {
   state::TenantConfig* tenant = cluster.config.find_tenant(id);

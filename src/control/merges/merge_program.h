@@ -12,9 +12,6 @@ namespace helium::merges {
 // The file in the directory of MergeRequest::report_job_id that has the conflicts.
 inline constexpr const char* kReportFileName = "report.db";
 
-// Kills the process if HELIUM_MERGE_DIES_AT has the value `step`.
-void hit_merge_failpoint(std::string_view step);
-
 // These functions fail if the project or the branch is deleted. The results point into `cluster`.
 Result<state::TenantConfig*> find_project(state::Cluster& cluster, const TenantId& id);
 Result<const state::TimelineConfig*> find_listed_branch(state::Cluster& cluster, const TenantId& tenant,

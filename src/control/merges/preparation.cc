@@ -10,6 +10,7 @@
 #include "control/merges/hidden_timelines.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
+#include "common/base/failpoint.h"
 
 namespace helium::merges {
 namespace {
@@ -58,7 +59,7 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
     return {};
   }
   HELIUM_ASSIGN(plan.snapshot, create_merge_snapshot(job, request, plan.source));
-  hit_merge_failpoint("after snapshot");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after snapshot");
   return {};
 }
 
@@ -127,11 +128,11 @@ Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, const MergeReques
   // The target may have been suspended during the diff. Its copy needs the passwords that a start applies.
   HELIUM_ASSIGN(const PrimaryConnection target, connect_to_branch(job, request.target_branch_id, login));
   HELIUM_ASSIGN(const control::Endpoint copy, create_rehearsal_branch(job, request, target.endpoint));
-  hit_merge_failpoint("after rehearsal branch");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal branch");
   HELIUM_ASSIGN(const jobs::Connection connection, jobs::connect_to_primary(cluster, copy, login));
   HELIUM_ASSIGN(const json input, prepare_merge_input(job, request, connection, MergeMode::kRehearse));
   Result<json> result = run_merge(job, input, connection);
-  hit_merge_failpoint("after rehearsal");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal");
   return result;
 }
 
@@ -149,7 +150,7 @@ Status prepare_request(jobs::Job& job, MergeRequest request) {
   HELIUM_ASSIGN(Plan plan,
                 request.needs_new_plan ? choose_states(job, *cluster, request, target) : Result<Plan>(*request.plan));
   HELIUM_ASSIGN(plan.diff_id, provide_diff(job, request, plan));
-  hit_merge_failpoint("after diff");
+  hit_failpoint(Failpoint::kMergeDiesAt, "after diff");
   HELIUM_ASSIGN(request, change_request(*cluster, request.tenant, request.id,
                                         [&](MergeRequest& stored) { return record_plan(stored, run, plan); }));
   HELIUM_ASSIGN(const json result, rehearse(job, *cluster, request));

@@ -4,7 +4,8 @@
 
 #include <algorithm>
 #include <atomic>
-#include <cstdlib>
+
+#include "common/base/failpoint.h"
 
 namespace helium::state {
 namespace {
@@ -18,8 +19,7 @@ std::atomic<bool> accepts_newer_clusters = false;
 
 const Release& own_release() {
   static const Release* const release = [] {
-    const char* const text = std::getenv("HELIUM_TEST_RELEASE_OFFSET");
-    const auto offset = static_cast<uint32_t>(text != nullptr ? std::strtoul(text, nullptr, 10) : 0);
+    const auto offset = static_cast<uint32_t>(failpoint_number(Failpoint::kReleaseOffset).value_or(0));
     return new Release{offset == 0 ? HELIUM_VERSION : fmt::format("{}+{}", HELIUM_VERSION, offset),
                        kOwnClusterVersion + offset};
   }();

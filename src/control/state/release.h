@@ -19,7 +19,7 @@ struct Release {
   uint32_t cluster_version = 0;
 };
 
-// Returns this program's release. Tests set HELIUM_TEST_RELEASE_OFFSET=N to simulate the Nth release after it.
+// Returns this program's release. Tests set Failpoint::kReleaseOffset to simulate a later one.
 const Release& own_release();
 
 // Returns kTooNew if the cluster is too new for the release, and kInvalid if it is too old. `subject` begins the

@@ -1,11 +1,11 @@
 #include "control/state/state_store.h"
 
 #include <algorithm>
-#include <cstdlib>
 
 #include "control/state/sqlite/state_columns.h"
 #include "common/base/check.h"
 #include "control/state/state_files.h"
+#include "common/base/failpoint.h"
 
 namespace helium::state {
 namespace {
@@ -187,8 +187,8 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
   // Adding or removing a tenant is rare, and the order of the tenants matters then.
   if (modified && config.tenants.size() == stored_.tenants.size()) {
     for (const TenantId& id : *modified) diff(stored_.find_tenant(id), config.find_tenant(id));
-    // The tests set this variable, because a change to another tenant would be lost silently.
-    static const bool checks_scope = std::getenv("HELIUM_CHECK_STATE") != nullptr;
+    // The tests set this failpoint, because a change to another tenant would be lost silently.
+    const bool checks_scope = failpoint_is_set(Failpoint::kCheckState);
     for (size_t i = 0; checks_scope && i < config.tenants.size(); ++i)
       CHECK(modified->contains(config.tenants[i].id) || config.tenants[i] == stored_.tenants.at(i));
   } else {

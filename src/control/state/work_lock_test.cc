@@ -14,6 +14,7 @@
 #include "common/object_store/open_store.h"
 #include "common/process/process.h"
 #include "control/state/notice.h"
+#include "common/base/failpoint.h"
 
 namespace helium::state {
 namespace {
@@ -27,7 +28,7 @@ class WorkLockTest : public testing::Test {
   }
   ~WorkLockTest() override {
     ::unsetenv("HELIUM_REPO_DIR");
-    ::unsetenv("HELIUM_CHECK_BLOCKING");
+    set_failpoints("");
     std::filesystem::remove_all(cluster_.dir());
   }
 
@@ -73,7 +74,7 @@ TEST_F(WorkLockTest, ExcludesAnotherProcessUntilTheHolderDies) {
 }
 
 TEST_F(WorkLockTest, SlowCallsUnderTheClusterLockAbort) {
-  ::setenv("HELIUM_CHECK_BLOCKING", "1", 1);
+  set_failpoints("check_blocking");
   for (const char* name : {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}) ::setenv(name, "test", 1);
   const auto store = open_store({cluster_.dir().string(), {}}).value();
   {

@@ -34,11 +34,7 @@ namespace {
 
 constexpr int kMaxAttempts = 5;
 
-// Kills the process at step N if HELIUM_MERGE_DIES_AT_STEP=N is set.
-void hit_merge_failpoint() {
-  static Failpoint failpoint("HELIUM_MERGE_DIES_AT_STEP");
-  failpoint.hit();
-}
+void hit_merge_failpoint() { hit_failpoint(Failpoint::kMergeDiesAtStep); }
 
 // One attempt to merge, which is one transaction.
 class MergeAttempt {

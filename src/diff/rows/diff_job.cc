@@ -9,6 +9,7 @@
 #include "diff/base/job.h"
 #include "diff/rows/compare_rows.h"
 #include "diff/schema/schema_diff.h"
+#include "common/base/failpoint.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -27,7 +28,7 @@ Result<RowsBug> parse_planted_bug(const nlohmann::json& job) {
                                                {"reports_equal_rows", RowsBug::kReportsEqualRows},
                                                {"hides_unlogged_tables", RowsBug::kHidesUnloggedTables}};
   const auto found = bugs.find(job.at("planted_bug").get<std::string>());
-  if (std::getenv("HELIUM_PLANTED_BUGS") == nullptr || found == bugs.end()) {
+  if (!failpoint_is_set(Failpoint::kPlantedBugs) || found == bugs.end()) {
     return fail(ErrorCode::kInvalid, "read the job: the field 'planted_bug' is only for tests");
   }
   return found->second;
@@ -63,7 +64,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const StateFacts facts_b, read_state_facts(*b));
   // The two databases may only share their name, for example if one state has dropped it and created it again.
   // Tests use copies that CREATE DATABASE has made, whose objects do have the same OIDs.
-  if (facts_a.database != facts_b.database && !job.value("databases_are_copies", false)) changes = {};
+  if (facts_a.database != facts_b.database && !failpoint_is_set(Failpoint::kDatabasesAreCopies)) changes = {};
   if (job.value("full", false)) changes.all_blocks = true;
   std::optional<schema::Fork> fork;
   if (changes.fork) {

@@ -1,22 +1,18 @@
 #include "pageserver/layer/store.h"
 
-#include <cstdlib>
 #include <ctime>
 
 #include "pageserver/layer/files/block_cache.h"
 #include "pageserver/layer/files/version_cache.h"
+#include "common/base/failpoint.h"
 
 namespace helium::layer {
 namespace fs = std::filesystem;
 
 StoreOptions StoreOptions::defaults() {
   StoreOptions options;
-  const auto from_environment = [](const char* name) {
-    const char* text = std::getenv(name);
-    return text != nullptr ? std::strtoull(text, nullptr, 10) : 0;
-  };
-  if (const uint64_t bytes = from_environment("HELIUM_LAYER_FREEZE_BYTES")) options.freeze_bytes = bytes;
-  if (const uint64_t bytes = from_environment("HELIUM_LAYER_COLUMN_BYTES")) {
+  if (const uint64_t bytes = failpoint_number(Failpoint::kLayerFreezeBytes).value_or(0)) options.freeze_bytes = bytes;
+  if (const uint64_t bytes = failpoint_number(Failpoint::kLayerPartitionBytes).value_or(0)) {
     options.limits.job_bytes = options.limits.job_bytes / options.limits.partition_bytes * bytes;
     options.limits.partition_bytes = bytes;
   }

@@ -31,7 +31,7 @@ struct CompactionLimits {
   size_t level0_files_max = 9;  // flushes wait while level 0 has this many files
   size_t max_deltas = 4;        // more deltas than this above a partition's newest image are merged
   // The target size of a key partition and of a layer file. A partition is split when its share of one layer (a
-  // LayoutEntry) reaches twice this size. HELIUM_LAYER_COLUMN_BYTES overrides the default.
+  // LayoutEntry) reaches twice this size.
   uint64_t partition_bytes = 64 << 20;
   uint64_t job_bytes = 256 << 20;     // the amount of level 0 data that one compaction job takes as input
   uint64_t min_gain_bytes = 1 << 20;  // no job rewrites data to save fewer bytes than this
@@ -55,8 +55,7 @@ struct StoreCounters {
 
 // Stores copy these options, and share the objects that they point to.
 struct StoreOptions {
-  // The size of the open in-memory layer at which StoreWriter::should_freeze() becomes true. HELIUM_LAYER_FREEZE_BYTES
-  // overrides the default.
+  // The size of the open in-memory layer at which StoreWriter::should_freeze() becomes true.
   uint64_t freeze_bytes = 64 << 20;
   size_t max_frozen_layers = 4;  // freeze() waits while this many layers are not flushed yet
   // Layer files are downloaded from the object store in pieces of this size.

@@ -7,6 +7,7 @@
 #include "pageserver/changes/changed_blocks.h"
 #include "pageserver/changes/transactions.h"
 #include "pageserver/server/api_support.h"
+#include "common/base/failpoint.h"
 
 namespace helium::pageserver {
 namespace {
@@ -17,7 +18,7 @@ constexpr auto kChangedBlocksTimeout = std::chrono::seconds(20);
 constexpr int kLongSearchesMax = 2;
 constexpr auto kBusyChangedBlocksTimeout = std::chrono::seconds(1);
 
-// A request can plant a bug only in a pageserver that a test has started with HELIUM_PLANTED_BUGS.
+// A request can plant a bug only in a pageserver that a test has started with Failpoint::kPlantedBugs.
 Result<ChangedBlocksBug> parse_planted_bug(const json& body) {
   if (!body.contains("planted_bug")) return ChangedBlocksBug::kNone;
   const std::map<std::string, ChangedBlocksBug> bugs = {
@@ -27,7 +28,7 @@ Result<ChangedBlocksBug> parse_planted_bug(const json& body) {
       {"ignores_sizes", ChangedBlocksBug::kIgnoresSizes},
       {"trusts_file_numbers", ChangedBlocksBug::kTrustsFileNumbers}};
   HELIUM_ASSIGN(const std::string name, string_field(body, "planted_bug"));
-  if (std::getenv("HELIUM_PLANTED_BUGS") == nullptr || !bugs.contains(name)) {
+  if (!failpoint_is_set(Failpoint::kPlantedBugs) || !bugs.contains(name)) {
     return fail(ErrorCode::kInvalid, "the field 'planted_bug' is only for tests");
   }
   return bugs.at(name);

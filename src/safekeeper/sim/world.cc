@@ -677,10 +677,10 @@ Outcome World::run(int steps) {
 }
 
 Outcome run(uint64_t seed, Bug bug, int steps) {
-  planted_bug = bug;
+  set_planted_bug(bug);
   World world(seed);
   Outcome outcome = world.run(steps);
-  planted_bug = Bug::kNone;
+  set_planted_bug(Bug::kNone);
   return outcome;
 }
 

@@ -12,6 +12,7 @@ import tempfile
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
 from harness.stock_server import StockServer
 
@@ -59,8 +60,8 @@ def finish_job(process):
     return None if process.returncode == -9 else json.loads(lines[-1])
 
 
-def run_job(job):
-    line = finish_job(start_job(job))
+def run_job(job, env=None):
+    line = finish_job(start_job(job, env))
     assert "result" in line, line
     return line["result"]
 
@@ -115,8 +116,8 @@ class Fork:
 
     def diff(self, a=None, b=None, **options):
         return run_job({"job": "diff", "a": (a or self.target).dsn, "b": (b or self.source).dsn, "full": True,
-                        "databases_are_copies": True,
-                        "changed_blocks": str(self.blocks_file), "output": str(self.diff_file)} | options)
+                        "changed_blocks": str(self.blocks_file), "output": str(self.diff_file)} | options,
+                       failpoints.env(databases_are_copies=True))
 
     def change(self, source, target=None, **diff_options):
         """Runs SQL in the source and in the target, and writes the diff from the base to the source."""

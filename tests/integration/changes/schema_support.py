@@ -3,6 +3,7 @@
 import difflib
 import itertools
 import json
+import os
 import pathlib
 import re
 import subprocess
@@ -11,6 +12,7 @@ import tempfile
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
 from harness.stock_server import StockServer
 
@@ -46,8 +48,9 @@ def states(schema_server, tmp_path):
         each.drop()
 
 
-def run_job(**job):
-    output = subprocess.run([BIN / "helium_diff"], input=json.dumps(job, default=str), capture_output=True, text=True)
+def run_job(env=None, **job):
+    output = subprocess.run([BIN / "helium_diff"], input=json.dumps(job, default=str), capture_output=True, text=True,
+                            env=os.environ | (env or {}))
     line = json.loads(output.stdout.splitlines()[-1]) if output.stdout else {}
     assert "result" in line, (output.returncode, line, output.stderr)
     return line["result"]
@@ -131,7 +134,8 @@ class States:
         """Returns the path of a diff file. `is_linear` tells that only one of the databases has changed."""
         blocks, path = self.directory / "blocks.json", self.directory / f"{next(_numbers)}.diff"
         blocks.write_text(json.dumps({"fork": self.fork and self.fork | {"is_linear": is_linear}, "all_blocks": True, "files": []}))
-        run_job(job="diff", a=old.dsn, b=new.dsn, full=True, databases_are_copies=True, changed_blocks=blocks, output=path, **options)
+        run_job(job="diff", a=old.dsn, b=new.dsn, full=True, changed_blocks=blocks, output=path,
+                env=failpoints.env(databases_are_copies=True), **options)
         return path
 
     def script(self, old, new, **options):

@@ -18,9 +18,10 @@ import pytest
 
 import diff_program
 from diff_program import ROLE, SETTINGS, JobError, State, changed_blocks, connect, diff, lease, static_state
+from harness import failpoints
 from harness.cluster import BIN, Cluster, parse_lsn, wait_until
 
-PLANTED = {"HELIUM_PLANTED_BUGS": "1"}
+PLANTED = failpoints.env(planted_bugs=True)
 
 PLAIN_TABLES = ["opened", "prepared", "nested", "twins", "left_only", "rewritten", "rewritten_twice", "touched", "filled",
                 "filled_twice", "dropped_left", "dropped_right", "renamed", "rekeyed", "secret", "guarded", "gone"]
@@ -94,7 +95,7 @@ def update(old, new):
 def cluster_with_planted_bugs():
     with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path, pytest.MonkeyPatch.context() as patch:
         os.chmod(path, 0o755)
-        patch.setenv("HELIUM_PLANTED_BUGS", "1")
+        failpoints.patch(patch, planted_bugs=True)
         cluster = Cluster.__new__(Cluster)
         try:
             cluster.__init__(path)

@@ -9,7 +9,7 @@ import re
 import psycopg
 import pytest
 
-from harness import openapi
+from harness import failpoints, openapi
 from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from masking_support import Copy, find_markers, rule, store_rules
@@ -283,7 +283,7 @@ def test_a_crash_discards_the_copy(make_cluster_of, moment):
         cluster.kill("control")
     else:
         cluster.kill("control")
-        cluster.helium("start", env={"HELIUM_CONTROL_DIES_AT": moment})
+        cluster.helium("start", env=failpoints.env(control_dies_at=moment))
         pid = cluster.pid("control")
         copy = Copy(source, kind="schema_only")
         wait_until(lambda: not pid_alive(pid), 120, "the crash")

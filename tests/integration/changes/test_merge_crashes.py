@@ -11,6 +11,7 @@ import signal
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, pid_alive, wait_until
 from request_support import Pgbench, open_merge, wait_for_clean_up
 
@@ -40,9 +41,9 @@ def source(load):
 
 
 @contextlib.contextmanager
-def control_dies(cluster, variable, step):
+def control_dies(cluster, failpoint, step):
     cluster.kill("control")
-    cluster.helium("control", "start", env={variable: step})
+    cluster.helium("control", "start", env=failpoints.env(**{failpoint: step}))
     pid = cluster.pid("control")
     try:
         with contextlib.suppress(OSError):
@@ -68,7 +69,7 @@ def check_outcome(request, target, status):
                                   "after rehearsal branch", "after rehearsal", "before remove_endpoints", "after purge"])
 def test_control_dies_during_the_preparation(api, load, source, step):
     is_step_of_operation = step.endswith(("create_timeline", "remove_endpoints", "purge"))
-    with control_dies(api.cluster, "HELIUM_CONTROL_DIES_AT" if is_step_of_operation else "HELIUM_MERGE_DIES_AT", step):
+    with control_dies(api.cluster, "control_dies_at" if is_step_of_operation else "merge_dies_at", step):
         request = open_merge(source, load.branch, wait=False)
     check_outcome(request, load.branch, "ready")
 
@@ -77,7 +78,7 @@ def test_control_dies_during_the_preparation(api, load, source, step):
                                           ("after commit", "merged"), pytest.param("after merge", "merged", marks=LONG)])
 def test_control_dies_during_the_merge(api, load, source, step, status):
     request = open_merge(source, load.branch).expect("ready")
-    with control_dies(api.cluster, "HELIUM_MERGE_DIES_AT", step):
+    with control_dies(api.cluster, "merge_dies_at", step):
         request.post("merge", wait=False)
     check_outcome(request, load.branch, status)
 
@@ -110,7 +111,7 @@ def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
             cluster.kill("control")
             cluster.start()
         else:
-            with control_dies(cluster, "HELIUM_MERGE_DIES_AT", "after verification"):
+            with control_dies(cluster, "merge_dies_at", "after verification"):
                 pass
         request.wait().expect("ready", "nothing was changed")
     check_outcome(request, target, "ready")

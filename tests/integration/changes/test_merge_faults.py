@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, wait_until
 from merge_support import finish_job, fork, merge_server, run_job, start_job, totals  # noqa: F401
 
@@ -52,7 +53,7 @@ def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_al
         try:
             wait_until(lambda: f.target.value("SELECT count(*) FROM pgbench_history"), what="pgbench to start")
             for step in itertools.count(1):
-                assert finish_job(start_job(f.job(), {"HELIUM_MERGE_DIES_AT_STEP": str(step)})) is None, step
+                assert finish_job(start_job(f.job(), failpoints.env(merge_dies_at_step=step))) is None, step
                 is_committed = f.is_committed()
                 assert f.target.sql(state) == (merged if is_committed else unmerged), step
                 if is_committed:

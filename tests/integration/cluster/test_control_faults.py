@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import wait_until
 from harness.control_nodes import (ROLES, join_control_nodes, placement, project_name, rename_eventually, send_eventually,
                                    start_first_node, using, wait_for_leader, wait_until_spread)
@@ -143,7 +144,7 @@ def test_an_interrupted_join_of_a_control_node_can_be_repeated(one_machine):
         cluster.give_token(host, "--roles", ROLES)
         command = ("helium", "node", "join", "a", "--token-file", "token", "--address", name)
         for step in range(1, 6):
-            result = host.run("env", f"HELIUM_CLI_DIES_AT_STEP={step}", *command, check=False)
+            result = host.run("env", failpoints.assignment(cli_dies_at_step=step), *command, check=False)
             assert result.returncode not in (0, 1), result
             # The control plane works in between, and still judges the health of the nodes.
             rename_eventually(cluster, f"{name} at step {step}")

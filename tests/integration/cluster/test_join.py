@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import ROOT, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import virtual_hosts
@@ -39,7 +40,7 @@ def test_an_interrupted_enable_can_be_repeated(one_machine):
     project = cluster.api.project()
     project.sql("CREATE TABLE t AS SELECT 1 AS x")
     for step in range(1, 100):
-        command = ("env", f"HELIUM_CLI_DIES_AT_STEP={step}", "helium", "cluster", "enable", "--address", "a")
+        command = ("env", failpoints.assignment(cli_dies_at_step=step), "helium", "cluster", "enable", "--address", "a")
         assert cluster.host.run(*command, check=False).returncode not in (0, 1)
         if '"nodes"' in (cluster.host.disk / ".helium/config.json").read_text():
             break

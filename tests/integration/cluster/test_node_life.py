@@ -20,6 +20,7 @@ import types
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, PG_BIN, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster, virtual_hosts
@@ -351,11 +352,12 @@ def test_keys_do_not_change_while_a_node_is_down(cluster):
 
 
 def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
-    d.environment["HELIUM_CLI_DIES_AT_STEP"] = "0"
+    step = 0
     while "d" not in cluster.nodes():  # interrupt the join ever later, until the cluster has committed it
-        d.environment["HELIUM_CLI_DIES_AT_STEP"] = str(int(d.environment["HELIUM_CLI_DIES_AT_STEP"]) + 1)
+        step += 1
+        d.environment |= failpoints.env(cli_dies_at_step=step)
         assert cluster.run(*JOIN, on=d, check=False).returncode not in (0, 1)
-    del d.environment["HELIUM_CLI_DIES_AT_STEP"]
+    del d.environment[failpoints.VARIABLE]
     assert "now node 'd'" in cluster.helium(*JOIN, on=d)
     assert "still node 'd'" in cluster.helium(*JOIN, on=d)
     cluster.wait_until_healthy()

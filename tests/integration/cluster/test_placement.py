@@ -11,6 +11,7 @@ import threading
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster
@@ -305,13 +306,13 @@ def test_moves_continue_after_crashes_of_the_control_plane(one_machine):
     enable(cluster, "--pause")
     grow(cluster, "b", "c")
     with Writer(busy):
-        for variable, value in [("HELIUM_CHANGE_DIES_AFTER_MESSAGES", "12"), ("HELIUM_CONTROL_DIES_AT", "after change_member")]:
+        for failpoint, value in [("change_dies_after_messages", "12"), ("control_dies_at", "after change_member")]:
             cluster.helium("control", "stop")
             cluster.helium("cluster", "placement", "--resume")
-            cluster.host.run("env", f"{variable}={value}", "helium", "control", "start")
+            cluster.host.run("env", failpoints.assignment(**{failpoint: value}), "helium", "control", "start")
             pid_file = next(cluster.host.disk.glob(".helium/**/*control*.pid"))
             pid = pid_file.read_text().split()[0]
-            wait_until(lambda: cluster.host.run("grep", "-q", variable, f"/proc/{pid}/environ", check=False).returncode, 120, "the crash", 0.1)
+            wait_until(lambda: cluster.host.run("grep", "-q", failpoint, f"/proc/{pid}/environ", check=False).returncode, 120, "the crash", 0.1)
             cluster.helium("cluster", "placement", "--pause")
             cluster.run("control", "start", check=False)
         cluster.helium("cluster", "placement", "--resume")

@@ -4,13 +4,14 @@ import json
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import wait_until
 from harness.control_nodes import ROLES, join_control_nodes, project_name, rename_eventually, start_first_node, using, wait_for_leader
 
 
 def select_release(host, offset):
     """Makes the programs that start from now on behave as the release that is `offset` after this one."""
-    host.environment["HELIUM_TEST_RELEASE_OFFSET"] = str(offset)
+    host.environment |= failpoints.env(release_offset=offset)
 
 
 def install(cluster, host, offset):

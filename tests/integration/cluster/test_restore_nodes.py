@@ -8,6 +8,7 @@ import shutil
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster
@@ -136,9 +137,9 @@ def test_a_restore_at_the_old_address_can_be_interrupted_and_regains_redundancy(
     cluster.network.heal()
 
     def is_interrupted_at(step):
-        a.environment["HELIUM_CLI_DIES_AT_STEP"] = str(step)
+        a.environment |= failpoints.env(cli_dies_at_step=step)
         result = cluster.restore(a, "--address", "a", check=False)
-        del a.environment["HELIUM_CLI_DIES_AT_STEP"]
+        del a.environment[failpoints.VARIABLE]
         assert result.returncode != 1, result
         return result.returncode != 0, result.stdout
 

@@ -12,6 +12,7 @@ import threading
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, freeze, wait_until
 
 MEGABYTE = 1 << 20
@@ -22,7 +23,7 @@ EVERY_VERSION = [14, pytest.param(15, marks=pytest.mark.long), pytest.param(16, 
 
 @pytest.fixture
 def make_small_cache_endpoint(make_cluster, monkeypatch):
-    monkeypatch.setenv("HELIUM_CACHE_PATIENT", "1")
+    failpoints.patch(monkeypatch, cache_waits_for_storage=True)
 
     def make(version=15, cache="4MB", stress=False, **settings):
         if not os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK):
@@ -31,7 +32,7 @@ def make_small_cache_endpoint(make_cluster, monkeypatch):
         cluster.expect_log("beyond its budget")
         endpoint = cluster.endpoint(settings={"shared_buffers": "1MB", "autovacuum": "off"} | settings, start=False)
         cluster.helium("endpoint", "set", "main", "--cache-size", cache)
-        cluster.helium("endpoint", "start", "main", env={"HELIUM_CACHE_STRESS": "1"} if stress else None)
+        cluster.helium("endpoint", "start", "main", env=failpoints.env(cache_stress=True) if stress else None)
         return endpoint
     return make
 

@@ -14,6 +14,7 @@ import sys
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, PG_BIN, PG_VERSION, ROOT, wait_until
 from test_cache import BUDGET, largest_size
 
@@ -103,7 +104,7 @@ def test_pgvector(start, with_pgvector, method):
 
 @pytest.mark.parametrize("method", ["hnsw", "ivfflat"])
 def test_a_pgvector_build_of_three_times_the_cache(start, with_pgvector, monkeypatch, method):
-    monkeypatch.setenv("HELIUM_CACHE_PATIENT", "1")
+    failpoints.patch(monkeypatch, cache_waits_for_storage=True)
     endpoint = start("vector", {"shared_buffers": "1MB"}, init_options=with_pgvector)
     endpoint.cluster.expect_log("beyond its budget")
     endpoint.cluster.helium("endpoint", "set", "main", "--cache-size", "4MB")

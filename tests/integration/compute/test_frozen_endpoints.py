@@ -10,7 +10,7 @@ import time
 import psycopg
 import pytest
 
-from harness import cgroups
+from harness import cgroups, failpoints
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
@@ -272,7 +272,7 @@ def test_a_replaced_primary_serves_no_old_row_after_its_thaw(api, main, neighbou
     pid = freeze(main)
     for daemon in STORAGE:
         cluster.restart(daemon)
-    write_through_another_primary(main, HELIUM_TEST_SEPARATE_MACHINES="1")
+    write_through_another_primary(main, **failpoints.env(separate_machines=True))
     for daemon in STORAGE:
         cluster.kill(daemon)
 

@@ -13,6 +13,7 @@ import time
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import freeze, parse_lsn, pid_alive, wait_until
 from test_cache import BUDGET, wide_table
 from test_versions import INSTALLED, each_version, make_cluster_with, oldest_and_newest_by_default  # noqa: F401
@@ -258,7 +259,7 @@ def test_commands_distinguish_read_only_endpoints_from_primaries(cluster):
 def test_files_are_created_and_dropped_before_and_after_a_standby_starts(make_cluster_with, version, temp_dir, monkeypatch):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"track_commit_timestamp": "on"})
-    monkeypatch.setenv("HELIUM_CACHE_STRESS", "1")
+    failpoints.patch(monkeypatch, cache_stress=True)
     small = {"shared_buffers": "1MB", "track_commit_timestamp": "on"}
     early = standby_of(cluster, "early", settings=small)
     (temp_dir / "space").mkdir()
@@ -407,7 +408,7 @@ def test_replayed_pages_of_a_table_dropped_in_storage_stay_in_the_cache(cluster,
         session.execute("UPDATE gone SET i = 0; UPDATE gone SET i = 1; DROP TABLE gone; CREATE TABLE t AS SELECT 1 AS n")
     cluster.wait_for_ingest(main.lsn())
     main.stop("immediate")
-    monkeypatch.setenv("HELIUM_CACHE_STRESS", "1")
+    failpoints.patch(monkeypatch, cache_stress=True)
     assert numbers(standby_of(cluster, settings={"shared_buffers": "1MB"})) == [1]
 
 
@@ -419,7 +420,7 @@ def test_a_page_of_a_half_replayed_record_stays_in_the_cache(make_cluster_with, 
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE EXTENSION pg_prewarm; CREATE TABLE t (n int); CREATE INDEX hashed ON t USING hash (n)")
     main.sql("CHECKPOINT")
-    monkeypatch.setenv("HELIUM_CACHE_STRESS", "1")
+    failpoints.patch(monkeypatch, cache_stress=True)
     standby = standby_of(cluster, settings={"shared_buffers": "1MB", "enable_seqscan": "off"} | ({"io_method": "sync"} if version >= 18 else {}))
     startup = standby.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
     with standby.connect() as blocker, standby.connect() as watcher, concurrent.futures.ThreadPoolExecutor() as pool:

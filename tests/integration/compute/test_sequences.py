@@ -5,6 +5,7 @@ continue from storage must then continue after the last value: a branch, a read 
 restart. No checkpoint runs before the branch, the replica and the export, although stock PostgreSQL would need one.
 """
 
+from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR
 from harness.stock_server import each_version_only_15_by_default
 from test_export import export
@@ -102,7 +103,7 @@ def test_no_value_is_handed_out_twice(cluster_of_version, version):
 
 
 def test_a_clean_restart_continues_without_a_gap(cluster, warm, monkeypatch):
-    monkeypatch.setenv("HELIUM_CACHE_STRESS", "1")  # every block that may be evicted is evicted
+    failpoints.patch(monkeypatch, cache_stress=True)  # every block that may be evicted is evicted
     main = cluster.endpoint(settings=SETTINGS | {"shared_buffers": "1MB"})
     handed_out = give_sequences_new_files(main, 15)
     run(main, "CREATE UNLOGGED SEQUENCE unlogged", take("unlogged", 3), "ALTER SEQUENCE unlogged START WITH 1",

@@ -13,6 +13,7 @@ import time
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
 from test_read_only import frozen
@@ -79,7 +80,7 @@ def test_stalled_clients_do_not_make_a_stop_unclean(make_cluster_with, version):
 
 def test_a_slow_stop_that_makes_progress_is_not_cut_short(cluster, monkeypatch, size):
     """The postmaster is frozen for longer than the timeouts, while the WAL writer saves statistics every second."""
-    monkeypatch.setenv("HELIUM_STOP_STALL_SECONDS", "5")
+    failpoints.patch(monkeypatch, stop_stall_seconds=5)
     monkeypatch.setenv("HELIUM_STATE_SECONDS", "1")
     main = cluster.endpoint()
     main.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
@@ -94,7 +95,7 @@ def test_a_slow_stop_that_makes_progress_is_not_cut_short(cluster, monkeypatch, 
 
 
 def test_every_route_reports_an_unclean_stop(make_cluster_of, monkeypatch):
-    monkeypatch.setenv("HELIUM_STOP_STALL_SECONDS", "2")
+    failpoints.patch(monkeypatch, stop_stall_seconds=2)
     cluster = make_cluster_of(ControlPlaneCluster)
     cluster.expect_log("the stop was not clean: unlogged tables will be empty")
     branch = cluster.api.project()
@@ -179,10 +180,10 @@ def test_saving_after_the_shutdown_counts_as_progress(cluster):
 
 @pytest.mark.auth_off
 def test_enabling_authentication_continues_after_an_unclean_stop(cluster, monkeypatch):
-    monkeypatch.setenv("HELIUM_STOP_STALL_SECONDS", "1")
+    failpoints.patch(monkeypatch, stop_stall_seconds=1)
     cluster.expect_log("the stop was not clean: unlogged tables will be empty")
     main = cluster.endpoint()
-    monkeypatch.delenv("HELIUM_STOP_STALL_SECONDS")
+    failpoints.patch(monkeypatch, stop_stall_seconds=False)
     os.kill(main.status()["postgres_pid"], signal.SIGSTOP)
     assert "warning: endpoint main did not stop cleanly" in cluster.run("auth", "enable", "--no-pgpass").stderr
     assert "already" in cluster.helium("auth", "enable") and main.value("SELECT 1") == 1

@@ -22,6 +22,7 @@ import threading
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.storage_clients import PageServiceClient, ProposerConnection, RawConnection, Refused, WalServiceClient, encode_string, http_status
 from harness.cluster import PASSWORD, ROOT, Cluster, http, pid_alive, wait_until
 
@@ -277,7 +278,7 @@ def test_key_rotation_invalidates_old_tokens_but_keeps_sessions(shared, main):
         try:
             # at this step only some holders have new tokens
             step = len(list((shared.repo / "keys" / "holders").iterdir())) + 3
-            assert shared.run("auth", "rotate", check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
+            assert shared.run("auth", "rotate", check=False, env=failpoints.env(cli_dies_at_step=step)).returncode == -signal.SIGKILL
             assert "rotation was interrupted" in shared.helium("auth", "status")
             shared.helium("auth", "rotate")
             assert [each.read_to_end() for each in stolen] == [b"", b""]
@@ -323,7 +324,7 @@ def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluste
     assert {"push", "pageserver"} <= opened_by(cluster, "")
     agent, without_password = main.agent_pid, main.lsn()
     os.chown(main.dir / "endpoint.json", main.dir.stat().st_uid, -1)
-    assert cluster.run("auth", "enable", check=False, env={"HELIUM_CLI_DIES_AT_STEP": "1"}).returncode == -signal.SIGKILL
+    assert cluster.run("auth", "enable", check=False, env=failpoints.env(cli_dies_at_step=1)).returncode == -signal.SIGKILL
     assert not pid_alive(agent)
     cluster.start()
     cluster.helium("auth", "enable", "--no-pgpass")

@@ -12,6 +12,7 @@ import subprocess
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import PG_BIN, PG_VERSION, pid_alive, wait_until
 
 COMMANDS = ["", "init", "start", "stop", "tenant", "tenant create", "tenant list", "tenant set-default", "timeline",
@@ -290,7 +291,7 @@ def test_processes_end_when_their_directory_is_deleted(cluster):
 
 def dies_at(cluster, step, *arguments):
     """Runs a command that kills itself with SIGKILL at this step. Returns False if it finished before that step."""
-    result = cluster.run(*arguments, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+    result = cluster.run(*arguments, check=False, env=failpoints.env(cli_dies_at_step=step))
     assert result.returncode in (0, -signal.SIGKILL), result
     return result.returncode != 0
 

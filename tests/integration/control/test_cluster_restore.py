@@ -15,6 +15,7 @@ import urllib.request
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import HeliumError, parse_lsn, wait_until
 from harness.console import PASSWORD, Console, operator_console
 from harness.control_plane import ControlPlaneCluster
@@ -234,7 +235,7 @@ def test_a_restore_that_is_killed_at_any_step_can_be_repeated(make_cluster, temp
     # The daily variant lets each attempt continue the one before. The long one begins with the same store each time.
     steps = size(itertools.chain([2, 3, 1, 2], itertools.count(5, 4)), itertools.count(1))
     for attempt, step in enumerate(steps):
-        result = cluster.run(*restore, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+        result = cluster.run(*restore, check=False, env=failpoints.env(cli_dies_at_step=step))
         if result.returncode != -signal.SIGKILL:
             assert result.returncode == 0 and attempt > 6, result.stderr
             break

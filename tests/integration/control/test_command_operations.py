@@ -12,6 +12,7 @@ import threading
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import freeze, pid_alive, wait_until
 
 
@@ -62,7 +63,7 @@ def test_a_restore_works_while_an_application_keeps_reconnecting(api, dev):
 def test_the_daemon_finishes_the_operation_of_a_killed_command(api, dev):
     # The command's second step is the end of the commit that stores the operation, if the branch's roles are stored.
     api("GET", f"{dev.path}/roles")
-    assert api.cluster.run(*reset_command(dev), check=False, env={"HELIUM_CLI_DIES_AT_STEP": "2"}).returncode == -signal.SIGKILL
+    assert api.cluster.run(*reset_command(dev), check=False, env=failpoints.env(cli_dies_at_step=2)).returncode == -signal.SIGKILL
     wait_until(lambda: not api.cluster.status()["operations"], 60, "the end of the operation", 0.2)
     assert dev.sql("TABLE t") == 1
 
@@ -73,7 +74,7 @@ def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
         return operation["action"], operation["endpoint_id"], operation["status"]
 
     def kill_after_storing(command, expected):
-        result = cluster.run("endpoint", command, name, check=False, env={"HELIUM_CLI_DIES_AT_STEP": "2"})
+        result = cluster.run("endpoint", command, name, check=False, env=failpoints.env(cli_dies_at_step=2))
         assert result.returncode == -signal.SIGKILL
         wait_until(lambda: newest_operation()[2] != "running", 90, "the end of the operation", 0.1)
         assert newest_operation() == expected
@@ -100,7 +101,7 @@ def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
 def test_the_command_continues_where_the_daemon_died(api, dev):
     cluster, before = api.cluster, dev.timelines()
     cluster.kill("control")
-    cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": "after swap"})
+    cluster.helium("control", "start", env=failpoints.env(control_dies_at="after swap"))
     pid = cluster.pid("control")
     cluster.helium(*reset_command(dev))
     wait_until(lambda: not pid_alive(pid))
@@ -131,7 +132,7 @@ def test_the_daemon_leaves_an_operation_to_the_command_that_runs_it(api, main):
 def test_the_next_command_finishes_a_killed_restore_or_deletion(cluster, size):
     """Whenever the command is killed, the change has either not begun, or is complete after the next command."""
     def finish_after_kill(step, *arguments):
-        result = cluster.run(*arguments, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+        result = cluster.run(*arguments, check=False, env=failpoints.env(cli_dies_at_step=step))
         assert result.returncode in (0, -signal.SIGKILL), result
         cluster.branch(f"next-{arguments[1]}-{step}")
         assert set(states(cluster).values()) == {"active"}

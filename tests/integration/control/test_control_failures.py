@@ -11,6 +11,7 @@ import uuid
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.control_plane import Branch, ControlPlaneCluster
 from harness.cluster import freeze, pid_alive, wait_until
 
@@ -47,7 +48,7 @@ def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
     request."""
     cluster, once = api.cluster, {"Idempotency-Key": str(uuid.uuid4())}
     cluster.kill("control")
-    cluster.helium("control", "start", env={"HELIUM_CONTROL_DIES_AT": moment})
+    cluster.helium("control", "start", env=failpoints.env(control_dies_at=moment))
     pid = cluster.pid("control")
     with contextlib.suppress(OSError):
         api.send(method, path, body, once)

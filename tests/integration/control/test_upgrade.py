@@ -13,7 +13,7 @@ import threading
 import psycopg
 import pytest
 
-from harness import openapi
+from harness import failpoints, openapi
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
 
@@ -215,8 +215,8 @@ def test_what_cannot_be_upgraded_is_named_and_the_rest_is_kept(api):
 
 
 STEPS = ("close", "stop_endpoints", "upgrade", "put_endpoint", "start", "remove_endpoints", "swap")
-MOMENTS = [("HELIUM_CONTROL_DIES_AT", f"after {step}") for step in STEPS] + \
-          [("HELIUM_UPGRADE_DIES_AT", word) for word in ("Exporting", "Running", "Importing")]
+MOMENTS = [("control_dies_at", f"after {step}") for step in STEPS] + \
+          [("upgrade_dies_at", word) for word in ("Exporting", "Running", "Importing")]
 
 
 @pytest.mark.parametrize("moments", [[MOMENTS[1]], pytest.param(MOMENTS, marks=pytest.mark.long)], ids=["daily", "full"])
@@ -224,9 +224,9 @@ def test_killing_the_control_plane_at_each_step_leaves_the_old_version_serving(a
     cluster, main = api.cluster, api.project(pg_version=15)
     main.sql("CREATE TABLE t AS SELECT 0 AS x")
     timelines = main.timelines()
-    for count, (variable, moment) in enumerate(moments, 1):
+    for count, (failpoint, moment) in enumerate(moments, 1):
         cluster.kill("control")
-        cluster.helium("control", "start", env={variable: moment})
+        cluster.helium("control", "start", env=failpoints.env(**{failpoint: moment}))
         pid = cluster.pid("control")
         with contextlib.suppress(OSError):
             api.send("POST", f"{main.path}/upgrade", {"pg_version": 18})

@@ -1,5 +1,6 @@
 import pytest
 
+from harness import failpoints
 from network import ProxiedCluster
 
 
@@ -11,4 +12,4 @@ def make_proxied_cluster(make_cluster_of):
 @pytest.fixture(autouse=True)
 def separate_machines(monkeypatch):
     """These tests check fencing by terms, so a new primary must not simply kill the old one (test_old_primary.py)."""
-    monkeypatch.setenv("HELIUM_TEST_SEPARATE_MACHINES", "1")
+    failpoints.patch(monkeypatch, separate_machines=True)

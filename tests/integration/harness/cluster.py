@@ -23,14 +23,15 @@ from http.client import HTTPConnection
 
 import psycopg
 
+from harness import failpoints
+
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 # Tests restart an endpoint to make it read from storage, so all starts are cold. Tests of warm starts use the fixture
 # `warm`.
 os.environ.setdefault("HELIUM_COLD", "1")
 # Every program aborts if it waits for the network, a child process or another lock while it holds the cluster lock.
-os.environ["HELIUM_CHECK_BLOCKING"] = "1"
+os.environ |= failpoints.env(check_blocking=True, check_state=True)
 os.environ["HELIUM_CONTEXT"] = "local"  # never use the remote server that the developer may have selected
-os.environ["HELIUM_CHECK_STATE"] = "1"
 BIN = pathlib.Path(os.environ.get("HELIUM_TEST_BIN", ROOT / "build" / "bin"))
 # The system's PostgreSQL, which tests use unless they choose a version. It is 15 on Debian 12, and 17 on Debian 13.
 PG_BIN = pathlib.Path(subprocess.check_output([ROOT / "scripts" / "system_postgres"], text=True).strip())

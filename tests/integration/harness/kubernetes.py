@@ -13,7 +13,7 @@ import subprocess
 
 import pytest
 
-from harness import conda
+from harness import conda, failpoints
 from harness.cluster import PG_BIN, ROOT, wait_until
 from harness.container_image import write_image
 from harness.nodes import virtual_hosts
@@ -103,7 +103,7 @@ class Kubernetes:
                                          "PATH": f"{programs}:{PG_BIN}:{os.environ['PATH']}"}
         self._add_routes()
         self._start_control_plane()
-        write_image(self.dir / "image.tar", {f"{IMAGE}:{TAGS[0]}": [], f"{IMAGE}:{TAGS[1]}": ["HELIUM_TEST_RELEASE_OFFSET=1"]})
+        write_image(self.dir / "image.tar", {f"{IMAGE}:{TAGS[0]}": [], f"{IMAGE}:{TAGS[1]}": [f"{failpoints.VARIABLE}=release_offset=1"]})
         for node in self.nodes:
             self._start_node(node)
         (self.dir / "image.tar").unlink()

@@ -8,6 +8,7 @@ import re
 import signal
 import threading
 
+from harness import failpoints
 from harness.cluster import Cluster, http, wait_until
 
 PAGES = 3000
@@ -35,7 +36,7 @@ class TwoPageservers(Cluster):
 
     def interrupt_move(self, to, once):
         for step in itertools.count(1):
-            assert self.migrate(to, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)}).returncode == -signal.SIGKILL
+            assert self.migrate(to, check=False, env=failpoints.env(cli_dies_at_step=step)).returncode == -signal.SIGKILL
             if once():
                 return
 

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import sys
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.cluster import BIN, ROOT, pid_alive, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
@@ -33,6 +35,34 @@ def test_every_installed_program_prints_the_version(temp_dir):
         "pageserver", "safekeeper", "storage_broker", "wal_dump"}
     for program in [*programs, temp_dir / "usr/bin/helium"]:
         assert subprocess.check_output([program, "--version"], text=True) == f"{program.name} {VERSION}\n"
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """The directory of the installed programs, for tests that do not change it."""
+    directory = tmp_path_factory.mktemp("installed")
+    yield install(directory / "usr")
+    shutil.rmtree(directory)
+
+
+def test_installed_programs_have_no_failpoints(installed, make_cluster):
+    variable = failpoints.VARIABLE.encode()
+    assert variable in (BIN / "helium").read_bytes()
+    assert [path.name for path in installed.iterdir() if variable in path.read_bytes()] == []
+    cluster = make_cluster(start=False)
+    cluster.init()
+    environment = os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)} | failpoints.env(cli_dies_at_step=1)
+    for programs, status in [(BIN, -signal.SIGKILL), (installed, 0)]:
+        assert subprocess.run([programs / "helium", "config", "set", "endpoints-max", "7"], env=environment).returncode == status
+
+
+def test_installed_programs_are_hardened(installed):
+    descriptions = {path.name: subprocess.check_output(["readelf", "--wide", "--segments", "--dynamic", "--dyn-syms", path], text=True)
+                    for path in installed.iterdir()}
+    for name, description in descriptions.items():
+        required = ["BIND_NOW", "GNU_RELRO", "__stack_chk_fail"] + ([] if name.endswith(".so") else [r"FLAGS_1.*\bPIE\b"])
+        assert [pattern for pattern in required if not re.search(pattern, description)] == [], name
+    assert re.search(r"\b__\w+_chk@", descriptions["pageserver"]), "the pageserver has no fortified calls"
 
 
 def test_every_command_has_a_manual_page(temp_dir):

@@ -2,9 +2,11 @@
 
 Goal: their space in the compute's shared memory is reused, without damage to other data.
 
-Method: the endpoint's shared memory holds about 8,000 files and 3,000 chunks (HELIUM_ARENA_MB). The test creates and
+Method: the endpoint's shared memory holds about 8,000 files and 3,000 chunks (failpoint arena_mb). The test creates and
 drops many more than that, while it changes and reads a permanent table.
 """
+
+from harness import failpoints
 
 ROUNDS = 12
 TABLES = 100  # per round; each has four files, three of them with blocks
@@ -20,7 +22,7 @@ DROP = f"""DO $$ BEGIN
 
 def test_a_small_file_table_never_fills_up(cluster):
     endpoint = cluster.endpoint(start=False)
-    cluster.helium("endpoint", "start", "main", env={"HELIUM_ARENA_MB": "4"})
+    cluster.helium("endpoint", "start", "main", env=failpoints.env(arena_mb=4))
     endpoint.sql("CREATE TABLE kept (id int PRIMARY KEY, n int)")
     endpoint.sql("INSERT INTO kept SELECT i, 0 FROM generate_series(1, 20000) i")
     for number in range(ROUNDS):

@@ -11,6 +11,7 @@ import urllib.error
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 
@@ -161,7 +162,7 @@ def test_the_command_may_die_at_any_message(cluster):
         messages = 1
         while True:
             result = cluster.run("safekeeper", "replace", str(old), str(new), check=False,
-                                 env={"HELIUM_CHANGE_DIES_AFTER_MESSAGES": str(messages)})
+                                 env=failpoints.env(change_dies_after_messages=messages))
             if result.returncode == 0:
                 break
             assert result.returncode == -9, result.stderr
@@ -246,7 +247,7 @@ def test_a_killed_first_start_fixes_the_members_permanently(cluster):
         endpoint = cluster.endpoint(f"b{step}", start=False)
         # all are notified at once, and this one must miss it
         cluster.helium("safekeeper", "stop", "2", "-m", "immediate")
-        cluster.run("endpoint", "start", endpoint.name, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+        cluster.run("endpoint", "start", endpoint.name, check=False, env=failpoints.env(cli_dies_at_step=step))
         with contextlib.suppress(urllib.error.HTTPError):
             membership(cluster, 1, timeline_id)
             break
@@ -263,7 +264,7 @@ def test_an_unfinished_replacement_is_undone(cluster):
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")
     cluster.helium("safekeeper", "add")
     result = cluster.run("safekeeper", "replace", "3", "4", check=False,
-                         env={"HELIUM_CHANGE_DIES_AFTER_MESSAGES": "14"})
+                         env=failpoints.env(change_dies_after_messages=14))
     assert result.returncode == -9
     lose(cluster, 4)
     cluster.helium("safekeeper", "replace", "3", "4", "--abort")

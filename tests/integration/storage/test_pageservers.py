@@ -12,6 +12,7 @@ import urllib.error
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import freeze, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
@@ -27,7 +28,7 @@ def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
     at = 1
     with load(main) as wait_for_progress:
         for step, recovery in zip(itertools.count(1, size(2, 1)), itertools.cycle(["again", "back", "start"])):
-            ended = two.migrate(3 - at, check=False, env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+            ended = two.migrate(3 - at, check=False, env=failpoints.env(cli_dies_at_step=step))
             assert ended.returncode in (0, -signal.SIGKILL), ended.stderr
             wait_for_progress()
             if recovery == "start":

@@ -10,6 +10,7 @@ import time
 import psycopg
 import pytest
 
+from harness import failpoints
 from harness.storage_clients import ProposerConnection
 from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, PG_VERSION, pid_alive, wait_until
@@ -74,7 +75,7 @@ def test_two_endpoints_taking_turns(cluster):
 
 def test_a_frozen_first_endpoint_is_fenced_when_it_resumes(cluster, monkeypatch):
     """The whole compute is stopped with SIGSTOP during the take-over. After it resumes, it must acknowledge nothing."""
-    monkeypatch.setenv("HELIUM_TEST_SEPARATE_MACHINES", "1")  # otherwise the second endpoint would kill it
+    failpoints.patch(monkeypatch, separate_machines=True)  # otherwise the second endpoint would kill it
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     first.sql("CREATE TABLE t (who text)")

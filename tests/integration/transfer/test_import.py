@@ -10,6 +10,7 @@ import tarfile
 
 import pytest
 
+from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, Cluster, parse_lsn, wait_until
 from harness.stock_server import StockServer, amcheck, check_filled, each_version_only_15_by_default, fill, location
 from test_export import export
@@ -152,7 +153,7 @@ def test_an_interrupted_import_completes_or_is_removed(cluster, size):
     source = export(cluster, "source").data
     for step in size([3], range(1, 7)):  # at 3 the pageserver has the timeline without a name; at 4 it has a name
         result = cluster.run("timeline", "import", "--from", str(source), "--branch-name", f"step{step}", check=False,
-                             env={"HELIUM_CLI_DIES_AT_STEP": str(step)})
+                             env=failpoints.env(cli_dies_at_step=step))
         assert result.returncode == -signal.SIGKILL
         if step == 2:
             cluster.kill("pageserver")

@@ -1,8 +1,8 @@
 // Deliberate bugs that tests switch on to prove that the simulation of the WAL service (src/safekeeper/sim) detects
 // them.
 //
-// Only the simulation is compiled with HELIUM_PLANTED_BUGS. In all other code planted() is the constant false, so no
-// bug can be switched on. Each comment describes the incorrect behavior. Rule numbers refer to
+// Only the simulation calls set_planted_bug(). The functions are defined in common/failpoints, and in installed
+// programs planted() is always false. Each comment describes the incorrect behavior. Rule numbers refer to
 // docs/internals/invariants.md.
 
 #pragma once
@@ -86,11 +86,9 @@ enum class Bug {
   kDamageTakenForTornWrite,  // Recovery mistakes damage in synced WAL for the end of the log.
 };
 
-#ifdef HELIUM_PLANTED_BUGS
-inline thread_local Bug planted_bug = Bug::kNone;
-inline bool planted(Bug bug) { return planted_bug == bug; }
-#else
-constexpr bool planted(Bug) { return false; }
-#endif
+// Returns true if the bug is switched on in the calling thread.
+bool planted(Bug bug);
+// Switches on one bug in the calling thread, in place of the previous one. Bug::kNone switches it off.
+void set_planted_bug(Bug bug);
 
 }  // namespace helium

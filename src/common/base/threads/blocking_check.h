@@ -1,12 +1,14 @@
 // Detects code that waits for the network, a child process or another lock while it holds a lock that all projects
 // share. One slow daemon would then delay every project.
 //
-// The check is active only if HELIUM_CHECK_BLOCKING is set, which the integration tests do.
+// The check is active only if Failpoint::kCheckBlocking is set, which the integration tests do.
 
 #pragma once
 
 #include <cstdio>
 #include <cstdlib>
+
+#include "common/base/failpoint.h"
 
 namespace helium {
 
@@ -27,7 +29,7 @@ class NoBlockingScope {
 // Aborts the process if the check is active and the thread is in a NoBlockingScope. Call it at the start of a function
 // that can block, whether or not it will, so that a test need not make it slow. `what` describes the call.
 inline void check_may_block(const char* what) {
-  if (!NoBlockingScope::is_active() || std::getenv("HELIUM_CHECK_BLOCKING") == nullptr) return;
+  if (!NoBlockingScope::is_active() || !failpoint_is_set(Failpoint::kCheckBlocking)) return;
   std::fprintf(stderr, "bug: %s while holding the cluster lock\n", what);
   std::abort();
 }

@@ -11,6 +11,7 @@
 #include "compute/agent/postgres/postgres_process.h"
 #include "common/io/durable_file.h"
 #include "compute/vfs/preload/postgres/shutdown.h"
+#include "common/base/failpoint.h"
 
 namespace helium::agent {
 namespace {
@@ -21,10 +22,8 @@ constexpr std::chrono::milliseconds kStopCheckInterval{250};
 // for the archiver, which is safe to interrupt because the next start resumes archiving.
 constexpr std::chrono::seconds kStallTimeoutAfterCheckpoint{5};
 
-// Tests shorten the timeout with HELIUM_STOP_STALL_SECONDS.
 std::chrono::seconds stall_timeout() {
-  const char* value = std::getenv("HELIUM_STOP_STALL_SECONDS");
-  return std::chrono::seconds(value != nullptr ? std::atoi(value) : 30);
+  return std::chrono::seconds(failpoint_number(Failpoint::kStopStallSeconds).value_or(30));
 }
 
 uint64_t bytes_written_by(pid_t pid) {

@@ -34,6 +34,7 @@
 #include "compute/agent/sandbox/gateway.h"
 #include "compute/agent/sandbox/gateway_client.h"
 #include "compute/agent/sandbox/network.h"
+#include "common/base/failpoint.h"
 
 namespace helium::agent {
 namespace {
@@ -102,10 +103,10 @@ void copy_agent_output(const Fd& pipe) {
 // Returns the variables that tune the agent. No other part of the environment enters the sandbox.
 std::vector<std::string> sandbox_environment() {
   std::vector<std::string> variables;
-  for (const char* name : {"HELIUM_LOG", "HELIUM_COLD", "HELIUM_PREWARM", "HELIUM_ARENA_MB", "HELIUM_STATE_SECONDS",
-                           "HELIUM_STOP_STALL_SECONDS"}) {
+  for (const char* name : {"HELIUM_LOG", "HELIUM_COLD", "HELIUM_STATE_SECONDS"}) {
     if (const char* value = std::getenv(name)) variables.push_back(fmt::format("{}={}", name, value));
   }
+  pass_failpoints(FailpointScope::kSandboxes, variables);
   return variables;
 }
 

@@ -25,7 +25,7 @@ constexpr std::chrono::seconds kHotBlocksInterval{600};
 constexpr size_t kMapsBytesPerRound = size_t{4} << 20;
 constexpr size_t kLastMapsBytes = size_t{64} << 20;
 
-// Tests shorten the interval with HELIUM_STATE_SECONDS.
+// An operator can change the interval with HELIUM_STATE_SECONDS.
 std::chrono::seconds saving_interval() {
   const char* value = std::getenv("HELIUM_STATE_SECONDS");
   return std::chrono::seconds(value != nullptr ? std::atoi(value) : 15 * 60);

@@ -3,12 +3,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <cstdlib>
-
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "common/io/process_tree.h"
 #include "control/core/endpoints/endpoint_node.h"
+#include "common/base/failpoint.h"
 
 namespace helium::control {
 namespace {
@@ -19,7 +18,7 @@ std::filesystem::path primary_lock_file(const state::Cluster& cluster, const Tim
 
 }  // namespace
 
-bool simulates_separate_machines() { return std::getenv("HELIUM_TEST_SEPARATE_MACHINES") != nullptr; }
+bool simulates_separate_machines() { return failpoint_is_set(Failpoint::kSeparateMachines); }
 
 void add_primary_lock(const state::Cluster& cluster, const Endpoint& endpoint, std::vector<std::string>& argv) {
   if (!endpoint.is_primary() || simulates_separate_machines()) return;

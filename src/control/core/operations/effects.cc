@@ -34,10 +34,8 @@ namespace {
 
 constexpr Timeout kSuspendTimeout = std::chrono::seconds(30);
 
-// A failpoint for tests, selected by values like HELIUM_CONTROL_DIES_AT="before swap" or "after start".
 void maybe_crash(std::string_view when, StepKind kind) {
-  static const Failpoint failpoint("HELIUM_CONTROL_DIES_AT");
-  failpoint.hit(fmt::format("{} {}", when, step_name(kind)));
+  hit_failpoint(Failpoint::kControlDiesAt, fmt::format("{} {}", when, step_name(kind)));
 }
 
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a

@@ -46,8 +46,7 @@ Status change_operation(state::Cluster& cluster, const Operation& operation,
 // Errors are ignored, because the upgrade does not depend on its progress being stored.
 void store_progress(state::Cluster& cluster, const Operation& operation, const std::string& text) {
   (void)change_operation(cluster, operation, [&](Operation& stored, state::ClusterConfig&) { stored.progress = text; });
-  static const Failpoint failpoint("HELIUM_UPGRADE_DIES_AT");  // Its value is the first word of a progress line.
-  if (const std::string word = text.substr(0, text.find_first_of(" :")); !word.empty()) failpoint.hit(word);
+  hit_failpoint(Failpoint::kUpgradeDiesAt, text.substr(0, text.find_first_of(" :")));
 }
 
 // Returns the last complete line that the file has gained after `offset`, or an empty string. Advances `offset`.

@@ -1,5 +1,7 @@
 #include "control/state/tenants/cluster_pool.h"
 
+#include "common/base/failpoint.h"
+
 namespace helium::state {
 namespace {
 
@@ -20,8 +22,8 @@ Result<std::shared_ptr<Cluster>> ClusterPool::borrow() {
     HELIUM_ASSIGN(Cluster located, Cluster::locate());
     cluster = std::make_unique<Cluster>(std::move(located));
   }
-  // The tests set this variable. Their few tenants would otherwise rarely be shared.
-  static const size_t unshared_max = std::getenv("HELIUM_CHECK_STATE") != nullptr ? 0 : kUnsharedTenantsMax;
+  // The tests set this failpoint. Their few tenants would otherwise rarely be shared.
+  const size_t unshared_max = failpoint_is_set(Failpoint::kCheckState) ? 0 : kUnsharedTenantsMax;
   if (!cluster->has_state() || cluster->config.tenants.unshared_count() > unshared_max)
     HELIUM_TRY(share_tenants(*cluster));
   HELIUM_TRY(cluster->refresh());
