@@ -42,7 +42,8 @@ Result<Contexts> load_contexts() {
                 "Fix the file, or delete it and run 'helium context add' again.");
   }
   if (contexts.format_version > Contexts().format_version)
-    return fail(ErrorCode::kTooNew, fmt::format("a later release of helium wrote '{}'", file), "Upgrade helium.");
+    return fail(ErrorCode::kUnsupportedVersion, fmt::format("a later release of helium wrote '{}'", file),
+                "Upgrade helium.");
   return contexts;
 }
 

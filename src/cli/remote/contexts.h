@@ -29,7 +29,7 @@ struct Contexts {
 
 // Returns $XDG_CONFIG_HOME/helium/contexts.json, which is in ~/.config by default.
 std::filesystem::path contexts_file();
-// Returns no contexts if the file does not exist. Errors: kCorrupt, kTooNew and file errors.
+// Returns no contexts if the file does not exist. Errors: kCorrupt, kUnsupportedVersion and file errors.
 Result<Contexts> load_contexts();
 Status store_contexts(const Contexts& contexts);
 // Returns kNotFound, listing the known contexts, if there is none of this name.

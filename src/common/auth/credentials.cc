@@ -56,7 +56,8 @@ Result<NamedLines> decode_lines(std::string_view kind, std::string_view text) {
   }
   if (!lines.contains(kind)) return fail(ErrorCode::kCorrupt, fmt::format("the file is not a {} file", kind));
   if (value_of(lines, kind) != "1")
-    return fail(ErrorCode::kTooNew, "the file was written by a newer release of Helium", "Use that release.");
+    return fail(ErrorCode::kUnsupportedVersion, "the file was written by a newer release of Helium",
+                "Use that release.");
   return lines;
 }
 

@@ -3,8 +3,8 @@
 // keyring state.
 //
 // Both are stored as lines of "name value". The last line is a checksum, and any text after it is ignored. The
-// functions are pure. Decoding fails with kCorrupt or kTooNew, and error messages never quote the input. See
-// docs/formats/token.md.
+// functions are pure. Decoding fails with kCorrupt or kUnsupportedVersion, and error messages never quote the input.
+// See docs/formats/token.md.
 
 #pragma once
 

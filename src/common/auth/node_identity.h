@@ -12,7 +12,7 @@ namespace helium::auth {
 inline constexpr const char* kNodeIdentityFile = "node";
 inline constexpr const char* kNextNodeIdentityFile = "node.next";
 
-// Returns nullopt if the machine has no node identity. Returns kCorrupt or kTooNew if it cannot be decoded.
+// Returns nullopt if the machine has no node identity. Returns kCorrupt or kUnsupportedVersion if it cannot be decoded.
 Result<std::optional<NodeIdentity>> read_node_identity(const std::filesystem::path& keys_dir);
 // Returns the identity. If there is none, it creates one with a new key and id 0.
 Result<NodeIdentity> ensure_node_identity(const std::filesystem::path& keys_dir);

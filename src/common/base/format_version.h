@@ -11,9 +11,9 @@
 namespace helium {
 
 // Returns the error for `subject`, such as "control.db", which has format `version` although `oldest_readable` is
-// required. The code is kTooNew, as for any unsupported version, so that callers keep the data and do not repair it.
+// required. The code is kUnsupportedVersion, so that callers keep the data and do not repair it.
 inline std::unexpected<Error> old_format_error(std::string_view subject, int64_t version, int64_t oldest_readable) {
-  return fail(ErrorCode::kTooNew,
+  return fail(ErrorCode::kUnsupportedVersion,
               fmt::format("{} has format version {}, which is too old: this program needs at least version {}", subject,
                           version, oldest_readable),
               "Run the build of Helium that wrote it, dump the databases with pg_dump, and restore them in a new "

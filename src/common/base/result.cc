@@ -13,7 +13,7 @@ std::string_view to_string(ErrorCode code) {
     case ErrorCode::kExists: return "exists";
     case ErrorCode::kCorrupt: return "corrupt";
     case ErrorCode::kTruncated: return "truncated";
-    case ErrorCode::kTooNew: return "too new";
+    case ErrorCode::kUnsupportedVersion: return "unsupported version";
     case ErrorCode::kIo: return "io";
     case ErrorCode::kNoSpace: return "no space";
     case ErrorCode::kTimeout: return "timeout";

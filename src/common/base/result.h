@@ -17,23 +17,23 @@ namespace helium {
 
 // These numbers are sent in the page service protocol, so never reuse or change them.
 enum class ErrorCode : uint16_t {
-  kInternal = 1,      // A bug or an unknown cause.
-  kInvalid = 2,       // The request or input is malformed.
-  kNotFound = 3,      // The tenant, timeline, relation or file does not exist.
-  kExists = 4,        // The object already exists.
-  kCorrupt = 5,       // A checksum, magic number or structure is wrong.
-  kTruncated = 6,     // The data is shorter than expected.
-  kTooNew = 7,        // The format version is newer than this release supports.
-  kIo = 8,            // An operating system call failed.
-  kNoSpace = 9,       // The disk is full.
-  kTimeout = 10,      // The operation timed out. A retry may succeed.
-  kUnavailable = 11,  // The peer cannot be reached. A retry may succeed.
-  kFenced = 12,       // Another compute has taken over the timeline in a later term, so the requester must stop.
-  kLsnTooOld = 13,    // The LSN is older than the retained history.
-  kLsnInFuture = 14,  // The LSN is beyond the end of the WAL, even after waiting.
-  kRedo = 15,         // A WAL record cannot be applied to its page. Only that page is affected.
-  kClosed = 16,       // The peer closed the connection.
-  kCanceled = 17,     // This process is shutting down.
+  kInternal = 1,            // A bug or an unknown cause.
+  kInvalid = 2,             // The request or input is malformed.
+  kNotFound = 3,            // The tenant, timeline, relation or file does not exist.
+  kExists = 4,              // The object already exists.
+  kCorrupt = 5,             // A checksum, magic number or structure is wrong.
+  kTruncated = 6,           // The data is shorter than expected.
+  kUnsupportedVersion = 7,  // The format version is too new or too old for this release.
+  kIo = 8,                  // An operating system call failed.
+  kNoSpace = 9,             // The disk is full.
+  kTimeout = 10,            // The operation timed out. A retry may succeed.
+  kUnavailable = 11,        // The peer cannot be reached. A retry may succeed.
+  kFenced = 12,             // Another compute has taken over the timeline in a later term, so the requester must stop.
+  kLsnTooOld = 13,          // The LSN is older than the retained history.
+  kLsnInFuture = 14,        // The LSN is beyond the end of the WAL, even after waiting.
+  kRedo = 15,               // A WAL record cannot be applied to its page. Only that page is affected.
+  kClosed = 16,             // The peer closed the connection.
+  kCanceled = 17,           // This process is shutting down.
 };
 
 std::string_view to_string(ErrorCode code);

@@ -168,7 +168,7 @@ Result<MarkerRecord> decode_marker(std::string_view text) {
   if (last_line == text.npos || text.substr(last_line) != marker_checksum_line(text.substr(0, last_line)))
     return fail(ErrorCode::kCorrupt, "the marker has a wrong checksum");
   if (!text.starts_with(kMarkerHeader))
-    return fail(ErrorCode::kTooNew, "the marker was written by a newer version of Helium");
+    return fail(ErrorCode::kUnsupportedVersion, "the marker was written by a newer version of Helium");
   std::string_view rest = text.substr(kMarkerHeader.size());
   const auto next_value = [&] {
     const std::string_view line = rest.substr(0, rest.find('\n'));

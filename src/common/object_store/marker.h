@@ -7,8 +7,8 @@
 // that record names this directory. All processes of a cluster share the directory, and need no lock for it.
 //
 // docs/formats/marker.md describes the records and the rules. All calls block and are thread safe. They return the
-// errors of the store and the disk, kFenced if another directory owns the store, and kCorrupt or kTooNew for a record
-// that cannot be read.
+// errors of the store and the disk, kFenced if another directory owns the store, and kCorrupt or kUnsupportedVersion
+// for a record that cannot be read.
 
 #pragma once
 

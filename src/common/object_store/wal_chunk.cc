@@ -81,7 +81,7 @@ Result<WalChunk> decode_chunk(ByteView bytes) {
     return fail(ErrorCode::kCorrupt, "the WAL chunk has a wrong checksum");
   ByteReader in(content.subspan(kChunkMagic.size()));
   if (in.u32() > kChunkVersion)
-    return fail(ErrorCode::kTooNew, "the WAL chunk was written by a newer version of Helium");
+    return fail(ErrorCode::kUnsupportedVersion, "the WAL chunk was written by a newer version of Helium");
   WalChunk chunk;
   chunk.id.tenant.bytes = in.array<16>();
   chunk.id.timeline.bytes = in.array<16>();

@@ -45,7 +45,7 @@ struct WalChunk {
   friend bool operator==(const WalChunk&, const WalChunk&) = default;
 };
 Bytes encode_chunk(const WalChunk& chunk);
-Result<WalChunk> decode_chunk(ByteView bytes);  // Returns kCorrupt or kTooNew.
+Result<WalChunk> decode_chunk(ByteView bytes);  // Returns kCorrupt or kUnsupportedVersion.
 
 // These functions convert up to one segment of WAL to and from a Zstandard frame. decompress_wal() returns kCorrupt
 // unless the frame holds exactly `size` bytes.

@@ -137,7 +137,7 @@ std::optional<Error> WalProposer::Impl::permanent_error() const {
   const Error* error = nullptr;
   for (const auto& peer : peers) {
     const ErrorCode code = peer->last_error ? peer->last_error->code : ErrorCode::kUnavailable;
-    if (code != ErrorCode::kNotFound && code != ErrorCode::kInvalid && code != ErrorCode::kTooNew &&
+    if (code != ErrorCode::kNotFound && code != ErrorCode::kInvalid && code != ErrorCode::kUnsupportedVersion &&
         code != ErrorCode::kCorrupt) {
       usable.insert(peer->safekeeper.id);
       continue;

@@ -118,10 +118,10 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
   Hello message;
   message.version = in.u16();
   if (message.version < kPageServiceVersionMin || message.version > kPageServiceVersion)
-    return fail(ErrorCode::kTooNew, "decode page service message: the client uses protocol version " +
-                                        std::to_string(message.version) + ", but the pageserver supports " +
-                                        std::to_string(kPageServiceVersionMin) + " to " +
-                                        std::to_string(kPageServiceVersion));
+    return fail(ErrorCode::kUnsupportedVersion, "decode page service message: the client uses protocol version " +
+                                                    std::to_string(message.version) + ", but the pageserver supports " +
+                                                    std::to_string(kPageServiceVersionMin) + " to " +
+                                                    std::to_string(kPageServiceVersion));
   message.timeline.tenant.bytes = in.array<16>();
   message.timeline.timeline.bytes = in.array<16>();
   message.term = in.u64();

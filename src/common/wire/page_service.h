@@ -41,7 +41,7 @@ namespace helium::wire {
 
 inline constexpr uint32_t kPageServiceMagic = 0x314D4C48;  // "HLM1" in stream order
 inline constexpr uint16_t kPageServiceVersion = 4;         // The current version. A client sends its own in Hello.
-inline constexpr uint16_t kPageServiceVersionMin = 3;      // The oldest client version that a server accepts.
+inline constexpr uint16_t kPageServiceVersionMin = 4;      // The oldest client version that a server accepts.
 inline constexpr size_t kFrameHeaderSize = 4 + 1;
 inline constexpr uint32_t kMaxFrameLength = 64 * 1024 * 1024;
 inline constexpr size_t kReplyPartLength = 4 * 1024 * 1024;
@@ -338,7 +338,8 @@ struct FrameHeader {
 Result<FrameHeader> decode_frame_header(std::span<const std::byte, kFrameHeaderSize> bytes);
 
 // A server decodes ClientMessages and a client decodes ServerMessages. Decoding returns kCorrupt for a message that is
-// malformed, unknown or meant for the other side, and kTooNew for a Hello of an unsupported protocol version.
+// malformed, unknown or meant for the other side, and kUnsupportedVersion for a Hello of an unsupported protocol
+// version.
 using ClientMessage = std::variant<Hello, ClusterName, RelInfoRequest, ListRelsRequest, GetPagesRequest,
                                    ListSlruRequest, BootstrapRequest, BootstrapFilesRequest, ProgressRequest>;
 using ServerMessage = std::variant<HelloAck, ErrorReply, RelInfoReply, ListRelsReply, GetPagesReply, ListSlruReply,

@@ -278,7 +278,7 @@ TEST(PageService, ALaterProtocolVersionIsNamed) {
   frame[kFrameHeaderSize + 4] = std::byte{kPageServiceVersion + 1};
   auto decoded = decode_client_message(header_of(frame).type, payload_of(frame));
   ASSERT_FALSE(decoded.has_value());
-  EXPECT_EQ(decoded.error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decoded.error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(PageService, AFrameOfAnotherProtocolIsRefused) {

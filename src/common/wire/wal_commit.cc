@@ -145,7 +145,7 @@ Result<Greeting> decode_greeting(ByteReader& in) {
   Greeting m;
   m.version = in.u32();
   if (!in.failed() && m.version > kWalCommitVersion) {
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("the compute uses WAL protocol version {}, but the safekeeper supports only version {}",
                             m.version, kWalCommitVersion));
   }

@@ -25,7 +25,7 @@
 // MembershipUpdateReply and Refusal.
 //
 // Decoding returns kCorrupt for any bytes that encode() would not have written. A Greeting of a later version gives
-// kTooNew, and one of an earlier version gives kInvalid.
+// kUnsupportedVersion, and one of an earlier version gives kInvalid.
 
 #pragma once
 

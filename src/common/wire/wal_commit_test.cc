@@ -73,7 +73,7 @@ TEST(WalCommitCodec, InvalidEncodingsAreRefused) {
       decode_proposer_message(encode(ProposerMessage(VoteRequest{7, (uint64_t{1} << 62) + 1, kProposer}))).has_value())
       << "a term above the maximum must be rejected";
   const auto later = decode_proposer_message(encode(ProposerMessage(Greeting{3, 7, kProposer, kTimeline, 15, 42})));
-  EXPECT_EQ(later.error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(later.error().code, ErrorCode::kUnsupportedVersion);
   const auto earlier = decode_proposer_message(encode(ProposerMessage(Greeting{1, 7, kProposer, kTimeline, 15, 42})));
   EXPECT_EQ(earlier.error().code, ErrorCode::kInvalid);
 }

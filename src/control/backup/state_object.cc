@@ -98,7 +98,8 @@ Result<StateObject> decode_state_object(const ClusterKey& key, const StateObject
   if (load<uint32_t>(bytes.data() + checked.size()) != crc32c(checked))
     return fail(ErrorCode::kCorrupt, "the object's checksum is wrong");
   if (const uint32_t version = header.u32(); version != kStateObjectVersion)
-    return fail(ErrorCode::kTooNew, fmt::format("the object has format version {}, which is too new", version),
+    return fail(ErrorCode::kUnsupportedVersion,
+                fmt::format("the object has format version {}, which is too new", version),
                 "Use the release of Helium that wrote it.");
   StateObject object;
   object.base_sequence = header.u64();

@@ -49,8 +49,8 @@ struct StateObject {
 
 // Uses a random nonce. Returns kInvalid if the text is larger than 1 GiB.
 Result<Bytes> encode_state_object(const ClusterKey& key, const StateObjectName& name, const StateObject& object);
-// Returns kCorrupt for damaged bytes, kTooNew for a later format, and kInvalid if the object was written with another
-// key or under another name.
+// Returns kCorrupt for damaged bytes, kUnsupportedVersion for a later format, and kInvalid if the object was written
+// with another key or under another name.
 Result<StateObject> decode_state_object(const ClusterKey& key, const StateObjectName& name, ByteView bytes);
 
 }  // namespace helium::backup

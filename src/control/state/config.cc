@@ -431,7 +431,7 @@ Result<ClusterConfig> decode_config(std::string_view text) {
     if (format_version < kConfigFormatVersion)
       return old_format_error("the configuration", format_version, kConfigFormatVersion);
     if (format_version > kConfigWithIsolationFormatVersion) {
-      return fail(ErrorCode::kTooNew,
+      return fail(ErrorCode::kUnsupportedVersion,
                   fmt::format("format_version {} is too new: this program supports up to {}", format_version,
                               kConfigWithIsolationFormatVersion),
                   "Update helium.");

@@ -6,7 +6,7 @@
 // an *advertised* address, which memberships, the broker and endpoint.json use. It is set by editing config.json
 // (src/cli/README.md).
 //
-// The encoding is JSON with a format_version. Decoding fails with kCorrupt or kTooNew.
+// The encoding is JSON with a format_version. Decoding fails with kCorrupt or kUnsupportedVersion.
 
 #pragma once
 

@@ -55,7 +55,7 @@ TEST(Config, AnOlderFormatIsRefusedAndIsNotDamage) {
   for (const char* text : {R"({"format_version": 1})", R"({"format_version": 2})"}) {
     const Result<ClusterConfig> decoded = decode_config(text);
     ASSERT_FALSE(decoded);
-    EXPECT_EQ(decoded.error().code, ErrorCode::kTooNew);
+    EXPECT_EQ(decoded.error().code, ErrorCode::kUnsupportedVersion);
     EXPECT_THAT(decoded.error().message, testing::HasSubstr("too old"));
   }
 }
@@ -96,7 +96,7 @@ TEST(Config, EveryTruncationIsAnError) {
 TEST(Config, ANewerFormatIsNamed) {
   const Result<ClusterConfig> decoded = decode_config(R"({"format_version": 99})");
   ASSERT_FALSE(decoded);
-  EXPECT_EQ(decoded.error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decoded.error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(Config, WrongTypesAreErrors) {

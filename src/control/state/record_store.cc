@@ -30,7 +30,8 @@ Result<RecordChanges> decode_changes(std::string_view text) {
   try {
     const nlohmann::json in = nlohmann::json::parse(text);
     if (in.at("format_version").get<int>() > kChangesFormatVersion)
-      return fail(ErrorCode::kTooNew, "the copy of the state is too new for this program", "Update helium.");
+      return fail(ErrorCode::kUnsupportedVersion, "the copy of the state is too new for this program",
+                  "Update helium.");
     return in.get<RecordChanges>();
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode the copy of the state: {}", error.what()));

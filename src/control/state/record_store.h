@@ -77,7 +77,8 @@ class RecordStore {
   Result<Revision> revision() { return watch(-1, {}); }
 };
 
-// Convert between RecordChanges and JSON, for a copy outside the store. Decoding fails with kCorrupt or kTooNew.
+// Convert between RecordChanges and JSON, for a copy outside the store. Decoding fails with kCorrupt or
+// kUnsupportedVersion.
 std::string encode_changes(const RecordChanges& changes);
 Result<RecordChanges> decode_changes(std::string_view text);
 

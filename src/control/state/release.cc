@@ -31,7 +31,7 @@ Status check_release_fits(const Release& release, uint32_t cluster_version, cons
   if (release.cluster_version < cluster_version && accepts_newer_clusters) return {};
   if (release.cluster_version < cluster_version)
     return fail(
-        ErrorCode::kTooNew,
+        ErrorCode::kUnsupportedVersion,
         fmt::format("{} runs Helium {}, which is too old: it has the cluster version {}, but the cluster has {}",
                     subject, release.name, release.cluster_version, cluster_version),
         "Install the release that the other nodes run. An upgrade cannot be undone after 'helium cluster "

@@ -22,8 +22,8 @@ struct Release {
 // Returns this program's release. Tests set Failpoint::kReleaseOffset to simulate a later one.
 const Release& own_release();
 
-// Returns kTooNew if the cluster is too new for the release, and kInvalid if it is too old. `subject` begins the
-// message, as in "this program" or "the node".
+// Returns kUnsupportedVersion if the cluster is too new for the release, and kInvalid if it is too old. `subject`
+// begins the message, as in "this program" or "the node".
 Status check_release_fits(const Release& release, uint32_t cluster_version, const std::string& subject);
 
 // Makes check_release_fits() accept a cluster that is too new, in this whole process. It is for a process that only

@@ -37,7 +37,7 @@ struct StateChanges {
 using TenantScope = std::optional<std::set<TenantId>>;
 
 // Returns the configuration with all its tenants from a copy of the documents, which must be in the order of their
-// numbers. It does no I/O. Errors: kCorrupt and kTooNew.
+// numbers. It does no I/O. Errors: kCorrupt and kUnsupportedVersion.
 Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents);
 
 class StateStore {

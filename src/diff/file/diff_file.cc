@@ -96,7 +96,8 @@ Result<DiffReader> DiffReader::open(const std::filesystem::path& path) {
   if (application_id != kDiffApplicationId) return fail(ErrorCode::kCorrupt, "open the diff: it is not a diff file");
   HELIUM_ASSIGN(const int64_t version, reader.database_->query_number("PRAGMA user_version"));
   if (version > kDiffFormatVersion) {
-    return fail(ErrorCode::kTooNew, fmt::format("open the diff: its format {} is newer than this release", version),
+    return fail(ErrorCode::kUnsupportedVersion,
+                fmt::format("open the diff: its format {} is newer than this release", version),
                 "Create the diff again.");
   }
   HELIUM_ASSIGN(const nlohmann::json summary, reader.document("summary"));

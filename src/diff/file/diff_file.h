@@ -3,7 +3,7 @@
 //
 // A writer or a reader belongs to one thread at a time. Any number of readers may have the same file open.
 //
-// Errors: kNotFound, kNoSpace, kCorrupt, kTooNew, and otherwise kIo.
+// Errors: kNotFound, kNoSpace, kCorrupt, kUnsupportedVersion, and otherwise kIo.
 
 #pragma once
 

@@ -113,7 +113,7 @@ TEST_F(DiffFile, ADamagedOrNewerFileGivesAnErrorAndNoCrash) {
   };
   std::string newer = good;
   newer[63] = 2;  // the last byte of user_version
-  EXPECT_EQ(open(newer).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(open(newer).error().code, ErrorCode::kUnsupportedVersion);
   for (size_t size = 0; size + 16384 <= good.size(); size += 4099) EXPECT_FALSE(open(good.substr(0, size))) << size;
   for (size_t offset = 0; offset < good.size(); offset += 7) {
     if (good[offset] == 0) continue;

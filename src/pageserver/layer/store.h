@@ -21,7 +21,7 @@
 // Errors of the store and all its parts:
 // - kCorrupt, kTruncated: a file is damaged. The error names the file and the offset, and affects only the reads that
 //   need those bytes.
-// - kTooNew: the file has a format version that this program does not read.
+// - kUnsupportedVersion: the file has a format version that this program does not read.
 // - kNoSpace, kIo: a disk operation failed.
 // - kInvalid: the call violates a stated precondition.
 // - kCanceled: stop() was called.
@@ -98,7 +98,8 @@ class TimelineStore {
   // that a crash left unpublished. Other files that the index does not list are kept but not used. A layer that is
   // missing everywhere or has the wrong size is logged, and reads that need it fail.
   // `resolve` is called once for a branch and must not return null.
-  // Errors: kNotFound if there is no index. kCorrupt, kTruncated or kTooNew for the index. The errors of `resolve`.
+  // Errors: kNotFound if there is no index. kCorrupt, kTruncated or kUnsupportedVersion for the index. The errors of
+  // `resolve`.
   static Result<std::shared_ptr<TimelineStore>> open(const std::filesystem::path& dir, const AncestorResolver& resolve,
                                                      StoreOptions options = StoreOptions::defaults());
   ~TimelineStore() { stop(); }

@@ -107,7 +107,7 @@ TenantStore::Member TenantStore::open(const TimelineId& id, const Result<Timelin
                                                                       : index.error().full_text();
     // If the local index has an unsupported format, treat it as having the highest possible generation, so that
     // no index from the object store counts as newer and replaces it.
-    if (index.error().code == ErrorCode::kTooNew) member.loaded_version.generation = UINT32_MAX;
+    if (index.error().code == ErrorCode::kUnsupportedVersion) member.loaded_version.generation = UINT32_MAX;
     return member;
   }
   if (index->timeline_id != id) {

@@ -225,7 +225,7 @@ Status TenantStore::download_newer_indexes(const Listing& listing, const WarmCop
     if (each.index) return {};
     const ErrorCode code = each.index.error().code;
     const bool is_unreadable =
-        code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
+        code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kUnsupportedVersion;
     return is_unreadable ? Status() : fail(each.index.error());
   }));
   for (const NewerIndex& each : newer)

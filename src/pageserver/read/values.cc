@@ -228,8 +228,9 @@ Bytes encode(const TimelineMetadata& value) {
 Result<TimelineMetadata> decode_timeline_metadata(ByteView bytes) {
   ByteReader in(bytes);
   if (const uint16_t version = in.u16(); !in.failed() && version != kMetadataVersion)
-    return fail(ErrorCode::kTooNew, "timeline metadata has format version " + std::to_string(version) +
-                                        ", but this release supports only version " + std::to_string(kMetadataVersion));
+    return fail(ErrorCode::kUnsupportedVersion, "timeline metadata has format version " + std::to_string(version) +
+                                                    ", but this release supports only version " +
+                                                    std::to_string(kMetadataVersion));
   TimelineMetadata value;
   value.pg_version = in.u16();
   value.system_identifier = in.u64();

@@ -2,8 +2,8 @@
 // store's metadata.
 //
 // Integers are little-endian, and docs/formats/keys.md has the byte layouts. The decoders accept untrusted bytes from
-// layer files. They return kCorrupt, or kTooNew for metadata of a later version. All functions are pure and thread
-// safe.
+// layer files. They return kCorrupt, or kUnsupportedVersion for metadata of a later version. All functions are pure and
+// thread safe.
 
 #pragma once
 

@@ -84,7 +84,7 @@ TEST(Values, MetadataOfALaterVersionIsReported) {
   metadata.pg_version = 15;
   Bytes bytes = encode(metadata);
   bytes[0] = std::byte{9};
-  EXPECT_EQ(decode_timeline_metadata(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decode_timeline_metadata(bytes).error().code, ErrorCode::kUnsupportedVersion);
 }
 
 }  // namespace

@@ -18,8 +18,8 @@ namespace {
 constexpr int kIndexCheckAttempts = 5;
 
 bool is_backup_damage(const Error& error) {
-  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated || error.code == ErrorCode::kTooNew ||
-         error.code == ErrorCode::kNotFound;
+  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated ||
+         error.code == ErrorCode::kUnsupportedVersion || error.code == ErrorCode::kNotFound;
 }
 
 // Adds a damage to the check's problems, and passes any other error on.

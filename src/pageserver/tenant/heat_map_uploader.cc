@@ -27,7 +27,7 @@ Result<bool> HeatMapUploader::upload(const layer::TenantStore& stores) {
     const ErrorCode code = stored ? ErrorCode() : stored.error().code;
     if (stored)
       uploaded_ = std::move(*stored);
-    else if (code != ErrorCode::kNotFound && code != ErrorCode::kCorrupt && code != ErrorCode::kTooNew)
+    else if (code != ErrorCode::kNotFound && code != ErrorCode::kCorrupt && code != ErrorCode::kUnsupportedVersion)
       return fail(std::move(stored).error());
   }
   layer::HeatMap local{static_cast<uint32_t>(options_.extent_bytes), {}};

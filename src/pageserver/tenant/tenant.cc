@@ -288,7 +288,8 @@ Status Tenant::check_in_store(const TimelineId& id, const layer::RemoteObjects& 
   const Result<layer::TimelineIndex> index = stores_.remote()->get_index(id, remote_objects.newest());
   if (!index) {
     const ErrorCode code = index.error().code;
-    const bool is_broken = code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kTooNew;
+    const bool is_broken =
+        code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated || code == ErrorCode::kUnsupportedVersion;
     // An undecodable index does not fail this check. The tenant's next owner reports that timeline as broken.
     return is_broken ? Status() : fail(ErrorCode::kUnavailable, index.error().message, index.error().hint);
   }

@@ -8,8 +8,8 @@
 // A timeline whose cutoff is in its first segment costs only a comparison. An idle timeline is checked once per run of
 // the pageserver.
 //
-// The errors are those of the store, kFenced, and kCorrupt or kTooNew for an unreadable slot file, in which case all
-// WAL is kept. The functions block and are thread safe.
+// The errors are those of the store, kFenced, and kCorrupt or kUnsupportedVersion for an unreadable slot file, in which
+// case all WAL is kept. The functions block and are thread safe.
 
 #pragma once
 

@@ -134,7 +134,7 @@ Result<ControlFile> decode_control_file(ByteView file) {
   const uint32_t size = in.u32();
   const uint32_t crc = in.u32();
   if (version > kControlFormatVersion) {
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("control file: format version {} is newer than the supported version {}", version,
                             kControlFormatVersion));
   }

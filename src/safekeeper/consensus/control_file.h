@@ -12,7 +12,8 @@
 //
 // A list is a u32 count followed by the elements. A string is a u32 size followed by the bytes.
 // docs/formats/safekeeper_control_file.md has the full specification and an annotated hex dump. The functions here do
-// no I/O. Decoding fails with kTruncated, kCorrupt or kTooNew, or with kInvalid for an unsupported PostgreSQL version.
+// no I/O. Decoding fails with kTruncated, kCorrupt or kUnsupportedVersion, or with kInvalid for an unsupported
+// PostgreSQL version.
 
 #pragma once
 

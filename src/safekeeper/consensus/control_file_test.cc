@@ -70,7 +70,7 @@ TEST(SafekeeperControlFile, RoundTripAndEveryTruncationAndEveryBitFlip) {
 TEST(SafekeeperControlFile, NewerFormatIsReportedAsTooNew) {
   Bytes bytes = encode_control_file(sample());
   bytes[4] = std::byte{kControlFormatVersion + 1};
-  EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(SafekeeperControlFile, InconsistentFieldsAreCorruption) {
@@ -98,7 +98,7 @@ TEST(SafekeeperControlFile, TheBytesAreThoseOfTheGoldenFile) {
 TEST(SafekeeperControlFile, AnOlderFormatIsRefusedAndIsNotDamage) {
   Bytes bytes = encode_control_file(sample());
   bytes[4] = std::byte{1};
-  EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decode_control_file(bytes).error().code, ErrorCode::kUnsupportedVersion);
   EXPECT_TRUE(decode_control_file(bytes).error().message.contains("too old"));
 }
 

@@ -243,7 +243,7 @@ void WalBackup::renew_marker() {
   renew_at_ = time_.now() + kMarkerRetryDelay;
   // An unreachable store or a full disk says nothing about the owner. The uploads report those errors.
   const ErrorCode code = renewed.error().code;
-  if (code != ErrorCode::kFenced && code != ErrorCode::kCorrupt && code != ErrorCode::kTooNew) return;
+  if (code != ErrorCode::kFenced && code != ErrorCode::kCorrupt && code != ErrorCode::kUnsupportedVersion) return;
   if (std::exchange(fence_reason_, renewed.error().full_text()).empty())
     log::error("stopped uploading WAL to the object store", {{"error", renewed.error()}});
 }

@@ -23,7 +23,8 @@ Result<SlotFile> decode_slot_file(ByteView bytes) {
   if (reader.failed() || magic != kSlotMagic)
     return fail(ErrorCode::kCorrupt, "replication slot state file has an invalid header");
   if (version < kVersionMin || version > kVersionMax)
-    return fail(ErrorCode::kTooNew, fmt::format("replication slot state file has unsupported version {}", version));
+    return fail(ErrorCode::kUnsupportedVersion,
+                fmt::format("replication slot state file has unsupported version {}", version));
   if (length != reader.remaining() || Crc32c().add(bytes.subspan(kChecksummedFrom)).value() != checksum)
     return fail(ErrorCode::kCorrupt, "replication slot state file has an incorrect length or checksum");
   SlotFile slot;

@@ -12,9 +12,8 @@
 //       88     8  xmin, catalog_xmin
 //       96     8  restart_lsn: the slot needs WAL from here on; 0 if it needs none yet, or no longer
 //
-// Integers are little-endian. Decoding is pure. It returns kCorrupt for a malformed file and kTooNew for an unknown
-// version.
-// Source: PostgreSQL 14 to 18 slot.c (ReplicationSlotOnDisk), slot.h (ReplicationSlotPersistentData).
+// Integers are little-endian. Decoding is pure. It returns kCorrupt for a malformed file and kUnsupportedVersion for an
+// unknown version. Source: PostgreSQL 14 to 18 slot.c (ReplicationSlotOnDisk), slot.h (ReplicationSlotPersistentData).
 
 #pragma once
 

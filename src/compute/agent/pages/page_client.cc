@@ -34,7 +34,7 @@ bool is_retryable_code(ErrorCode code) {
 }
 
 bool is_permanent_refusal(ErrorCode code) {
-  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew ||
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kUnsupportedVersion ||
          code == ErrorCode::kCorrupt;
 }
 

@@ -31,7 +31,7 @@ constexpr milliseconds kShutdownWalTimeout{5000};
 constexpr size_t kShutdownWalBytesPerMs = 4096;
 
 bool is_permanent_election_error(ErrorCode code) {
-  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kTooNew;
+  return code == ErrorCode::kNotFound || code == ErrorCode::kInvalid || code == ErrorCode::kUnsupportedVersion;
 }
 
 }  // namespace

@@ -77,7 +77,7 @@ Result<CacheManifest> CacheManifest::parse(ByteView bytes) {
   ByteReader in(bytes);
   if (as_text(in.raw(kManifestMagic.size())) != kManifestMagic) return damaged_manifest();
   if (in.u32() > kManifestVersion)
-    return fail(ErrorCode::kTooNew, "the saved cache's manifest was written by a newer release");
+    return fail(ErrorCode::kUnsupportedVersion, "the saved cache's manifest was written by a newer release");
   CacheManifest manifest;
   Head& head = manifest.head_;
   head.relations = in.u32();

@@ -7,7 +7,7 @@
 // Each part is verified only when it is read, so the cost of opening does not depend on the number of relations.
 //
 // Units: Blocks and slots.
-// Errors: kCorrupt, kTooNew. The functions do no I/O.
+// Errors: kCorrupt, kUnsupportedVersion. The functions do no I/O.
 
 #pragma once
 

@@ -64,7 +64,8 @@ Result<HotBlocks> decode_hot_blocks(ByteView bytes) {
   const auto damaged = [] { return fail(ErrorCode::kCorrupt, "the list of hot blocks is damaged"); };
   ByteReader in(bytes);
   const uint32_t version = in.u32();
-  if (version > kHotVersion) return fail(ErrorCode::kTooNew, "the list of hot blocks was written by a newer release");
+  if (version > kHotVersion)
+    return fail(ErrorCode::kUnsupportedVersion, "the list of hot blocks was written by a newer release");
   HotBlocks hot{{in.array<16>()}};
   while (in.remaining() > 0) {
     const RelationId id{in.u32(), in.u32(), in.u32()};

@@ -4,7 +4,7 @@
 //   u32 version, 16 bytes timeline; then for each fork: u32 database, tablespace, relation; u8 fork, hot; u32 n;
 //   n times: u32 number of a chunk of 64 blocks, u64 bitmap of its listed blocks
 //
-// Errors: kCorrupt, kTooNew. The functions are pure.
+// Errors: kCorrupt, kUnsupportedVersion. The functions are pure.
 
 #pragma once
 

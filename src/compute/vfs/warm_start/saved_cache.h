@@ -5,7 +5,7 @@
 //   Their slots are not free, but no block in the arena refers to them yet.
 //
 // Unit: Slots.
-// Errors: kNotFound if no cache was saved, kCorrupt, kTooNew, kIo.
+// Errors: kNotFound if no cache was saved, kCorrupt, kUnsupportedVersion, kIo.
 
 #pragma once
 

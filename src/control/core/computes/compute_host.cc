@@ -297,7 +297,8 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
                     call_agent(cluster, endpoint, order.method, order.path, order.body, Timeout(order.timeout_ms)));
       return ComputeReply{.status = response.status, .data = std::move(response.body)};
     }
-    default: return fail(ErrorCode::kTooNew, "the node does not know this order", "Upgrade Helium on that node.");
+    default:
+      return fail(ErrorCode::kUnsupportedVersion, "the node does not know this order", "Upgrade Helium on that node.");
   }
 }
 

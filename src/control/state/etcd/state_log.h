@@ -43,7 +43,7 @@ struct EntryHeader {
 };
 // These two functions do no I/O. `text` must be empty if the header names parts.
 std::string encode_entry(const EntryHeader& header, const std::string& text);
-// Calls `read_part` with the key of each part. Returns its errors, kCorrupt or kTooNew.
+// Calls `read_part` with the key of each part. Returns its errors, kCorrupt or kUnsupportedVersion.
 Result<RecordChanges> decode_entry(const std::string& entry,
                                    const std::function<Result<std::string>(const std::string& key)>& read_part);
 

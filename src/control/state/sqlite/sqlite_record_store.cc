@@ -39,7 +39,7 @@ Status SqliteRecordStore::open(const std::filesystem::path& file, bool may_creat
     HELIUM_TRY(db_.run("PRAGMA user_version", {}, [&](SqlRow row) { version = row.number(); }));
     if (version == 0 || version == kStateFormatVersion) return {};
     if (version < kStateFormatVersion) return old_format_error("control.db", version, kStateFormatVersion);
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("control.db has format version {}, which is too new for this program", version),
                 fmt::format("Update helium to read '{}'.", file.string()));
   };

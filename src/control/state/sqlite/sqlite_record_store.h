@@ -3,7 +3,7 @@
 // In a cluster with several control nodes, the file is a replica of the state in etcd. commit() then stores each change
 // in etcd before it stores it in the file, and fails with kUnavailable unless this machine is the leader.
 //
-// Thread safe. Errors: those of sqlite.h, and kTooNew.
+// Thread safe. Errors: those of sqlite.h, and kUnsupportedVersion.
 #pragma once
 
 #include "common/base/threads/mutex.h"

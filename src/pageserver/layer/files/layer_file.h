@@ -7,8 +7,9 @@
 // Ownership: layer maps (layer_map.h) and running reads hold a shared_ptr. A layer that a newer map no longer lists
 // therefore stays readable until the last read has finished.
 // Thread safety: all const functions are safe from any thread. A LayerCursor belongs to one thread.
-// Errors: kCorrupt, kTruncated, kTooNew and kIo, with the file name and the offset. A missing file is kCorrupt. Data
-// that is missing or damaged on the local disk is fetched from the object store, whose errors are passed on.
+// Errors: kCorrupt, kTruncated, kUnsupportedVersion and kIo, with the file name and the offset. A missing file is
+// kCorrupt. Data that is missing or damaged on the local disk is fetched from the object store, whose errors are passed
+// on.
 
 #pragma once
 

@@ -219,10 +219,10 @@ TEST(LayerFile, ANewerFormatIsRefusedAsSuch) {
     store(&changed[124], crc32c(ByteView(changed).first(124)));
     return decode_layer_header(changed);
   };
-  EXPECT_EQ(with(4, 3).error().code, ErrorCode::kTooNew);
-  EXPECT_EQ(with(4, 1).error().code, ErrorCode::kTooNew) << "an older format is not damage";
+  EXPECT_EQ(with(4, 3).error().code, ErrorCode::kUnsupportedVersion);
+  EXPECT_EQ(with(4, 1).error().code, ErrorCode::kUnsupportedVersion) << "an older format is not damage";
   EXPECT_TRUE(with(4, 1).error().message.contains("too old"));
-  EXPECT_EQ(with(44, 1).error().code, ErrorCode::kTooNew) << "an unknown required feature must be refused";
+  EXPECT_EQ(with(44, 1).error().code, ErrorCode::kUnsupportedVersion) << "an unknown required feature must be refused";
   EXPECT_TRUE(is_ok(with(120, 1))) << "an unknown optional feature must be ignored";
 }
 

@@ -91,7 +91,7 @@ Result<HeatMap> decode_heat_map(ByteView bytes) {
   ByteReader in(bytes.first(bytes.size() - 4));
   if (in.u32() != kHeatMapMagic) return fail(ErrorCode::kCorrupt, "heat map: wrong magic number");
   if (in.u32() != kHeatMapFormatVersion)
-    return fail(ErrorCode::kTooNew, "heat map: written by a newer version of Helium");
+    return fail(ErrorCode::kUnsupportedVersion, "heat map: written by a newer version of Helium");
   HeatMap map;
   map.extent_bytes = in.u32();
   bool is_valid = map.extent_bytes > 0 && map.extent_bytes <= kMaxHeatExtentBytes;

@@ -63,8 +63,8 @@ struct HeatMap {
 };
 
 Bytes encode_heat_map(const HeatMap& map);
-// Decodes untrusted bytes. Every name in the result is a layer name, and so is safe in a path. Errors: kTooNew, and
-// kCorrupt for anything else.
+// Decodes untrusted bytes. Every name in the result is a layer name, and so is safe in a path. Errors:
+// kUnsupportedVersion, and kCorrupt for anything else.
 Result<HeatMap> decode_heat_map(ByteView bytes);
 
 // Returns the heat map that follows `previous`. `local` has all current layers, each with the extents that are on the

@@ -101,7 +101,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
     return corrupt("checksum mismatch");
   }
   if (format_version > kLayerFormatVersion) {
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("layer header: format version {} is newer than the supported version {}", format_version,
                             kLayerFormatVersion));
   }
@@ -126,7 +126,7 @@ Result<LayerHeader> decode_layer_header(ByteView bytes) {
   header.entry_count = in.u64();
   header.key_count = in.u64();
   if (required != 0) {
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("layer header: required features {:#x} are not supported by this release", required));
   }
 

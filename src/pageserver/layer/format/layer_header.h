@@ -112,7 +112,7 @@ std::array<std::byte, kLayerHeaderSize> encode_layer_header(const LayerHeader& h
 
 // Decodes a header from untrusted bytes. Errors:
 // - kTruncated: there are fewer than kLayerHeaderSize bytes.
-// - kTooNew: the format version is not ours, or an unknown feature is required.
+// - kUnsupportedVersion: the format version is not ours, or an unknown feature is required.
 // - kCorrupt: wrong magic or checksum, unknown kind, empty range, or parts that do not add up to the file size.
 Result<LayerHeader> decode_layer_header(ByteView bytes);
 

@@ -171,7 +171,7 @@ Status get_section(uint32_t tag, ByteReader in, const std::vector<LayerDesc>& la
       break;
     default:
       if ((tag & kOptionalSection) != 0) return {};
-      return fail(ErrorCode::kTooNew,
+      return fail(ErrorCode::kUnsupportedVersion,
                   fmt::format("timeline index: required section {} is not supported by this release", tag));
   }
   if (!in.done()) return corrupt_index(fmt::format("section {} has the wrong size", tag));
@@ -230,7 +230,7 @@ Result<TimelineIndex> decode_timeline_index(ByteView bytes) {
     return corrupt_index("checksum mismatch");
   }
   if (format_version > kTimelineIndexFormatVersion) {
-    return fail(ErrorCode::kTooNew,
+    return fail(ErrorCode::kUnsupportedVersion,
                 fmt::format("timeline index: format version {} is newer than the supported version {}", format_version,
                             kTimelineIndexFormatVersion));
   }

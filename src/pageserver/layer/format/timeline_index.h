@@ -117,8 +117,8 @@ struct TimelineIndex {
 
 Bytes encode_timeline_index(const TimelineIndex& index);
 
-// Decodes an index from untrusted bytes. Errors: kTruncated if it is shorter than its header states, kTooNew, and
-// kCorrupt for anything else.
+// Decodes an index from untrusted bytes. Errors: kTruncated if it is shorter than its header states,
+// kUnsupportedVersion, and kCorrupt for anything else.
 Result<TimelineIndex> decode_timeline_index(ByteView bytes);
 
 }  // namespace helium::layer

@@ -77,14 +77,14 @@ TEST(TimelineIndex, ANewerFormatIsRefusedAsSuch) {
   Bytes bytes = encode_timeline_index(example());
   bytes[4] = std::byte{3};
   store(&bytes[bytes.size() - 4], crc32c(ByteView(bytes).first(bytes.size() - 4)));
-  EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(TimelineIndex, AnOlderFormatIsRefusedAndIsNotDamage) {
   Bytes bytes = encode_timeline_index(example());
   bytes[4] = std::byte{1};
   store(&bytes[bytes.size() - 4], crc32c(ByteView(bytes).first(bytes.size() - 4)));
-  EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(decode_timeline_index(bytes).error().code, ErrorCode::kUnsupportedVersion);
   EXPECT_TRUE(decode_timeline_index(bytes).error().message.contains("too old"));
 }
 
@@ -99,7 +99,7 @@ TEST(TimelineIndex, AnUnknownSectionIsSkippedOnlyIfItIsOptional) {
     out.u32(crc32c(out.view()));
     return decode_timeline_index(out.view());
   };
-  EXPECT_EQ(with_section(99).error().code, ErrorCode::kTooNew);
+  EXPECT_EQ(with_section(99).error().code, ErrorCode::kUnsupportedVersion);
   EXPECT_EQ(*with_section(99 | kOptionalSection), example());
 }
 

@@ -7,8 +7,8 @@ namespace helium::layer {
 namespace {
 
 bool is_data_error(const Error& error) {
-  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated || error.code == ErrorCode::kTooNew ||
-         error.code == ErrorCode::kNotFound;
+  return error.code == ErrorCode::kCorrupt || error.code == ErrorCode::kTruncated ||
+         error.code == ErrorCode::kUnsupportedVersion || error.code == ErrorCode::kNotFound;
 }
 
 Status verify_object(const RemoteTenant& remote, const TimelineId& timeline, const LayerDesc& layer) {

@@ -41,7 +41,7 @@ Result<Claim> decode_claim(ByteView bytes) {
     return fail(ErrorCode::kCorrupt, "ownership claim: checksum mismatch");
   }
   if (!text.starts_with(kClaimHeader))
-    return fail(ErrorCode::kTooNew, "ownership claim: written by a newer version of Helium");
+    return fail(ErrorCode::kUnsupportedVersion, "ownership claim: written by a newer version of Helium");
   text.remove_prefix(kClaimHeader.size());
   Claim claim{.owner = std::string(text.substr(0, text.find('\n')))};
   constexpr std::string_view kAssignment = "\nassignment ";

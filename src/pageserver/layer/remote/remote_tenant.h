@@ -43,7 +43,7 @@ struct Claim {
   }
 };
 // Convert between a claim and its object. The generation is part of the object's key, so decode_claim() leaves it 0.
-// Errors: kCorrupt, kTooNew.
+// Errors: kCorrupt, kUnsupportedVersion.
 Bytes encode_claim(const Claim& claim, uint64_t nonce);
 Result<Claim> decode_claim(ByteView bytes);
 

@@ -20,7 +20,7 @@ bool lists_all_of(const LayerHeat* wanted, const LayerHeat& resident) {
 bool is_unusable_object(const Status& status) {
   const ErrorCode code = status.error().code;
   return code == ErrorCode::kNotFound || code == ErrorCode::kCorrupt || code == ErrorCode::kTruncated ||
-         code == ErrorCode::kTooNew;
+         code == ErrorCode::kUnsupportedVersion;
 }
 
 }  // namespace
