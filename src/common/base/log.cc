@@ -86,6 +86,14 @@ constexpr std::string_view kNames[] = {"DEBUG", "INFO", "WARN", "ERROR"};
 
 }  // namespace
 
+Field::Field(std::string_view name, std::string_view value) : name(name), text(value), quoted(true) {}
+Field::Field(std::string_view name, const std::string& value) : name(name), text(value), quoted(true) {}
+Field::Field(std::string_view name, const char* value) : name(name), text(value), quoted(true) {}
+Field::Field(std::string_view name, bool value) : name(name), text(value ? "true" : "false"), quoted(false) {}
+Field::Field(std::string_view name, Lsn value) : name(name), text(to_string(value)), quoted(true) {}
+Field::Field(std::string_view name, const Error& value) : name(name), text(value.full_text()), quoted(true) {}
+Field::~Field() = default;
+
 void set_level(Level min_level) { logger().set_level(to_spdlog(min_level)); }
 
 void write(Level level, std::string_view message, std::initializer_list<Field> fields) {

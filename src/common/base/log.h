@@ -20,17 +20,20 @@ enum class Level { kDebug, kInfo, kWarn, kError };
 
 // A named value in a log line, converted to text. Numbers and booleans are written without quotes.
 struct Field {
-  Field(std::string_view name, std::string_view value) : name(name), text(value), quoted(true) {}
-  Field(std::string_view name, const std::string& value) : name(name), text(value), quoted(true) {}
-  Field(std::string_view name, const char* value) : name(name), text(value), quoted(true) {}
-  Field(std::string_view name, bool value) : name(name), text(value ? "true" : "false"), quoted(false) {}
-  Field(std::string_view name, Lsn value) : name(name), text(to_string(value)), quoted(true) {}
-  Field(std::string_view name, const Error& value) : name(name), text(value.full_text()), quoted(true) {}
+  Field(std::string_view name, std::string_view value);
+  Field(std::string_view name, const std::string& value);
+  Field(std::string_view name, const char* value);
+  Field(std::string_view name, bool value);
+  Field(std::string_view name, Lsn value);
+  Field(std::string_view name, const Error& value);
   template <typename Tag>
-  Field(std::string_view name, const Id<Tag>& value) : name(name), text(to_string(value)), quoted(true) {}
+  [[gnu::noinline]] Field(std::string_view name, const Id<Tag>& value)
+      : name(name), text(to_string(value)), quoted(true) {}
   template <typename T>
     requires std::is_arithmetic_v<T>
-  Field(std::string_view name, T value) : name(name), text(std::to_string(value)), quoted(false) {}
+  [[gnu::noinline]] Field(std::string_view name, T value) : name(name), text(std::to_string(value)), quoted(false) {}
+  Field(const Field&) = default;
+  ~Field();
 
   std::string_view name;
   std::string text;

@@ -28,6 +28,24 @@ std::string_view to_string(ErrorCode code) {
   return "unknown";
 }
 
+Error Error::context(std::string_view what) && {
+  return Error{code, std::string(what) + ": " + std::move(message), std::move(detail), std::move(hint)};
+}
+
+std::string Error::description() const { return detail.empty() ? message : message + ": " + detail; }
+
+std::string Error::full_text() const { return hint.empty() ? description() : description() + ". " + hint; }
+
+std::unexpected<Error> fail(ErrorCode code, std::string message) { return fail(Error{code, std::move(message)}); }
+
+std::unexpected<Error> fail(ErrorCode code, std::string message, std::string hint) {
+  return fail(Error{.code = code, .message = std::move(message), .hint = std::move(hint)});
+}
+
+std::unexpected<Error> fail(Error&& error) { return std::unexpected(std::move(error)); }
+
+std::unexpected<Error> fail(const Error& error) { return std::unexpected(error); }
+
 std::unexpected<Error> fail_errno(std::string_view what, int errno_value) {
   ErrorCode code = ErrorCode::kIo;
   if (errno_value == ENOSPC || errno_value == EDQUOT) code = ErrorCode::kNoSpace;

@@ -48,46 +48,43 @@ struct [[nodiscard]] Error {
   std::string hint;
 
   // Prefixes the message with "what: ". The other fields do not change.
-  Error context(std::string_view what) && {
-    return Error{code, std::string(what) + ": " + std::move(message), std::move(detail), std::move(hint)};
-  }
+  [[gnu::cold]] Error context(std::string_view what) &&;
 
   // Returns the message followed by the detail.
-  std::string description() const { return detail.empty() ? message : message + ": " + detail; }
+  std::string description() const;
 
   // Returns the message, the detail and the hint as one line, for logs and for protocols that have only one text field.
-  std::string full_text() const { return hint.empty() ? description() : description() + ". " + hint; }
+  std::string full_text() const;
 };
 
 template <typename T>
 using Result = std::expected<T, Error>;
 using Status = Result<void>;
 
-inline std::unexpected<Error> fail(ErrorCode code, std::string message) {
-  return std::unexpected(Error{code, std::move(message)});
-}
-inline std::unexpected<Error> fail(ErrorCode code, std::string message, std::string hint) {
-  return std::unexpected(Error{.code = code, .message = std::move(message), .hint = std::move(hint)});
-}
-inline std::unexpected<Error> fail(Error error) { return std::unexpected(std::move(error)); }
+// These functions are "cold", so the compiler neither inlines nor optimizes for speed on a path that calls them. Helium
+// has thousands of such paths.
+[[gnu::cold]] std::unexpected<Error> fail(ErrorCode code, std::string message);
+[[gnu::cold]] std::unexpected<Error> fail(ErrorCode code, std::string message, std::string hint);
+[[gnu::cold]] std::unexpected<Error> fail(Error&& error);
+[[gnu::cold]] std::unexpected<Error> fail(const Error& error);
 
 // Converts an errno value to an error. ENOSPC and EDQUOT become kNoSpace, ENOENT becomes kNotFound, EEXIST becomes
 // kExists, and all others become kIo.
-std::unexpected<Error> fail_errno(std::string_view what, int errno_value);
+[[gnu::cold]] std::unexpected<Error> fail_errno(std::string_view what, int errno_value);
 
 }  // namespace helium
 
 // Evaluates `expr` (a Result or Status). If it failed, returns its error from the enclosing function.
-#define HELIUM_TRY(expr)                                                                                 \
-  do {                                                                                                   \
-    if (auto helium_try_ = (expr); !helium_try_) return std::unexpected(std::move(helium_try_).error()); \
+#define HELIUM_TRY(expr)                                                                                \
+  do {                                                                                                  \
+    if (auto helium_try_ = (expr); !helium_try_) return ::helium::fail(std::move(helium_try_).error()); \
   } while (0)
 
 #define HELIUM_CONCAT_(a, b) a##b
 #define HELIUM_CONCAT(a, b) HELIUM_CONCAT_(a, b)
 // HELIUM_ASSIGN(auto x, f()) assigns the value of f() to x, or returns its error from the enclosing function.
 #define HELIUM_ASSIGN(decl, expr) HELIUM_ASSIGN_(HELIUM_CONCAT(helium_res_, __LINE__), decl, expr)
-#define HELIUM_ASSIGN_(tmp, decl, expr)                     \
-  auto tmp = (expr);                                        \
-  if (!tmp) return std::unexpected(std::move(tmp).error()); \
+#define HELIUM_ASSIGN_(tmp, decl, expr)                    \
+  auto tmp = (expr);                                       \
+  if (!tmp) return ::helium::fail(std::move(tmp).error()); \
   decl = std::move(*tmp)
