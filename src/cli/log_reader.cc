@@ -4,10 +4,10 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "common/base/log_file.h"
 #include "common/io/untrusted_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -64,7 +64,7 @@ std::vector<std::string> LogReader::read() {
 LogLine parse_log_line(const std::string& line) {
   constexpr size_t kDateSize = 10, kTimeSize = 23;
   LogLine parsed{.text = line};
-  nlohmann::json record = nlohmann::json::parse(line, nullptr, false);
+  nlohmann::json record = try_parse_json(line);
   if (record.is_object() && record["ts"].is_string() && record["level"].is_string() && record["msg"].is_string()) {
     parsed.level = record["level"].get<std::string>();
     parsed.text = record["ts"].get<std::string>().substr(0, kTimeSize) + " " + parsed.level + " " +

@@ -7,7 +7,6 @@
 #include <cstdio>
 #include <iostream>
 #include <new>
-#include <nlohmann/json.hpp>
 #include <string_view>
 #include <utility>
 
@@ -20,6 +19,7 @@
 #include "diff/row_read/row_job.h"
 #include "diff/rows/diff_job.h"
 #include "diff/schema/sql_script.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff {
 namespace {
@@ -32,7 +32,7 @@ constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
 
 Result<nlohmann::json> run_job() try {
   // The parser's own message would quote the input, which has passwords.
-  const nlohmann::json job = nlohmann::json::parse(std::cin, nullptr, false);
+  const nlohmann::json job = try_parse_json(std::cin);
   if (!job.is_object()) return fail(ErrorCode::kInvalid, "read the job: standard input is not a JSON object");
   const std::string name = job.at("job");
   if (!job.value("allow_superuser", false)) Session::refuse_superusers();

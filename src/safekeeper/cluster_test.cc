@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <fstream>
 #include <sstream>
-#include <nlohmann/json.hpp>
 
 #include "broker/server.h"
 #include "common/pg/system_postgres.h"
@@ -15,6 +14,7 @@
 #include "common/walclient/pg_socket.h"
 #include "common/walclient/wal_feed.h"
 #include "common/wire/wal_commit.h"
+#include "common/base/text/json.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -354,13 +354,13 @@ TEST(Cluster, BriefListingHasOnlyTheFieldsOfTheHealthCheck) {
   cluster.create_timeline();
   const auto list = http::expect_ok(http::request(cluster.http(1), "GET", "/v1/timeline?brief=true"));
   ASSERT_TRUE(list.has_value());
-  const nlohmann::json full = nlohmann::json::parse(cluster.status(1));
+  const nlohmann::json full = parse_json(cluster.status(1));
   nlohmann::json expected;
   for (const char* name :
        {"tenant_id", "timeline_id", "state", "filling", "log_term", "flush_lsn", "commit_lsn", "remote_consistent_lsn"})
     expected[name] = full.at(name);
   expected.update({{"generation", 1}, {"is_joint", false}});  // The placement controller needs these.
-  EXPECT_EQ(nlohmann::json::parse(*list).at(0).dump(), expected.dump());
+  EXPECT_EQ(parse_json(*list).at(0).dump(), expected.dump());
 }
 
 TEST(Cluster, TimelinesAreCreatedOnlyOnRequestAndDeletedPermanently) {

@@ -2,6 +2,7 @@
 #include "cli/changes/diff_text.h"
 
 #include <gtest/gtest.h>
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -16,7 +17,7 @@ TEST(DiffText, ControlCharactersAreEscaped) {
 TEST(DiffText, EscapedJsonHasTheSameValue) {
   const nlohmann::json value{{"a", "\x1b\x7f\xc2\x9b\xc3\xa4"}};
   EXPECT_EQ(terminal_json(value), "{\"a\":\"\\u001b\\u007f\\u009b\xc3\xa4\"}");
-  EXPECT_EQ(nlohmann::json::parse(terminal_json(value, 2)), value);
+  EXPECT_EQ(parse_json(terminal_json(value, 2)), value);
 }
 
 TEST(DiffText, NullDiffersFromText) {

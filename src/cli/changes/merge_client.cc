@@ -13,6 +13,7 @@
 #include "cli/changes/merge_text.h"
 #include "common/base/output.h"
 #include "common/base/text/percent_encoding.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -34,7 +35,7 @@ Error merge_canceled() {
 // Converts what follows the equal sign of a --resolve option.
 Result<nlohmann::json> parse_resolution(const std::string& text) {
   if (text == "source" || text == "target") return nlohmann::json{{"choice", text}};
-  nlohmann::json values = nlohmann::json::parse(text, nullptr, false);
+  nlohmann::json values = try_parse_json(text);
   if (!values.is_object()) {
     return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a resolution", text),
                 R"(Use ID=source, ID=target, or new values such as ID='{"price": "9.99"}'.)");

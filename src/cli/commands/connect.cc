@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <nlohmann/json.hpp>
 
 #include "cli/arguments.h"
 #include "cli/commands/backup.h"
@@ -21,6 +20,7 @@
 #include "control/core/branch_rules.h"
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -90,8 +90,7 @@ Result<control::Endpoint> start_through_leader(state::Cluster& cluster, const Co
 // Returns the endpoint with the port that its running compute has. `endpoint set` may have changed the stored port
 // since the start.
 control::Endpoint with_current_port(const state::Cluster& cluster, control::Endpoint endpoint) {
-  const auto status =
-      nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+  const auto status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
   if (status.is_object())
     endpoint.pg_port = status.value("listens_on_tcp", true) ? status.value("pg_port", endpoint.pg_port) : 0;
   return endpoint;

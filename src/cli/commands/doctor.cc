@@ -2,8 +2,6 @@
 
 #include <sys/resource.h>
 
-#include <nlohmann/json.hpp>
-
 #include "common/base/quantity.h"
 #include "cli/arguments.h"
 #include "cli/colour.h"
@@ -35,6 +33,7 @@
 #include "control/core/units/local_limits.h"
 #include "control/core/units/isolation.h"
 #include "control/core/frozen/frozen_records.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -296,8 +295,7 @@ void diagnose_endpoint(const state::Cluster& cluster, const control::Endpoint& e
   }
   if (state == control::ComputeState::kFailed || state == control::ComputeState::kUnresponsive)
     return findings.problem(fmt::format("{}. Check 'helium logs {}'.", text, endpoint.name));
-  const auto status =
-      nlohmann::json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+  const auto status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
   const std::string waits_for =
       status.contains("waiting_for") && status["waiting_for"].is_string() ? status.value("waiting_for", "") : "";
   if (waits_for.empty())

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <map>
-#include <nlohmann/json.hpp>
 
 #include "common/base/quantity.h"
 #include "cli/commands/commands.h"
@@ -21,6 +20,7 @@
 #include "cli/commands/changes.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/local_limits.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -95,7 +95,7 @@ Status choose_mode(state::Cluster& cluster, const EndpointCreateOptions& options
 json listed_lsn(const state::Cluster& cluster, const control::Endpoint& endpoint, control::ComputeState state) {
   if (endpoint.mode == EndpointMode::kStatic) return to_string(endpoint.lsn);
   if (endpoint.mode == EndpointMode::kStandby && state == control::ComputeState::kRunning) {
-    json status = json::parse(control::fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+    json status = try_parse_json(control::fetch_agent_status(cluster, endpoint).value_or(""));
     return status.is_object() ? status["lsn"] : json();
   }
   const Result<clients::PageserverTimeline> timeline =

@@ -16,6 +16,7 @@
 #include "control/clients/recovery_point.h"
 #include "control/clients/timelines.h"
 #include "cli/commands/backup.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -39,9 +40,8 @@ json daemon_overview(const node::Daemon& daemon) {
 // standby, it is the WAL that the standby has not replayed.
 json endpoint_overview(const state::Cluster& cluster, const control::Endpoint& endpoint) {
   const control::ComputeState state = control::compute_state(cluster, endpoint);
-  const json agent_status = json::parse(
-      state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "",
-      nullptr, false);
+  const json agent_status = try_parse_json(
+      state == control::ComputeState::kRunning ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
   const json::json_pointer lag(endpoint.is_primary() ? "/backpressure/received/lag_bytes" : "/standby/lag_bytes");
   return {{"name", endpoint.name},
           {"project", clients::project_label(cluster.config, endpoint.tenant)},

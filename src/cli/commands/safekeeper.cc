@@ -5,7 +5,6 @@
 
 #include <cerrno>
 #include <cstring>
-#include <nlohmann/json.hpp>
 
 #include "cli/commands/commands.h"
 #include "cli/nodes/local_node.h"
@@ -15,6 +14,7 @@
 #include "control/clients/timelines.h"
 #include "control/node/node_marker.h"
 #include "control/state/work_lock.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -69,7 +69,7 @@ SafekeeperState query_safekeeper(const state::Cluster& cluster, uint64_t id) {
   if (is_remote && safekeeper.role == state::SafekeeperRole::kRetired) return {"stopped", std::nullopt};
   state.pid = process::running_pid(cluster.safekeeper_files(id).pid_file);
   const Result<std::string> response = clients::get_from_safekeeper(cluster.config, id, "/v1/timeline");
-  if (response) state.timelines = json::parse(*response, nullptr, false);
+  if (response) state.timelines = try_parse_json(*response);
   if (!state.timelines.is_array()) state.timelines = json::array();
   state.status = response ? "running" : state.pid || is_remote ? "silent" : "stopped";
   return state;

@@ -1,13 +1,12 @@
 // Implements `endpoint status`, which prints an agent's state, cache, storage and backpressure.
 
-#include <nlohmann/json.hpp>
-
 #include "common/base/quantity.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
 #include "common/base/output.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoints.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -20,8 +19,7 @@ json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint)
   const control::ComputeState state = control::compute_state(cluster, endpoint);
   const bool may_respond = state != control::ComputeState::kStopped && state != control::ComputeState::kFenced &&
                            state != control::ComputeState::kUnresponsive;
-  json status =
-      json::parse(may_respond ? control::fetch_agent_status(cluster, endpoint).value_or("") : "", nullptr, false);
+  json status = try_parse_json(may_respond ? control::fetch_agent_status(cluster, endpoint).value_or("") : "");
   if (!status.is_object()) status = json::object();
   status.update({{"endpoint", endpoint.name},
                  {"status", control::describe_state(cluster, endpoint, state)},

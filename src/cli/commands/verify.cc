@@ -5,7 +5,6 @@
 
 #include <atomic>
 #include <csignal>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "cli/commands/commands.h"
@@ -19,6 +18,7 @@
 #include "control/clients/pageserver_call.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -115,7 +115,7 @@ Result<json> verify_storage(const state::ClusterConfig& config, const Target& ta
   HELIUM_ASSIGN(std::string text, clients::start_verification(config, target.id, request.dump()));
   std::signal(SIGINT, [](int) { interrupted = true; });
   for (int polls = 1;; ++polls) {
-    const json state = json::parse(text);
+    const json state = parse_json(text);
     const std::string phase = state.value("state", "");
     if (phase == "canceled") return fail(ErrorCode::kCanceled, "the verification was canceled");
     if (phase == "done" || phase == "failed") return state;
@@ -135,7 +135,7 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
       if (ended || polls % kPollsPerLine != 0) continue;
       const auto response =
           http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
-      const json progress = response ? json::parse(*response, nullptr, false) : json();
+      const json progress = response ? try_parse_json(*response) : json();
       if (!progress.is_object()) continue;
       fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n",
                  progress.value("blocks_done", uint64_t{0}), progress.value("blocks_all", uint64_t{0}),
@@ -147,7 +147,7 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
   ended = true;
   watcher.join();
   if (!response) return fail(Error(response.error()).context(fmt::format("verify endpoint '{}'", endpoint.name)));
-  json report = json::parse(*response, nullptr, false);
+  json report = try_parse_json(*response);
   if (!report.is_object())
     return fail(ErrorCode::kInvalid,
                 fmt::format("endpoint '{}' returned an invalid verification report", endpoint.name));

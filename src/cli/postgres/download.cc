@@ -10,7 +10,6 @@
 
 #include <cerrno>
 #include <cstdlib>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <sstream>
 
@@ -20,6 +19,7 @@
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
 #include "control/state/postgres_builds.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -89,7 +89,7 @@ class Micromamba {
     argv.insert(argv.end(), {"--dry-run", "--json"});
     HELIUM_ASSIGN(const bool succeeded, run({.argv = argv, .stdout_fd = file.get(), .stderr_fd = log.get()}));
     HELIUM_ASSIGN(const std::string text, read_text_file(output));
-    const json solution = json::parse(text, nullptr, /*allow_exceptions=*/false);
+    const json solution = try_parse_json(text);
     if (solution.contains("solver_problems")) return std::nullopt;
     if (const json::json_pointer links("/actions/LINK"); succeeded && solution.contains(links)) {
       for (const json& package : solution[links]) {

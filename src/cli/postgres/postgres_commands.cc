@@ -4,7 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "cli/arguments.h"
 #include "cli/postgres/download.h"
@@ -15,6 +14,7 @@
 #include "common/io/pg_distribution.h"
 #include "common/process/process.h"
 #include "control/state/postgres_builds.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -191,7 +191,7 @@ Status check_unused(const fs::path& build_dir) {
                   process::run_program({"/usr/bin/env", "HELIUM_REPO_DIR=" + dir, "HELIUM_CONTEXT=local",
                                         fs::read_symlink("/proc/self/exe"), "postgres", "list", "--json"},
                                        ""));
-    const json builds = json::parse(listed.output, nullptr, /*allow_exceptions=*/false);
+    const json builds = try_parse_json(listed.output);
     if (listed.status != 0 || !builds.is_array()) {
       return fail(ErrorCode::kIo, fmt::format("could not check whether the cluster in '{}' uses this version", dir),
                   fmt::format("If it does not, delete '{}' and run the command again.", file.path().string()));

@@ -4,6 +4,7 @@
 
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -48,7 +49,7 @@ Result<json> pick_column(const json& objects, const std::string& name, const cha
 Result<json> read_rules_file(const std::string& path) {
   HELIUM_ASSIGN(const std::string text,
                 path == "-" ? std::string(std::istreambuf_iterator<char>(std::cin), {}) : read_text_file(path));
-  const json content = json::parse(text, nullptr, false);
+  const json content = try_parse_json(text);
   if (content.contains("masking_rules") && content["masking_rules"].is_array()) return content["masking_rules"];
   return fail(ErrorCode::kInvalid, fmt::format("'{}' is not a JSON object with the list \"masking_rules\"", path),
               "'helium masking export' prints such a file.");

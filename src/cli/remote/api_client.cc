@@ -7,6 +7,7 @@
 #include "control/api/operator_client.h"
 #include "control/core/documents.h"
 #include "control/state/cluster.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {
@@ -79,7 +80,7 @@ Result<nlohmann::json> ApiClient::request(const std::string& method, const std::
   for (uint64_t attempt = 0;; ++attempt) {
     HELIUM_ASSIGN(const http::Response response, send(method, path, body.is_null() ? "" : control::json_text(body)));
     if (response.status == 204) return nlohmann::json();
-    nlohmann::json content = nlohmann::json::parse(response.body, nullptr, false);
+    nlohmann::json content = try_parse_json(response.body);
     if (response.status / 100 == 2 && !content.is_discarded()) return content;
     if (response.status == 503 && !remote_) {
       Error error = api_error(response.status, content);

@@ -4,10 +4,10 @@
 #include <unistd.h>
 
 #include <cstdlib>
-#include <nlohmann/json.hpp>
 #include <regex>
 
 #include "common/io/durable_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::cli {
 
@@ -36,7 +36,7 @@ Result<Contexts> load_contexts() {
   HELIUM_ASSIGN(const std::string text, read_text_file(file));
   Contexts contexts;
   try {
-    nlohmann::json::parse(text).get_to(contexts);
+    parse_json(text).get_to(contexts);
   } catch (const nlohmann::json::exception&) {  // Its message is not shown, because it may quote an API key.
     return fail(ErrorCode::kCorrupt, fmt::format("'{}' is not a valid file of contexts", file),
                 "Fix the file, or delete it and run 'helium context add' again.");

@@ -8,7 +8,6 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
 #include <functional>
-#include <nlohmann/json.hpp>
 
 #include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
@@ -19,6 +18,7 @@
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::http {
 namespace {
@@ -157,7 +157,7 @@ ErrorCode error_code_for(int status) {
 
 // Reverses error_response(). Returns nullopt if the body has another format.
 std::optional<Error> decode_error(const Response& response) {
-  nlohmann::json body = nlohmann::json::parse(response.body, nullptr, false);
+  nlohmann::json body = try_parse_json(response.body);
   if (!body.is_object() || !body["msg"].is_string()) return std::nullopt;
   return Error{.code = error_code_for(response.status),
                .message = body["msg"].get<std::string>(),

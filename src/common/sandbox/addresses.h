@@ -5,11 +5,11 @@
 
 #include <cstdint>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 #include <set>
 #include <string>
 
 #include "common/io/durable_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::sandbox {
 
@@ -26,7 +26,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterAddresses, storage, storage_apis, host
 // Errors: those of read_text_file(), and kCorrupt.
 inline Result<ClusterAddresses> read_cluster_addresses(const std::filesystem::path& file) try {
   HELIUM_ASSIGN(const std::string text, read_text_file(file));
-  return nlohmann::json::parse(text).get<ClusterAddresses>();
+  return parse_json(text).get<ClusterAddresses>();
 } catch (const nlohmann::json::exception& error) {
   return fail(ErrorCode::kCorrupt, "read '" + file.string() + "': " + error.what());
 }

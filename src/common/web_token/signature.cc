@@ -11,6 +11,7 @@
 #include <memory>
 
 #include "common/auth/base64.h"
+#include "common/base/text/json.h"
 
 namespace helium::jwt {
 namespace {
@@ -45,7 +46,7 @@ Bytes bytes_of(const json& key, const char* field) {
 json decode_part(std::string_view part) {
   const Bytes bytes = auth::from_base64(part, auth::Base64::kUrl).value_or(Bytes());
   const auto is_shallow = [](int depth, json::parse_event_t, json&) { return depth <= 16; };
-  return json::parse(as_text(bytes), is_shallow, false);
+  return try_parse_json(as_text(bytes), is_shallow);
 }
 
 // Converts a JWK to the PEM form that libjwt reads. Returns an empty string if the key is malformed or has an unusable

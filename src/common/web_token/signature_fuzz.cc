@@ -7,12 +7,13 @@
 #include "common/auth/base64.h"
 #include "common/base/check.h"
 #include "common/web_token/signature.h"
+#include "common/base/text/json.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace helium;
   using nlohmann::json;
   // The public keys of RFC 8037 appendix A.2 and RFC 7515 appendix A.3.
-  static const json kTrusted = json::parse(R"({"keys": [
+  static const json kTrusted = parse_json(R"({"keys": [
       {"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"},
       {"kty": "EC", "crv": "P-256", "x": "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU",
        "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0"}]})");
@@ -33,6 +34,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
                    {"e", encode(header)}, {"x", encode(key)}, {"y", encode(header)}};
   CHECK(!jwt::verify_signature(token, kTrusted));
   (void)jwt::verify_signature(token, json{{"keys", json::array({built})}});
-  (void)jwt::verify_signature(token, json::parse(key, nullptr, false));
+  (void)jwt::verify_signature(token, try_parse_json(key));
   return 0;
 }

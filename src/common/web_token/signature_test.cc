@@ -3,6 +3,7 @@
 #include "common/web_token/signature.h"
 
 #include <gtest/gtest.h>
+#include "common/base/text/json.h"
 
 namespace helium::jwt {
 namespace {
@@ -35,9 +36,7 @@ constexpr const char* kConfusedToken =
     R"(eyJhbGciOiJIUzI1NiIsImtpZCI6IlJTMjU2In0.eyJzdWIiOiJhbm4ifQ.M_b79VuJMuRVxxx2N-bzGcEk4dI2phFWbnOHIk8afRc)";
 constexpr const char* kUnsignedToken = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4ifQ.";
 
-Result<nlohmann::json> verify(const std::string& token) {
-  return verify_signature(token, nlohmann::json::parse(kKeys));
-}
+Result<nlohmann::json> verify(const std::string& token) { return verify_signature(token, parse_json(kKeys)); }
 
 TEST(JwtSignature, AcceptsEachKindOfKeyAndRejectsEveryChangeAndTruncation) {
   for (const std::string token : {kRsaToken, kEcToken, kEdToken}) {
@@ -58,7 +57,7 @@ TEST(JwtSignature, RejectsWeakKeysAndOtherAlgorithms) {
 
 TEST(JwtSignature, RejectsMalformedKeySets) {
   for (const char* keys : {"null", "[]", R"({"keys":3})", R"({"keys":[1,{"kty":"EC","crv":"P-256","kid":"ES256"}]})"})
-    EXPECT_FALSE(verify_signature(kEcToken, nlohmann::json::parse(keys))) << keys;
+    EXPECT_FALSE(verify_signature(kEcToken, parse_json(keys))) << keys;
 }
 
 }  // namespace

@@ -6,18 +6,18 @@
 #include <fmt/format.h>
 
 #include <limits>
-#include <nlohmann/json.hpp>
 #include <string>
 #include <string_view>
 #include <type_traits>
 
 #include "common/base/result.h"
+#include "common/base/text/json.h"
 
 namespace helium::wire {
 
 // Parses `text`, which must be a JSON object. `what` names the text in the error.
 inline Result<nlohmann::json> parse_json_object(std::string_view text, std::string_view what = "the body") {
-  nlohmann::json object = nlohmann::json::parse(text, nullptr, false);
+  nlohmann::json object = try_parse_json(text);
   if (!object.is_object()) return fail(ErrorCode::kInvalid, fmt::format("{} is not a JSON object", what));
   return object;
 }

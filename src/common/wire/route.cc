@@ -5,8 +5,8 @@
 
 #include <algorithm>
 #include <charconv>
-#include <nlohmann/json.hpp>
 #include <optional>
+#include "common/base/text/json.h"
 
 namespace helium::wire {
 
@@ -79,7 +79,7 @@ std::string encode_route(const Route& route) {
 
 Result<Route> parse_route(std::string_view text) {
   try {
-    const nlohmann::json in = nlohmann::json::parse(text);
+    const nlohmann::json in = parse_json(text);
     Route route;
     in.at("folder").get_to(route.dir);
     in.at("project").get_to(route.project);

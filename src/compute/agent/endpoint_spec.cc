@@ -4,13 +4,13 @@
 
 #include <algorithm>
 #include <cctype>
-#include <nlohmann/json.hpp>
 #include <set>
 
 #include "common/base/pg_version.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/endpoint_sockets.h"
 #include "common/http/socket_address.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -156,16 +156,14 @@ Result<double> seconds_field(const json& object, const char* field) {
 
 }  // namespace
 
-Result<double> parse_suspend_timeout(std::string_view text) {
-  return seconds_field(json::parse(text, nullptr, false), "seconds");
-}
+Result<double> parse_suspend_timeout(std::string_view text) { return seconds_field(try_parse_json(text), "seconds"); }
 
 Result<std::vector<HostPort>> parse_pageservers(std::string_view text) {
-  return pageserver_fields(json::parse(text, nullptr, false));
+  return pageserver_fields(try_parse_json(text));
 }
 
 Result<std::vector<HostPort>> parse_addresses(std::string_view text, const char* field) {
-  return address_list(json::parse(text, nullptr, false), field);
+  return address_list(try_parse_json(text), field);
 }
 
 Result<EndpointSpec> parse_endpoint_spec(std::string_view text) {

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "common/auth/identity.h"
 #include "common/base/threads/mutex.h"
@@ -12,6 +11,7 @@
 #include "compute/agent/standby/relayed_peer.h"
 #include "compute/agent/sandbox/gateway_client.h"
 #include "common/http/socket_client.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -23,8 +23,8 @@ constexpr Timeout kRemainingSafekeepersTimeout{300};  // Counted from the respon
 
 // Sends a GET request. Returns an empty object if there is no valid response.
 json get_json(const HostPort& api, const std::string& path, const auth::ClientToken& token) {
-  json response = json::parse(http::expect_ok(http::request(token, api, "GET", path, "", kPeerTimeout)).value_or(""),
-                              nullptr, false);
+  json response =
+      try_parse_json(http::expect_ok(http::request(token, api, "GET", path, "", kPeerTimeout)).value_or(""));
   return response.is_object() ? response : json::object();
 }
 
@@ -74,7 +74,7 @@ std::optional<Peers::Primary> Peers::find_primary() const {
   std::optional<Primary> found;
   uint64_t latest_term = 0;
   for (const HostPort& api : apis) {
-    json status = json::parse(fetch_peer_status(api).value_or(""), nullptr, false);
+    json status = try_parse_json(fetch_peer_status(api).value_or(""));
     if (!status.is_object()) continue;
     if (status["status"] != "running" || status["timeline_id"] != to_string(timeline_.timeline)) continue;
     if (!status["term"].is_number_unsigned() || !status["pg_port"].is_number_unsigned() ||
@@ -105,7 +105,7 @@ std::vector<HostPort> Peers::standby_apis() const {
 std::optional<Peers::Feedback> Peers::fetch_feedback(const HostPort& api) const {
   const Result<std::string> text = fetch_peer_status(api);
   if (!text && text.error().code == ErrorCode::kTimeout) return std::nullopt;
-  json status = json::parse(text.value_or(""), nullptr, false);
+  json status = try_parse_json(text.value_or(""));
   if (!status.is_object() || status["timeline_id"] != to_string(timeline_.timeline) || !status["standby"].is_object()) {
     return Feedback();
   }

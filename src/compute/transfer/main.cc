@@ -23,7 +23,6 @@
 
 #include <csignal>
 #include <iostream>
-#include <nlohmann/json.hpp>
 
 #include "common/auth/identity.h"
 #include "common/base/log.h"
@@ -38,6 +37,7 @@
 #include "compute/transfer/sources.h"
 #include "compute/transfer/upgrade.h"
 #include "compute/transfer/sandboxed_step.h"
+#include "common/base/text/json.h"
 
 namespace helium::transfer {
 namespace {
@@ -204,7 +204,7 @@ Result<int> copy_in_sandbox(nlohmann::json job) {
 }
 
 Result<nlohmann::json> copy_branch() {
-  const nlohmann::json job = nlohmann::json::parse(std::cin, nullptr, false);
+  const nlohmann::json job = try_parse_json(std::cin);
   if (uses_sandbox) return fail(exit_after_step(copy_in_sandbox(job)));
   CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
     if (job.at("action") == "columns") return;

@@ -21,6 +21,7 @@
 #include "control/api/handlers/copies.h"
 #include "control/api/handlers/protection.h"
 #include "common/wire/compute_units.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {
@@ -198,7 +199,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
       if (!is_operator) identify_caller(call, route, request, log_fields);
       call.request = log_fields;
       // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
-      query = json::parse(control::json_text(request.query));
+      query = parse_json(control::json_text(request.query));
       body = parse_body(request.body);
       if (route != nullptr) return run_route(call, *route, request);
     } catch (const Error& error) {

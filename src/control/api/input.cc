@@ -5,6 +5,7 @@
 
 #include "common/base/timestamp.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 
@@ -38,7 +39,7 @@ bool Input::flag(bool default_value) const {
 
 double Input::number(double min, double max, double default_value) const {
   if (!*this) return default_value;
-  const json value = value_->is_string() ? json::parse(text(), nullptr, false) : *value_;
+  const json value = value_->is_string() ? try_parse_json(text()) : *value_;
   if (!value.is_number() || value.get<double>() < min || value.get<double>() > max)
     reject(fmt::format("must be a number from {} to {}", min, max));
   return value.get<double>();
@@ -98,7 +99,7 @@ json parse_body(std::string_view text) {
   constexpr size_t kDepthMax = 16;
   if (measure_json(text).depth > kDepthMax)
     reject_request(control::kInvalidRequest, "the request body is nested too deeply");
-  json body = text.empty() ? json::object() : json::parse(text, nullptr, false);
+  json body = text.empty() ? json::object() : try_parse_json(text);
   if (!body.is_object()) reject_request(control::kInvalidRequest, "the request body is not a valid JSON object");
   return body;
 }

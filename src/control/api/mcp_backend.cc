@@ -19,6 +19,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/log_limiter.h"
 #include "control/mcp/protocol.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {
@@ -105,7 +106,7 @@ class ApiBackend final : public mcp::Backend {
       std::this_thread::sleep_for(std::chrono::milliseconds(200));
       response = send(method, path, query, body);
     }
-    const json content = response.body.empty() ? json() : json::parse(response.body);
+    const json content = response.body.empty() ? json() : parse_json(response.body);
     if (response.status >= 400) throw mcp::ToolError{content.value("message", "")};
     return content;
   }

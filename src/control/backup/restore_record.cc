@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::backup {
 namespace {
@@ -25,7 +25,7 @@ Result<RestoreRecord> load_restore_record(const state::Cluster& cluster) {
   if (!found && found.error().code == ErrorCode::kNotFound) return RestoreRecord();
   if (!found) return fail(found.error());
   try {
-    const nlohmann::json body = nlohmann::json::parse(found->body);
+    const nlohmann::json body = parse_json(found->body);
     RestoreRecord record;
     body.at("step").get_to(record.step);
     body.at("incarnation").get_to(record.incarnation);

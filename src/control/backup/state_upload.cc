@@ -9,7 +9,6 @@
 #include <cstdio>
 #include <future>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "common/base/log.h"
@@ -23,6 +22,7 @@
 #include "control/backup/state_archive.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/marker_options.h"
+#include "common/base/text/json.h"
 
 namespace helium::backup {
 namespace {
@@ -51,8 +51,7 @@ struct UploadProgress {
 std::filesystem::path backup_dir(const state::Cluster& cluster) { return cluster.dir() / "backup"; }
 
 UploadProgress read_progress(const state::Cluster& cluster) {
-  const auto body =
-      nlohmann::json::parse(read_text_file(backup_dir(cluster) / "status.json").value_or(""), nullptr, false);
+  const auto body = try_parse_json(read_text_file(backup_dir(cluster) / "status.json").value_or(""));
   if (!body.is_object()) return {};
   const auto number = [&](const char* name) {
     return static_cast<int64_t>(wire::json_field<uint64_t>(body, name).value_or(0));

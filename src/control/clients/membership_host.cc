@@ -5,13 +5,13 @@
 
 #include <chrono>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "common/base/failpoint.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "common/wire/membership_json.h"
+#include "common/base/text/json.h"
 
 namespace helium::clients {
 namespace {
@@ -195,7 +195,7 @@ class MembershipChangeRunner {
     return std::visit(Visitor{*this, request.to}, request.message);
   }
   std::string create_body(const wire::AcceptRequest& request) const {
-    json body = json::parse(wire::encode_json(request));
+    json body = parse_json(wire::encode_json(request));
     body["tenant_id"] = to_string(id_.tenant);
     body["timeline_id"] = to_string(id_.timeline);
     body["pg_version"] = timeline_.pg_version;

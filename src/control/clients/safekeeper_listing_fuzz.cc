@@ -1,14 +1,13 @@
 // Applies arbitrary text as a safekeeper's list of timelines. A refused response must change nothing, because a
 // timeline that is missing from the listing counts as lost.
 
-#include <nlohmann/json.hpp>
-
 #include "common/base/check.h"
 #include "control/clients/safekeeper_listing.h"
+#include "common/base/text/json.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using nlohmann::json;
-  const json value = json::parse(data, data + size, nullptr, false);
+  const json value = try_parse_json(data, data + size);
   if (value.is_discarded() || size > 1000) return 0;  // The limit bounds the depth of the value.
   const json entry{{"tenant_id", std::string(32, '1')}, {"timeline_id", std::string(32, '2')}, {"state", "active"}};
   // The fuzzer would need long to find the names of the fields, so the input is tried as their values.

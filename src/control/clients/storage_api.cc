@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "common/base/threads/mutex.h"
@@ -17,6 +16,7 @@
 #include "control/clients/load_status.h"
 #include "control/clients/pageserver_call.h"
 #include "common/wire/membership_json.h"
+#include "common/base/text/json.h"
 
 namespace helium::clients {
 namespace {
@@ -51,7 +51,7 @@ Result<json> call(const HostPort& server, std::string_view what, std::string_vie
   }
   if (responder != nullptr) *responder = response->cluster;
   if (reply->empty()) return json();
-  json parsed = json::parse(*reply, nullptr, false);
+  json parsed = try_parse_json(*reply);
   if (parsed.is_discarded()) return fail(unexpected_server_error(server, what));
   return parsed;
 }
@@ -307,7 +307,7 @@ Result<PageserverTimeline> pageserver_timeline(const state::ClusterConfig& confi
 
 Result<std::string> start_verification(const state::ClusterConfig& config, const TenantTimelineId& id,
                                        const std::string& body) {
-  HELIUM_ASSIGN(const json response, call_pageserver(config, "POST", timeline_path(id) + "/verify", json::parse(body)));
+  HELIUM_ASSIGN(const json response, call_pageserver(config, "POST", timeline_path(id) + "/verify", parse_json(body)));
   return response.dump();
 }
 
@@ -324,7 +324,7 @@ Status cancel_verification(const state::ClusterConfig& config, const TenantTimel
 Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineId& id, const std::string& body) {
   const state::WaitNotice notice("the pageserver to check that all the WAL can be read");
   HELIUM_ASSIGN([[maybe_unused]] const json response,
-                call_pageserver(config, "POST", timeline_path(id) + "/rebuild", json::parse(body), kBulkTimeout));
+                call_pageserver(config, "POST", timeline_path(id) + "/rebuild", parse_json(body), kBulkTimeout));
   return {};
 }
 

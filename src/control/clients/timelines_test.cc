@@ -8,9 +8,9 @@
 #include <prometheus/registry.h>
 
 #include <cstdlib>
-#include <nlohmann/json.hpp>
 
 #include "common/http/server.h"
+#include "common/base/text/json.h"
 
 namespace helium::clients {
 namespace {
@@ -25,7 +25,7 @@ class TimelinesTest : public testing::Test {
     dir_ = mkdtemp(pattern.data());
     ::setenv("HELIUM_REPO_DIR", dir_.c_str(), 1);
     safekeeper_.route("POST", "/v1/tenant/timeline", [this](const http::Request& request) {
-      const std::string id = nlohmann::json::parse(request.body)["timeline_id"];
+      const std::string id = parse_json(request.body)["timeline_id"];
       received_.push_back(id);
       return id == refused_ ? http::error_response({ErrorCode::kInvalid, "another timeline"})
                             : http::Response{.body = "{}"};

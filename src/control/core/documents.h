@@ -3,9 +3,8 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
-
 #include "control/state/cluster.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -17,7 +16,7 @@ inline std::string json_text(const nlohmann::json& value) {
 template <typename T>
 Result<T> decode_document(std::string_view what, std::string_view body) {
   try {
-    return nlohmann::json::parse(body).get<T>();
+    return parse_json(body).get<T>();
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode the stored {}: {}", what, error.what()));
   }

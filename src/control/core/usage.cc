@@ -3,6 +3,7 @@
 #include "control/core/documents.h"
 #include "control/core/error_codes.h"
 #include "control/clients/pageserver_call.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -71,7 +72,7 @@ bool has_quota(const state::TenantConfig& tenant) { return tenant.project.settin
 Status check_quota(const state::Cluster& cluster, const Endpoint& endpoint) {
   const state::TenantConfig* tenant = cluster.config.find_tenant(endpoint.tenant);
   if (tenant == nullptr || !has_quota(*tenant)) return {};
-  const nlohmann::json quota = nlohmann::json::parse(tenant->project.settings)["settings"]["quota"];
+  const nlohmann::json quota = parse_json(tenant->project.settings)["settings"]["quota"];
   if (quota.empty()) return {};
   const auto check = [&](const char* name, double used) -> Status {
     const uint64_t limit = clients::number_field(quota, name);

@@ -15,6 +15,7 @@
 #include "control/core/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/public_error.h"
+#include "common/base/text/json.h"
 
 namespace helium::jobs {
 
@@ -79,7 +80,7 @@ Status write_record(const fs::path& dir, const JobRecord& record) {
 Result<JobRecord> read_record(const TenantId& tenant, const fs::path& dir) {
   HELIUM_ASSIGN(const std::string text, read_text_file(dir / kRecordFileName));
   try {
-    json in = json::parse(text);
+    json in = parse_json(text);
     return JobRecord{.tenant = tenant,
                      .kind = in.at("kind").get<std::string>(),
                      .id = dir.filename().string(),

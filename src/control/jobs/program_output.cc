@@ -4,6 +4,7 @@
 
 #include "control/core/error_codes.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::jobs {
 namespace {
@@ -34,7 +35,7 @@ void ProgramOutput::add(std::string_view bytes) {
 
 void ProgramOutput::add_line(const std::string& text) {
   if (is_nested_too_deeply(text)) return;
-  json line = json::parse(text, nullptr, false);
+  json line = try_parse_json(text);
   if (line.contains("progress")) {
     const json& progress = line["progress"];
     progress_ = {text_field(progress, "phase"), text_field(progress, "message"), count_field(progress, "done"),

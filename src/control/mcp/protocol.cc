@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include "common/base/text/json.h"
 
 namespace helium::mcp {
 namespace {
@@ -39,7 +40,7 @@ json parse_message(const std::string& body) {
   const auto limit_depth = [&](int depth, json::parse_event_t, json&) {
     return !(is_too_deep |= depth > kJsonDepthMax);
   };
-  json message = json::parse(body, limit_depth, /*allow_exceptions=*/false);
+  json message = try_parse_json(body, limit_depth);
   if (is_too_deep || message.is_discarded()) throw RpcError{400, kParseError, "the body is not valid JSON"};
   if (member(message, "jsonrpc") != "2.0")
     throw RpcError{400, kInvalidRequest, "the body must be one JSON-RPC 2.0 message"};

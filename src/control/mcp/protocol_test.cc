@@ -4,6 +4,7 @@
 #include "control/mcp/protocol.h"
 
 #include <gtest/gtest.h>
+#include "common/base/text/json.h"
 
 namespace helium::mcp {
 namespace {
@@ -16,7 +17,7 @@ class UnusedBackend : public Backend {
 std::pair<int, json> exchange(const std::string& body, std::map<std::string, std::string> headers = {}) {
   UnusedBackend backend;
   const http::Response response = serve_message({.headers = std::move(headers), .body = body}, all_tools(), backend);
-  return {response.status, json::parse(response.body, nullptr, false)};
+  return {response.status, try_parse_json(response.body)};
 }
 
 std::string rpc(const char* method, const json& params = json::object()) {

@@ -3,6 +3,7 @@
 
 #include "control/mcp/lookup.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::mcp {
 namespace {
@@ -145,7 +146,7 @@ json describe_schema(Backend& backend, const json& arguments) {
     description += row.at(0).get<std::string>();
     if (row.at(1) != "t") continue;
     if (is_nested_too_deeply(description)) throw ToolError{"the server has sent a malformed description"};
-    tables.push_back(json::parse(std::exchange(description, "")));
+    tables.push_back(parse_json(std::exchange(description, "")));
   }
   if (table[0] && tables.empty()) throw ToolError{fmt::format("table '{}' was not found", *table[0])};
   json output{{"database", login.database}, {"tables", tables}};

@@ -3,6 +3,7 @@
 #include "control/core/branch_rules.h"
 #include "control/core/documents.h"
 #include "control/core/webhooks/events.h"
+#include "common/base/text/json.h"
 
 namespace helium::merges {
 namespace {
@@ -164,7 +165,7 @@ template <typename T>
 Result<T> decode_fields(std::string_view kind, std::string_view text) {
   try {
     T value{};
-    FieldReader::decode(json::parse(text), value);
+    FieldReader::decode(parse_json(text), value);
     return value;
   } catch (const std::exception&) {  // The exception's text is dropped, because it may quote the tenant's data.
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode a stored {}", kind));

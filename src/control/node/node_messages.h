@@ -5,11 +5,11 @@
 
 #pragma once
 
-#include <nlohmann/json.hpp>
 #include <stdexcept>
 
 #include "control/state/nodes.h"
 #include "control/state/record_store.h"
+#include "common/base/text/json.h"
 
 namespace helium::node {
 
@@ -114,7 +114,7 @@ Result<Message> decode_message(std::string_view text) try {
     if (value.is_number_float()) throw std::invalid_argument("not an integer");
     return true;
   };
-  return nlohmann::json::parse(text, refuse_fractions).template get<Message>();
+  return parse_json(text, refuse_fractions).template get<Message>();
 } catch (const std::exception&) {  // Its message could quote a secret.
   return fail(ErrorCode::kInvalid, "a message between a node and the control plane is malformed");
 }

@@ -10,6 +10,7 @@
 
 #include "common/base/testing/source_dir.h"
 #include "control/node/restart_messages.h"
+#include "common/base/text/json.h"
 
 namespace helium::node {
 namespace {
@@ -20,8 +21,8 @@ void expect_next_line_survives(std::ifstream& golden) {
   ASSERT_TRUE(std::getline(golden, line));
   const Result<Message> message = decode_message<Message>(line);
   ASSERT_TRUE(message) << line;
-  const nlohmann::json written = nlohmann::json::parse(encode_message(*message)).flatten();
-  const nlohmann::json expected = nlohmann::json::parse(line).flatten();
+  const nlohmann::json written = parse_json(encode_message(*message)).flatten();
+  const nlohmann::json expected = parse_json(line).flatten();
   for (const auto& each : expected.items()) EXPECT_EQ(written.at(each.key()), each.value()) << each.key();
 }
 

@@ -1,7 +1,7 @@
 #include "control/node/stopping_nodes.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::node {
 
@@ -17,7 +17,7 @@ constexpr const char* kStoppingNodesId = "stopping_nodes";
 std::vector<StoppingNode> load_stopping_nodes(const state::Cluster& cluster) try {
   if (cluster.config.nodes.empty()) return {};
   const Result<state::Document> found = cluster.state().find(kStoppingNodesKind, kStoppingNodesId);
-  return found ? nlohmann::json::parse(found->body).get<std::vector<StoppingNode>>() : std::vector<StoppingNode>();
+  return found ? parse_json(found->body).get<std::vector<StoppingNode>>() : std::vector<StoppingNode>();
 } catch (const nlohmann::json::exception&) {
   return {};
 }

@@ -7,6 +7,7 @@
 #include "common/object_store/s3/http_connection.h"
 #include "control/core/error_codes.h"
 #include "control/people/records.h"
+#include "common/base/text/json.h"
 
 namespace helium::people {
 namespace {
@@ -72,7 +73,7 @@ Result<json> call_provider(const std::string& url, s3::Fields headers = {}, cons
     return fail(ErrorCode::kTimeout, "timed out");
   });
   if (!response) return provider_failed(fmt::format("{}: {}", url, response.error().message));
-  json body = json::parse(as_text(response->body), nullptr, false);
+  json body = try_parse_json(as_text(response->body));
   if (response->ok() && body.is_object()) return body;
   const std::string detail = fmt::format("{} returned status {} {} {}", url, response->status, string_in(body, "error"),
                                          string_in(body, "error_description"));

@@ -9,6 +9,7 @@
 #include "control/people/sessions.h"
 #include "control/people/sql_tickets.h"
 #include "control/people/sso.h"
+#include "common/base/text/json.h"
 
 namespace helium::people {
 namespace {
@@ -71,7 +72,7 @@ TEST(Oidc, EveryClaimOfAnIdTokenIsChecked) {
   const json valid{{"iss", client.issuer}, {"aud", "helium"}, {"exp", 1000}, {"nonce", "n"}, {"sub", "1"}};
   const auto accepts = [&](const char* patch) {
     json claims = valid;
-    claims.merge_patch(json::parse(patch));
+    claims.merge_patch(parse_json(patch));
     return check_id_token(claims, client, "n", 1000).has_value();
   };
   for (const char* patch : {"{}", R"({"aud": ["helium"]})", R"({"aud": ["helium", "b"], "azp": "helium"})"})
@@ -93,7 +94,7 @@ TEST(Sso, TheHighestRoleOfAnyGroupCounts) {
       .mappings = {{"dev", "a", Role::kMember}, {"*", "a", Role::kViewer}, {"ops", "b", Role::kAdmin}}};
   EXPECT_EQ(roles_of_groups(settings, json::object()), (RolesByOrganization{{"a", Role::kViewer}}));
   EXPECT_EQ(roles_of_groups(settings, {{"groups", "dev"}}), (RolesByOrganization{{"a", Role::kMember}}));
-  EXPECT_EQ(roles_of_groups(settings, json::parse(R"({"groups": ["ops", "devs"]})")),
+  EXPECT_EQ(roles_of_groups(settings, parse_json(R"({"groups": ["ops", "devs"]})")),
             (RolesByOrganization{{"a", Role::kViewer}, {"b", Role::kAdmin}}));
 }
 

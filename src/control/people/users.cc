@@ -8,6 +8,7 @@
 #include "control/people/records.h"
 #include "control/people/sessions.h"
 #include "control/state/names.h"
+#include "common/base/text/json.h"
 
 namespace helium::people {
 
@@ -21,7 +22,7 @@ constexpr const char* kUserKind = "user";
 constexpr const char* kOrganizationKind = "organization";
 
 nlohmann::json settings_of(const state::Project& project) {
-  const nlohmann::json settings = nlohmann::json::parse(project.settings, nullptr, false);
+  const nlohmann::json settings = try_parse_json(project.settings);
   return settings.is_object() ? settings : nlohmann::json::object();
 }
 

@@ -6,7 +6,6 @@
 #include <sys/wait.h>
 
 #include <cerrno>
-#include <nlohmann/json.hpp>
 
 #include "common/io/durable_file.h"
 #include "common/process/spawn.h"
@@ -15,6 +14,7 @@
 #include "control/restore/parallel.h"
 #include "control/state/cluster.h"
 #include "control/state/history_timelines.h"
+#include "common/base/text/json.h"
 
 namespace helium::restore {
 namespace {
@@ -58,7 +58,7 @@ Result<nlohmann::json> run_backup_check(const TenantId& tenant, const StoreLocat
   const auto read = [](const Fd& file) {
     return read_text_file(fmt::format("/proc/self/fd/{}", file.get())).value_or("");
   };
-  nlohmann::json report = nlohmann::json::parse(read(output), nullptr, false);
+  nlohmann::json report = try_parse_json(read(output));
   if (report.is_object() && report["timelines"].is_array()) return report["timelines"];
   std::string reason = read(errors);
   reason.erase(reason.find_last_not_of('\n') + 1);

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <chrono>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <set>
 #include <thread>
 
@@ -22,6 +21,7 @@
 #include "control/node/daemons.h"
 #include "control/state/history_timelines.h"
 #include "control/state/notice.h"
+#include "common/base/text/json.h"
 
 namespace helium::restore {
 namespace {
@@ -60,7 +60,7 @@ Result<nlohmann::json> query_copy(const state::Cluster& cluster, uint64_t safeke
   if (if_stopped == IfStopped::kCountAsLost && is_stopped(cluster, safekeeper_id)) return nlohmann::json();
   const Result<std::string> response = retry_request(
       [&] { return clients::get_from_safekeeper(cluster.config, safekeeper_id, clients::timeline_path(id)); });
-  if (response) return nlohmann::json::parse(*response);
+  if (response) return parse_json(*response);
   const ErrorCode code = response.error().code;
   if (code == ErrorCode::kNotFound) return nlohmann::json();
   if (code != ErrorCode::kCorrupt && code != ErrorCode::kInternal) return fail(response.error());

@@ -6,13 +6,13 @@
 #include <array>
 #include <atomic>
 #include <map>
-#include <nlohmann/json.hpp>
 
 #include "common/base/format_version.h"
 #include "common/base/quantity.h"
 #include "control/state/names.h"
 #include "control/state/release.h"
 #include "control/state/releases/unknown_fields.h"
+#include "common/base/text/json.h"
 
 namespace helium::state {
 
@@ -419,12 +419,12 @@ std::string encode_config(const ClusterConfig& config) {
   if (config.saved_cache_budget_bytes) out["saved_cache_budget_bytes"] = *config.saved_cache_budget_bytes;
   if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
   if (!config.nodes.empty() && !config.unknown_fields.empty())
-    add_unknown_fields(out, json::parse(config.unknown_fields, nullptr, false));
+    add_unknown_fields(out, try_parse_json(config.unknown_fields));
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 
 Result<ClusterConfig> decode_config(std::string_view text) {
-  const json in = json::parse(text, nullptr, false);
+  const json in = try_parse_json(text);
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
     const int format_version = in.at("format_version").get<int>();
@@ -440,7 +440,7 @@ Result<ClusterConfig> decode_config(std::string_view text) {
       HELIUM_TRY(check_release_fits(own_release(), version, "this machine"));
     ClusterConfig config = decode_or_throw(in);
     if (config.nodes.empty()) return config;
-    if (const json unknown = find_unknown_fields(in, json::parse(encode_config(config))); !unknown.is_null())
+    if (const json unknown = find_unknown_fields(in, parse_json(encode_config(config))); !unknown.is_null())
       config.unknown_fields = unknown.dump();
     return config;
   } catch (const std::exception& error) {

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::state {
 
@@ -28,7 +28,7 @@ std::string encode_changes(const RecordChanges& changes) {
 
 Result<RecordChanges> decode_changes(std::string_view text) {
   try {
-    const nlohmann::json in = nlohmann::json::parse(text);
+    const nlohmann::json in = parse_json(text);
     if (in.at("format_version").get<int>() > kChangesFormatVersion)
       return fail(ErrorCode::kUnsupportedVersion, "the copy of the state is too new for this program",
                   "Update helium.");

@@ -9,7 +9,6 @@
 #include <filesystem>
 #include <map>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <random>
 #include <thread>
 
@@ -19,6 +18,7 @@
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
 #include "control/state/sqlite/sqlite_record_store.h"
+#include "common/base/text/json.h"
 
 namespace helium::state {
 namespace {
@@ -263,7 +263,7 @@ TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
 }
 
 TEST_F(EtcdStoreTest, TheGoldenKeysAreReadAndWrittenAlike) {
-  const auto golden = nlohmann::json::parse(read_text_file(source_path("tests/compat/etcd_v1.json")).value());
+  const auto golden = parse_json(read_text_file(source_path("tests/compat/etcd_v1.json")).value());
   etcd::Transaction transaction;
   for (const auto& each : golden.items()) transaction.on_success.push_back(etcd::put(each.key(), each.value()));
   ASSERT_TRUE(stores_.client().run(transaction));

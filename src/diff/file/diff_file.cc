@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
-#include <nlohmann/json.hpp>
 
 #include "common/io/durable_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff {
 namespace {
@@ -110,7 +110,7 @@ Result<nlohmann::json> DiffReader::document(std::string_view name) const {
   HELIUM_TRY(select.bind({name}));
   HELIUM_ASSIGN(const bool is_found, select.step());
   if (!is_found) return fail(ErrorCode::kNotFound, fmt::format("read the diff: it has no document '{}'", name));
-  nlohmann::json document = nlohmann::json::parse(select.text(0), nullptr, false);
+  nlohmann::json document = try_parse_json(select.text(0));
   if (document.is_discarded()) {
     return fail(ErrorCode::kCorrupt, fmt::format("read the diff: document '{}' is not JSON", name));
   }

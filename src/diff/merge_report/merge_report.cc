@@ -4,6 +4,7 @@
 
 #include <system_error>
 #include <utility>
+#include "common/base/text/json.h"
 
 namespace helium::diff {
 namespace {
@@ -13,7 +14,7 @@ std::string entry_text(const nlohmann::json& entry) {
 }
 
 Result<nlohmann::json> parse_entry(std::string_view text) {
-  nlohmann::json entry = nlohmann::json::parse(text, nullptr, false);
+  nlohmann::json entry = try_parse_json(text);
   if (!entry.is_object()) return fail(ErrorCode::kCorrupt, "read the merge report: an entry is not a JSON object");
   return entry;
 }

@@ -3,13 +3,13 @@
 #include <cstdlib>
 #include <filesystem>
 #include <map>
-#include <nlohmann/json.hpp>
 
 #include "common/io/durable_file.h"
 #include "diff/base/job.h"
 #include "diff/rows/compare_rows.h"
 #include "diff/schema/schema_diff.h"
 #include "common/base/failpoint.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -37,7 +37,7 @@ Result<RowsBug> parse_planted_bug(const nlohmann::json& job) {
 Result<ChangedFiles> read_changed_files(const nlohmann::json& job) {
   if (job.value("changed_blocks", nlohmann::json()).is_null()) return ChangedFiles();
   HELIUM_ASSIGN(const std::string text, read_text_file(job.at("changed_blocks").get<std::string>()));
-  return parse_changed_files(nlohmann::json::parse(text));
+  return parse_changed_files(parse_json(text));
 }
 
 Result<std::unique_ptr<Session>> open_state(const nlohmann::json& connection) {

@@ -3,11 +3,10 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include <nlohmann/json.hpp>
-
 #include "diff/rows/plan.h"
 #include "diff/rows/row_pairing.h"
 #include "diff/rows/table_filter.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -57,8 +56,7 @@ TEST(TableFilter, NamesAreReadAsInSqlOrLiterally) {
 }
 
 TEST(ChangedFiles, OverlappingRangesAreRefused) {
-  auto response =
-      nlohmann::json::parse(R"({"fork": {"next_xid": 5, "next_oid": 6, "is_linear": true}, "all_blocks": false,
+  auto response = parse_json(R"({"fork": {"next_xid": 5, "next_oid": 6, "is_linear": true}, "all_blocks": false,
       "files": [{"tablespace": 1, "database": 2, "file": 3, "whole": false, "blocks": [0, 2, 7, 9]}]})");
   const ChangedFiles changes = parse_changed_files(response).value();
   EXPECT_EQ(*changes.blocks_of({1, 2, 3}), (std::vector<BlockRange>{{0, 2}, {7, 9}}));

@@ -1,11 +1,11 @@
 #include "diff/schema/read_catalog.h"
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 #include <tuple>
 #include <unordered_map>
 
 #include "diff/schema/catalog_queries.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff::schema {
 namespace {
@@ -15,7 +15,7 @@ enum Field { kAddress, kKind, kOid, kNumber, kParent, kName, kLink, kProperties,
 
 Properties parse_properties(const std::string& text) {
   Properties properties;
-  const auto json = nlohmann::json::parse(text, nullptr, false);
+  const auto json = try_parse_json(text);
   if (!json.is_object()) return properties;
   for (const auto& [key, value] : json.items()) {
     if (value.is_string()) properties[key] = value.get<std::string>();

@@ -8,6 +8,7 @@
 #include "pageserver/read/write_history.h"
 #include "pageserver/recovery/stored_wal_ingest.h"
 #include "common/pg/wal/wal_position.h"
+#include "common/base/text/json.h"
 
 namespace helium::pageserver {
 namespace {
@@ -59,7 +60,7 @@ template <bool kIsUpdate>
 Result<json> tenant_config(Tenants& tenants, const http::Request& request) {
   HELIUM_ASSIGN(const auto tenant, find_request_tenant(tenants, request));
   HELIUM_ASSIGN(const TenantConfig config, kIsUpdate ? tenant->change_config(request.body) : tenant->config());
-  return json::parse(encode(config));
+  return parse_json(encode(config));
 }
 
 Result<json> delete_timeline(Tenants& tenants, const http::Request& request) {

@@ -1,6 +1,6 @@
 #include "pageserver/tenant/tenant_config.h"
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::pageserver {
 
@@ -12,7 +12,7 @@ std::string encode(const TenantConfig& config) {
 
 Result<TenantConfig> apply_config_changes(TenantConfig config, std::string_view json_text) {
   if (json_text.empty()) return config;
-  const auto changes = nlohmann::json::parse(std::string(json_text), nullptr, false);
+  const auto changes = try_parse_json(std::string(json_text));
   if (!changes.is_object()) return fail(ErrorCode::kInvalid, "the tenant's settings must be a JSON object");
   for (const auto& [name, value] : changes.items()) {
     uint64_t* field = name == "pitr_interval_seconds" ? &config.pitr_interval_seconds

@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include <charconv>
-#include <nlohmann/json.hpp>
 
 #include "proxy/sql/sql_response.h"
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
@@ -86,7 +86,7 @@ HttpResponse rest_error_response(const RestError& error) {
 }
 
 RestError to_rest_error(const Refusal& refusal, bool has_token) {
-  nlohmann::json fields = nlohmann::json::parse(sql_error_response(refusal).body, nullptr, false);
+  nlohmann::json fields = try_parse_json(sql_error_response(refusal).body);
   if (!fields.is_object()) fields = nlohmann::json::object();
   return {rest_status_of(refusal.sqlstate, has_token), refusal.sqlstate, refusal.message, fields.value("detail", ""),
           fields.value("hint", "")};

@@ -1,6 +1,6 @@
 #include "proxy/rest/rest_schema.h"
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
@@ -55,7 +55,7 @@ SqlStatement rest_schema_query(const RestRequest& request) {
 RestResult<RestSchema> parse_rest_schema(std::string_view json) {
   const RestError malformed{500, "PGRST002", "could not read the database's schema"};
   try {
-    RestSchema schema = nlohmann::json::parse(json).get<RestSchema>();
+    RestSchema schema = parse_json(json).get<RestSchema>();
     for (const RestSchema::ForeignKey& key : schema.foreign_keys) {
       if (key.columns.empty() || key.columns.size() != key.target_columns.size()) return std::unexpected(malformed);
     }

@@ -2,17 +2,15 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
-
 #include "proxy/session/stream.h"
 #include "common/wire/compute_units.h"
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
 
 Result<ControlResponse> parse_control_response(const std::string& response) {
-  const nlohmann::json body =
-      nlohmann::json::parse(response.substr(std::min(response.find("\r\n\r\n"), response.size())), nullptr, false);
+  const nlohmann::json body = try_parse_json(response.substr(std::min(response.find("\r\n\r\n"), response.size())));
   if (!body.is_object()) return fail(ErrorCode::kUnavailable, "the control plane did not respond");
   ControlResponse fields;
   for (const auto& field : body.items()) {

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
@@ -160,7 +160,7 @@ ClientResult<std::string> parse_batch_options(const HttpHeaders& headers) {
 
 ClientResult<SqlRequest> parse_sql_request(std::string_view body) {
   if (is_nested_too_deeply(body)) return invalid_request("the body is nested too deeply");
-  const nlohmann::json object = nlohmann::json::parse(body, nullptr, false);
+  const nlohmann::json object = try_parse_json(body);
   if (!object.is_object()) return invalid_request("the body is not a JSON object");
   SqlRequest request;
   const auto queries = object.find("queries");

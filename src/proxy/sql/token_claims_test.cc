@@ -5,13 +5,14 @@
 #include <gtest/gtest.h>
 
 #include <string>
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
 
 TEST(TokenClaims, ThePeriodAndTheAudienceAreChecked) {
   const auto is_valid = [](const char* claims, const char* audience) {
-    return check_token_claims(nlohmann::json::parse(claims), {"", audience, {}}, 1000).has_value();
+    return check_token_claims(parse_json(claims), {"", audience, {}}, 1000).has_value();
   };
   for (const char* claims : {R"({"exp":970})", R"({"exp":2e3,"nbf":1030})", R"({"exp":1000,"aud":"any"})"})
     EXPECT_TRUE(is_valid(claims, "")) << claims;
@@ -24,7 +25,7 @@ TEST(TokenClaims, ThePeriodAndTheAudienceAreChecked) {
 }
 
 TEST(TokenClaims, APathLeadsOnlyToAString) {
-  const nlohmann::json claims = nlohmann::json::parse(R"({"role":"a","app":{"role":"b"},"list":["c"],"n":1})");
+  const nlohmann::json claims = parse_json(R"({"role":"a","app":{"role":"b"},"list":["c"],"n":1})");
   EXPECT_EQ(claim_at(claims, ".role"), "a");
   EXPECT_EQ(claim_at(claims, ".app.role"), "b");
   for (const char* path : {"", ".app", ".list", ".list.0", ".n", ".role.role", ".none"})

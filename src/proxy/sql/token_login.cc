@@ -8,6 +8,7 @@
 #include "common/web_token/signature.h"
 #include "proxy/session/password_check.h"
 #include "proxy/sql/token_claims.h"
+#include "common/base/text/json.h"
 
 namespace helium::proxy {
 namespace {
@@ -24,7 +25,7 @@ Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const
   Error error{.code = ErrorCode::kInvalid, .message = "the token is not signed by a key that this branch trusts"};
   for (const wire::TokenIssuer& issuer : access.issuers) {
     if (issuer.keys.empty() || issuer.roles.empty()) continue;
-    Result<nlohmann::json> claims = jwt::verify_signature(token, nlohmann::json::parse(issuer.keys, nullptr, false));
+    Result<nlohmann::json> claims = jwt::verify_signature(token, try_parse_json(issuer.keys));
     if (!claims) continue;
     Result<std::string> role = choose_token_role(access, issuer, greeting.role, claim_at(*claims, role_claim));
     if (Status valid = check_token_claims(*claims, issuer, std::time(nullptr)); !valid)

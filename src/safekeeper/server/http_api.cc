@@ -4,11 +4,11 @@
 
 #include <algorithm>
 #include <charconv>
-#include <nlohmann/json.hpp>
 
 #include "common/base/pg_version.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
+#include "common/base/text/json.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -63,7 +63,7 @@ json to_json(const Timeline& timeline) {
           {"system_id", std::to_string(constants.system_id)},
           {"generation", view.membership.generation},
           {"members", members},
-          {"membership", json::parse(wire::encode_json(view.membership))},
+          {"membership", parse_json(wire::encode_json(view.membership))},
           {"filling", view.filling},
           {"term", view.term},
           {"log_term", view.log_term},
@@ -228,7 +228,7 @@ Result<json> create(Safekeeper& safekeeper, const http::Request& request) {
     HELIUM_ASSIGN(
         const wire::MembershipReply reply,
         timeline->acceptor().accept({.membership = control.acceptor.membership, .changer = control.acceptor.changer}));
-    return json::parse(wire::encode_json(reply));
+    return parse_json(wire::encode_json(reply));
   }
   return to_json(*timeline);
 }
@@ -305,7 +305,7 @@ Result<json> recovery_point(Safekeeper& safekeeper, const http::Request& request
 
 // -- membership -------------------------------------------------------------------------------------------------------
 
-json to_json(const wire::MembershipReply& reply) { return json::parse(wire::encode_json(reply)); }
+json to_json(const wire::MembershipReply& reply) { return parse_json(wire::encode_json(reply)); }
 
 Result<json> membership(Safekeeper& safekeeper, const http::Request& request) {
   HELIUM_ASSIGN(const auto timeline, find_timeline(safekeeper, request));

@@ -7,10 +7,10 @@
 #include <cctype>
 #include <charconv>
 #include <climits>
-#include <nlohmann/json.hpp>
 
 #include "common/base/check.h"
 #include "common/base/timestamp.h"
+#include "common/base/text/json.h"
 
 namespace helium::s3 {
 namespace {
@@ -149,7 +149,7 @@ Result<std::string> parse_upload_id(std::string_view xml) {
 }
 
 Result<IssuedKeys> parse_instance_keys(std::string_view json) {
-  const auto document = nlohmann::json::parse(json, nullptr, false);
+  const auto document = try_parse_json(json);
   const auto text_of = [&](const char* name) {
     const auto found = document.find(name);
     return found != document.end() && found->is_string() ? found->get<std::string>() : "";

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <array>
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::wire {
 namespace {
@@ -46,7 +46,7 @@ std::string encode_relay_response(const RelayResponse& response) {
 }
 
 Result<RelayRequest> parse_relay_request(std::string_view text) try {
-  const nlohmann::json in = nlohmann::json::parse(text);
+  const nlohmann::json in = parse_json(text);
   const auto kind = std::ranges::find(kRelayKindNames, in.at("kind").get<std::string>());
   if (kind == kRelayKindNames.end()) return malformed_relay_message();
   RelayRequest request{.kind = static_cast<RelayKind>(kind - kRelayKindNames.begin()),
@@ -68,7 +68,7 @@ Result<RelayRequest> parse_relay_request(std::string_view text) try {
 }
 
 Result<RelayResponse> parse_relay_response(std::string_view text) try {
-  const nlohmann::json in = nlohmann::json::parse(text);
+  const nlohmann::json in = parse_json(text);
   const auto status = std::ranges::find(kRelayStatusNames, in.at("status").get<std::string>());
   if (status == kRelayStatusNames.end()) return malformed_relay_message();
   return RelayResponse{static_cast<RelayStatus>(status - kRelayStatusNames.begin()), in.value("body", "")};

@@ -2,13 +2,12 @@
 
 #include <fmt/format.h>
 
-#include <nlohmann/json.hpp>
-
 #include "common/auth/scram.h"
 #include "common/base/project_template.h"
 #include "compute/agent/postgres/drop_in_use.h"
 #include "compute/agent/postgres/owner_role.h"
 #include "compute/agent/server/token_functions.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -350,7 +349,7 @@ Result<PgConnection::Rows> run_api_statement(PgConnection& connection, const std
 Status change_catalog(const EndpointSpec& spec, PgConnection& connection, std::string_view changes_json) {
   HELIUM_TRY(connection.query("SET client_encoding = UTF8"));
   try {
-    const nlohmann::json body = nlohmann::json::parse(changes_json);
+    const nlohmann::json body = parse_json(changes_json);
     // Skip a request that has already been applied. For this, the id of the last applied request is stored in
     // PostgreSQL, as a role setting of cloud_admin that has no other purpose.
     const std::string id = body.value("id", "");

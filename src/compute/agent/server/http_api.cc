@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <limits>
-#include <nlohmann/json.hpp>
 
 #include "common/auth/identity.h"
 #include "compute/agent/server/catalog.h"
@@ -15,6 +14,7 @@
 #include "compute/agent/standby/static_wal.h"
 #include "compute/agent/pages/verify.h"
 #include "compute/vfs/eviction/eviction.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -379,7 +379,7 @@ void add_catalog_routes(http::Server& server, const Compute& compute, AgentSessi
 // Returns PostgreSQL's counters, with those of the local cache, and the lag of a standby or of the pageserver's ingest.
 Result<std::string> read_all_counters(const Compute& compute, PgConnection& connection) {
   HELIUM_ASSIGN(const std::string text, read_counters(connection));
-  json counters = json::parse(text, nullptr, false);
+  json counters = try_parse_json(text);
   const std::shared_ptr<ComputeRun> compute_run = compute.current_run();
   if (!counters.is_object() || !compute_run || compute_run->cache() == nullptr) return text;
   const vfs::CacheMetrics cache = compute_run->cache()->metrics();

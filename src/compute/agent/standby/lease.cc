@@ -3,11 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <nlohmann/json.hpp>
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/http/client.h"
+#include "common/base/text/json.h"
 
 namespace helium::agent {
 namespace {
@@ -78,7 +78,7 @@ Result<Lsn> Lease::request_lease(Lsn lsn) {
   for (const Result<std::string>& text : send_to_pageservers(request.dump())) {
     if (!text && !granted && !may_retry) granted = fail(text.error());
     if (!text && !is_final_lease_error(text.error().code)) may_retry = true;
-    json response = json::parse(text.value_or(""), nullptr, false);
+    json response = try_parse_json(text.value_or(""));
     if (!response.is_object() || !response["lsn"].is_string() || !response["valid_until"].is_string()) continue;
     granted = parse_lsn(response["lsn"].get<std::string>());
     if (const json& end = response["last_record_lsn"]; end.is_string())

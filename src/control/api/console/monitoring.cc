@@ -10,6 +10,7 @@
 #include "control/api/views.h"
 #include "control/clients/pageserver_call.h"
 #include "control/core/operations/effects.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {
@@ -27,7 +28,7 @@ Result<std::optional<json>> fetch_statistics(const state::Cluster& cluster, cons
   if (!text && !is_running()) return std::nullopt;
   if (!text) return fail(text.error());
   // Names and queries use the encoding of their database, so replace bytes that are not valid UTF-8.
-  json body = json::parse(json::parse(control::json_text(*text)).get<std::string>(), nullptr, false);
+  json body = try_parse_json(parse_json(control::json_text(*text)).get<std::string>());
   if (!body.is_object()) return fail(ErrorCode::kCorrupt, "the endpoint's statistics are malformed");
   return std::optional<json>(std::in_place, std::move(body));
 }

@@ -7,6 +7,7 @@
 #include "control/api/views.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/tokens/token_records.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {
@@ -39,7 +40,7 @@ std::string jwks_id(const control::Operation& operation) {
 }
 
 json jwks_view(Call& call, const state::Document& document) {
-  json view = json::parse(document.body);
+  json view = parse_json(document.body);
   const auto fetched =
       or_throw(control::load_document<control::FetchedKeys>(call.cluster, control::kJwksKeysKind, document.id));
   if (!fetched.error.empty()) view["fetch_error"] = fetched.error;

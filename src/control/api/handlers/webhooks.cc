@@ -6,6 +6,7 @@
 #include "control/core/webhooks/delivery_rules.h"
 #include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {
@@ -66,7 +67,7 @@ json delivery_view(const control::Delivery& delivery) {
             {"status", delivery.status},
             {"attempts", delivery.attempts},
             {"created_at", rfc3339(delivery.created_at)},
-            {"payload", json::parse(delivery.payload)}};
+            {"payload", parse_json(delivery.payload)}};
   if (delivery.attempts != 0) view["last_attempt_at"] = rfc3339(delivery.last_attempt_at);
   if (delivery.is_pending()) view["next_attempt_at"] = rfc3339(delivery.next_attempt_at);
   if (delivery.response_status != 0) view["response_status"] = delivery.response_status;

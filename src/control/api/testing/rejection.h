@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "control/api/input.h"
+#include "common/base/text/json.h"
 
 namespace helium::api {
 
@@ -20,7 +21,7 @@ inline std::string rejection_of(const std::function<void()>& action) {
 // Owns a parsed request body, so that the Input values taken from it stay valid.
 class ParsedBody {
  public:
-  explicit ParsedBody(std::string_view text) : value_(json::parse(text)) {}
+  explicit ParsedBody(std::string_view text) : value_(parse_json(text)) {}
   Input input() const { return {&value_, ""}; }
   Input operator[](const std::string& field) const { return input()[field]; }
 

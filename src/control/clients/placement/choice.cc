@@ -2,12 +2,12 @@
 
 #include <algorithm>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <tuple>
 
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
 #include "control/node/stopping_nodes.h"
+#include "common/base/text/json.h"
 
 namespace helium::clients {
 
@@ -26,7 +26,7 @@ state::Document avoided_daemons_document(const AvoidedDaemons& avoided) {
 AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) try {
   if (cluster.config.nodes.empty()) return {};
   const Result<state::Document> found = cluster.state().find(kPlacementKind, kAvoidedDaemonsId);
-  return found ? nlohmann::json::parse(found->body).get<AvoidedDaemons>() : AvoidedDaemons();
+  return found ? parse_json(found->body).get<AvoidedDaemons>() : AvoidedDaemons();
 } catch (const nlohmann::json::exception&) {
   return {};
 }

@@ -1,6 +1,6 @@
 #include "control/clients/placement/member_changes.h"
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::clients {
 
@@ -8,7 +8,7 @@ Result<std::vector<MemberChange>> load_member_changes(const state::Cluster& clus
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list_all(kPlacementMoveKind));
   std::vector<MemberChange> changes;
   for (const state::Document& document : documents) {
-    const nlohmann::json move = nlohmann::json::parse(document.body);
+    const nlohmann::json move = parse_json(document.body);
     if (move.at("kind") != "change_member") continue;
     HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(document.owner));
     HELIUM_ASSIGN(const TimelineId timeline, parse_timeline_id(document.id));

@@ -10,6 +10,7 @@
 #include "common/wire/proxy_link.h"
 #include "control/state/history_timelines.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -167,9 +168,9 @@ Result<Catalog> load_catalog(const state::Cluster& cluster, const TimelineId& ti
 Result<Catalog> merge_catalog(Catalog known, const std::string& response, state::UnixMillis now) {
   try {
     // Names use the encoding of the database in which they were created, so replace bytes that are not valid UTF-8.
-    const std::string text = json::parse(json_text(response)).get<std::string>();
+    const std::string text = parse_json(json_text(response)).get<std::string>();
     if (is_too_complex(text)) return fail(ErrorCode::kCorrupt, "the list of roles and databases is malformed");
-    const json in = json::parse(text);
+    const json in = parse_json(text);
     HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
     Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn,
                      .seen_lsn = known.seen_lsn};

@@ -9,7 +9,6 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <nlohmann/json.hpp>
 #include <map>
 #include <thread>
 #include <utility>
@@ -35,6 +34,7 @@
 #include "control/core/frozen/freezer.h"
 #include "control/core/frozen/frozen_records.h"
 #include "control/core/units/isolation.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -50,7 +50,7 @@ constexpr Timeout kNodeWakeTimeout = std::chrono::seconds(25);
 Result<std::string> adapt_registration(const state::Cluster& cluster, const std::string& registration) {
   HELIUM_ASSIGN(const Endpoint endpoint, decode_endpoint(registration));
   HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster, endpoint.pg_version));
-  nlohmann::json adapted = nlohmann::json::parse(registration);
+  nlohmann::json adapted = parse_json(registration);
   adapted.update({{"pg_bin_dir", bin_dir.string()},
                   {"host", endpoint_host(cluster.config)},
                   {"cluster_id", cluster.identity().id},

@@ -3,7 +3,6 @@
 #include <chrono>
 #include <csignal>
 #include <filesystem>
-#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "common/base/log.h"
@@ -16,6 +15,7 @@
 #include "control/node/relay_daemons.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/frozen_records.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -27,7 +27,7 @@ constexpr uint64_t kTicksWithoutLeaseMax = 60;
 bool lacks_lease(const state::Cluster& cluster) {
   const Result<std::string> body = http::expect_ok(
       http::request(node::relay_daemon(cluster).status, "GET", "/v1/status", "", std::chrono::seconds(1)));
-  nlohmann::json status = nlohmann::json::parse(body.value_or(""), nullptr, false);
+  nlohmann::json status = try_parse_json(body.value_or(""));
   return status.is_object() && status["may_serve"] == false;
 }
 

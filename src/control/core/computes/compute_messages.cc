@@ -1,6 +1,7 @@
 #include "control/core/computes/compute_messages.h"
 
 #include "control/node/node_messages.h"
+#include "common/base/text/json.h"
 
 namespace helium::wire {
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeUnits, min, max)
@@ -48,7 +49,7 @@ Result<limits::MachineLoad> decode_machine_load(std::string_view text) try {
     if (value.is_number() && (value.get<double>() < 0 || value.get<double>() > 1e19)) throw std::out_of_range("number");
     return true;
   };
-  return nlohmann::json::parse(text, check_range).get<limits::MachineLoad>();
+  return parse_json(text, check_range).get<limits::MachineLoad>();
 } catch (const std::exception&) {
   return fail(ErrorCode::kInvalid, "the measurements of a node are malformed");
 }

@@ -10,12 +10,13 @@
 
 #include "common/base/testing/source_dir.h"
 #include "control/node/node_messages.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
 
 void expect_has_fields_of(const std::string& written, const std::string& golden) {
-  const nlohmann::json fields = nlohmann::json::parse(written), expected = nlohmann::json::parse(golden);
+  const nlohmann::json fields = parse_json(written), expected = parse_json(golden);
   for (const auto& each : expected.items()) EXPECT_EQ(fields.at(each.key()), each.value()) << golden;
 }
 

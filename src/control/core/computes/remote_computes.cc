@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <future>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <thread>
 
 #include "common/base/threads/blocking_check.h"
@@ -18,6 +17,7 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/node/node_messages.h"
 #include "control/state/keys.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -221,7 +221,7 @@ Status wait_for_remote_exit(const state::Cluster& cluster, const Endpoint& endpo
     if (!current && (is_on_down_node(cluster, endpoint) || std::chrono::steady_clock::now() >= deadline))
       return fail(current.error());
     if (std::chrono::steady_clock::now() < deadline) continue;
-    nlohmann::json status = nlohmann::json::parse(fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+    nlohmann::json status = try_parse_json(fetch_agent_status(cluster, endpoint).value_or(""));
     if (!is_extended || !status.is_object() || !status["stop_stalled_seconds"].is_number() ||
         std::chrono::duration<double>(status["stop_stalled_seconds"].get<double>()) >= timeout)
       return fail(ErrorCode::kTimeout,

@@ -30,6 +30,7 @@
 #include "control/state/postgres_builds.h"
 #include "control/core/units/isolation.h"
 #include "common/base/text/json_depth.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -52,7 +53,7 @@ json copy_job(const state::Cluster& cluster, const char* action, const Endpoint&
 // Returns the result or the error that `helium_transfer copy` has printed, or `if_missing` if there is neither.
 Result<json> decode_copy_output(const std::string& text, Error if_missing) {
   try {
-    json output = json::parse(text);
+    json output = parse_json(text);
     if (output.contains("result")) return std::move(output["result"]);
     const auto code = static_cast<ErrorCode>(output.at("code").get<int>());
     if (code == ErrorCode::kClosed) return fail(std::move(if_missing));
@@ -203,7 +204,7 @@ class CopyRun {
       progress_lines.clear();
       for (std::string line; std::getline(progress_lines, line);) {
         if (is_nested_too_deeply(line)) continue;
-        if (json parsed = json::parse(line, nullptr, false); parsed.contains("message")) latest = std::move(parsed);
+        if (json parsed = try_parse_json(line); parsed.contains("message")) latest = std::move(parsed);
       }
       if (!latest.is_null()) store_progress(latest);
     }

@@ -22,6 +22,7 @@
 #include "control/state/names.h"
 #include "control/state/state_files.h"
 #include "control/state/suggest.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -39,7 +40,7 @@ std::string target_label(const TenantId& tenant, const std::string& target) {
 
 state::Document endpoint_document(const Endpoint& endpoint) {
   // Omit the fields of endpoint.json that are derived from other documents.
-  nlohmann::json body = nlohmann::json::parse(encode_endpoint(endpoint, {}, {}, {}));
+  nlohmann::json body = parse_json(encode_endpoint(endpoint, {}, {}, {}));
   for (const char* field : {"host", "safekeepers", "generation", "pg_bin_dir", "pageserver", "pageserver_apis",
                             "primary_apis", "suspend_timeout_seconds"})
     body.erase(field);

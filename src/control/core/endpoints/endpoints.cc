@@ -10,7 +10,6 @@
 #include <algorithm>
 #include <cstdio>
 #include <fstream>
-#include <nlohmann/json.hpp>
 #include <thread>
 #include <tuple>
 
@@ -46,6 +45,7 @@
 #include "control/core/frozen/frozen_endpoints.h"
 #include "control/core/frozen/frozen_records.h"
 #include "control/core/units/isolation.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -64,13 +64,13 @@ constexpr const char* kTakeoverFile =
     "taken_over_by";  // Written by record_takeover(). Names the endpoint that took over.
 
 std::string parse_agent_state(const std::string& body) {
-  const json status = json::parse(body, nullptr, false);
+  const json status = try_parse_json(body);
   if (!status.is_object() || !status.contains("status") || !status["status"].is_string()) return "";
   return status["status"].get<std::string>();
 }
 
 std::string parse_waiting_for(const std::string& body) {
-  const json status = json::parse(body, nullptr, false);
+  const json status = try_parse_json(body);
   const auto found = status.find("waiting_for");
   return found != status.end() && found->is_string() ? found->get<std::string>() : "";
 }
@@ -206,7 +206,7 @@ std::string encode_endpoint(const Endpoint& endpoint, const state::ClusterConfig
 }
 
 Result<Endpoint> decode_endpoint(std::string_view text) {
-  const json in = json::parse(text, nullptr, false);
+  const json in = try_parse_json(text);
   if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
     Endpoint endpoint;
@@ -260,7 +260,7 @@ Result<std::string> build_registration(const state::Cluster& cluster, const Endp
   // A timeline is assigned its safekeepers when its first endpoint starts. Until then, list the active safekeepers,
   // which it would be assigned.
   if (described.members.empty()) described.members = cluster.config.safekeepers_for_new_timeline();
-  json registration = json::parse(encode_endpoint(
+  json registration = parse_json(encode_endpoint(
       endpoint, cluster.config, described, pg_bin_dir, storage,
       endpoint.is_primary() ? standby_apis_for(cluster, endpoint) : primary_apis_for(cluster, endpoint)));
   registration.update(inherited_fields(cluster, endpoint));
@@ -650,7 +650,7 @@ std::vector<std::string> compute_notices(const state::Cluster& cluster, const En
   const Result<std::string> body = fetch_agent_status(cluster, endpoint);
   std::vector<std::string> notices;
   if (!body) return notices;
-  const json status = json::parse(*body, nullptr, false);
+  const json status = try_parse_json(*body);
   if (!status.is_object() || !status.contains("notices") || !status["notices"].is_array()) return notices;
   for (const json& notice : status["notices"]) {
     if (notice.is_string()) notices.push_back(notice.get<std::string>());
@@ -666,7 +666,7 @@ bool wait_for_agent_exit(const state::Cluster& cluster, const Endpoint& endpoint
   const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
   if (wait_for_stop_or_kill(cluster, endpoint, std::max(remaining, Timeout(0)))) return true;
   while (stall_timeout > Timeout(0)) {
-    json status = json::parse(fetch_agent_status(cluster, endpoint).value_or(""), nullptr, false);
+    json status = try_parse_json(fetch_agent_status(cluster, endpoint).value_or(""));
     // An agent closes its API a few seconds before it exits.
     if (!status.is_object()) return process::wait_until_stopped(pid_file, std::chrono::seconds(5));
     if (!status["stop_stalled_seconds"].is_number()) break;

@@ -4,7 +4,7 @@
 
 #include <gtest/gtest.h>
 
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -45,7 +45,7 @@ TEST(Endpoint, RoundTrip) {
 
 TEST(Endpoint, RegistrationNamesStorageAndOnlyTheTimelinesMembers) {
   const Sample s = sample_endpoint();
-  const auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
+  const auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   EXPECT_EQ(json["pageserver"], "127.0.0.1:64000");
   EXPECT_EQ(json["generation"], 4);
   ASSERT_EQ(json["safekeepers"].size(), 2u);
@@ -58,7 +58,7 @@ TEST(Endpoint, RegistrationHasTheAdvertisedAddresses) {
   Sample s = sample_endpoint();
   s.config.safekeepers[2].advertised = {"10.0.0.3", 1, 2};
   s.config.pageservers[0].advertised = {"10.0.0.9", 3};
-  const auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
+  const auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   EXPECT_EQ(json["pageserver"], "10.0.0.9:3");
   EXPECT_EQ(json["safekeepers"][0]["host"], "127.0.0.1");
   EXPECT_EQ(json["safekeepers"][1]["host"], "10.0.0.3");
@@ -68,7 +68,7 @@ TEST(Endpoint, RegistrationHasTheAdvertisedAddresses) {
 
 TEST(Endpoint, RegistrationWithoutOptionalFieldsHasNoAutostartAndKeepsItsPorts) {
   const Sample s = sample_endpoint();
-  auto json = nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
+  auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin"));
   json.erase("wanted");
   json.erase("ports");
   const Result<Endpoint> decoded = decode_endpoint(json.dump());
@@ -79,9 +79,8 @@ TEST(Endpoint, RegistrationWithoutOptionalFieldsHasNoAutostartAndKeepsItsPorts) 
 
 TEST(Endpoint, RegistrationNamesTheClusterOnlyWhereStorageKnowsIt) {
   const Sample s = sample_endpoint();
-  EXPECT_FALSE(nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin")).contains("cluster_id"));
-  const auto json =
-      nlohmann::json::parse(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin", {"1111", "/one/.helium"}));
+  EXPECT_FALSE(parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin")).contains("cluster_id"));
+  const auto json = parse_json(encode_endpoint(s.endpoint, s.config, s.timeline, "/bin", {"1111", "/one/.helium"}));
   EXPECT_EQ(json["cluster_id"], "1111");
   EXPECT_EQ(json["cluster_folder"], "/one/.helium");
 }

@@ -1,7 +1,7 @@
 #include "control/core/endpoints/inherited_settings.h"
 
 #include <cctype>
-#include <nlohmann/json.hpp>
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -31,7 +31,7 @@ InheritedSettings inherited_settings(const state::ClusterConfig& config, const T
   }
   const state::TenantConfig* found = config.find_tenant(tenant);
   if (found == nullptr || found->project.settings.empty()) return result;
-  nlohmann::json stored = nlohmann::json::parse(found->project.settings);
+  nlohmann::json stored = parse_json(found->project.settings);
   result.has_api_settings = stored.contains("default_endpoint_settings");
   nlohmann::json& settings = stored["settings"];
   if (settings["superuser"].is_boolean()) result.superuser = settings["superuser"] == true;

@@ -19,6 +19,7 @@
 #include "control/core/operations/operation_store.h"
 #include "control/state/history_timelines.h"
 #include "control/state/release.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -66,13 +67,13 @@ Status replace_route(const fs::path& file, const std::string& text) {
 
 json allowed_ips(const state::Project& project, const state::Branch& branch) {
   if (project.settings.empty()) return json::array();
-  json rule = json::parse(project.settings)["settings"]["allowed_ips"];
+  json rule = parse_json(project.settings)["settings"]["allowed_ips"];
   return rule["ips"].is_null() || (rule["protected_branches_only"] == true && !branch.is_protected) ? json::array()
                                                                                                     : rule["ips"];
 }
 
 bool allows_point_in_time_for_all_roles(const state::Project& project) {
-  return !project.settings.empty() && json::parse(project.settings)["settings"]["point_in_time_access"] == "all_roles";
+  return !project.settings.empty() && parse_json(project.settings)["settings"]["point_in_time_access"] == "all_roles";
 }
 
 // Returns what the tenant's unfinished operations still have to do. If they cannot be read, returns an empty result

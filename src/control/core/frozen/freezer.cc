@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <nlohmann/json.hpp>
 
 #include "common/base/output.h"
 #include "common/base/sha256.h"
@@ -16,6 +15,7 @@
 #include "control/core/frozen/frozen_records.h"
 #include "control/core/units/local_limits.h"
 #include "control/limits/frozen_memory.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -27,7 +27,7 @@ constexpr uint64_t kTicksPerMemoryCheck = 10;
 
 // Returns a digest of those parts of a registration that only a start applies.
 std::string spec_digest(const std::string& registration) {
-  nlohmann::json spec = nlohmann::json::parse(registration, nullptr, false);
+  nlohmann::json spec = try_parse_json(registration);
   if (!spec.is_object()) return "invalid";
   if (nlohmann::json service = spec["service"]; service.is_object())
     spec["service"] = {service["min_units"], service["max_units"]};

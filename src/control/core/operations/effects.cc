@@ -28,6 +28,7 @@
 #include "control/core/branch_rules.h"
 #include "control/state/history_timelines.h"
 #include "control/backup/state_upload.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -170,7 +171,7 @@ Status stop_point_in_time_endpoints(const state::Cluster& cluster, const Endpoin
 // Returns the LSN that the agent reports: what a primary has committed, or what a standby has replayed.
 Result<Lsn> reported_lsn(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const std::string body, fetch_agent_status(cluster, endpoint));
-  nlohmann::json status = nlohmann::json::parse(body, nullptr, false);
+  nlohmann::json status = try_parse_json(body);
   return parse_lsn(status.is_object() && status["lsn"].is_string() ? status["lsn"].get<std::string>() : "");
 }
 
@@ -329,7 +330,7 @@ Status perform_plain_step(state::Cluster& cluster, const TenantTimelineId& id, c
     case StepKind::kPromote: return promote(cluster, id);
     case StepKind::kConfigure:
       HELIUM_TRY(clients::call_pageserver(cluster.config, "PUT", clients::tenant_path(id.tenant) + "/config",
-                                          nlohmann::json::parse(step.input, nullptr, false)));
+                                          try_parse_json(step.input)));
       return {};
     case StepKind::kPutEndpoint:
       return is_command ? put_endpoint_of_command(cluster, step.input) : put_endpoint(cluster, step.input);

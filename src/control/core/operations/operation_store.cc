@@ -3,6 +3,7 @@
 #include "common/base/sha256.h"
 #include "control/core/documents.h"
 #include "control/core/webhooks/events.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 
@@ -48,7 +49,7 @@ std::string encode_operation(const Operation& operation) {
 Result<Operation> decode_operation(std::string_view text) {
   HELIUM_ASSIGN(StoredOperation stored, decode_document<StoredOperation>(kOperationKind, text));
   HELIUM_ASSIGN(stored.tenant, parse_tenant_id(stored.tenant_id));
-  const nlohmann::json fields = nlohmann::json::parse(text, nullptr, false);
+  const nlohmann::json fields = try_parse_json(text);
   const auto read_optional = [&](const char* key, std::string& value) {
     if (const auto found = fields.find(key); found != fields.end() && found->is_string()) found->get_to(value);
   };

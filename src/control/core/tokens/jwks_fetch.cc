@@ -4,6 +4,7 @@
 #include "control/core/documents.h"
 #include "control/core/public_request.h"
 #include "control/core/tokens/token_records.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -13,7 +14,7 @@ constexpr size_t kJwksBytesMax = 64 << 10, kStoredKeysBytesMax = 16 << 10, kJwks
 
 // Returns only the fields of public keys, so that a URL cannot be used to read other content.
 Result<std::string> public_keys_in(std::string_view text) {
-  const nlohmann::json set = nlohmann::json::parse(text, nullptr, false);
+  const nlohmann::json set = try_parse_json(text);
   if (!set.is_object() || !set.contains("keys") || !set["keys"].is_array() || set["keys"].size() > kJwksKeysMax)
     return fail(ErrorCode::kInvalid, fmt::format("the response is not a JWK Set of at most {} keys", kJwksKeysMax));
   nlohmann::json keys = nlohmann::json::array();

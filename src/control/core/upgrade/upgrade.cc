@@ -24,6 +24,7 @@
 #include "control/state/postgres_builds.h"
 #include "control/core/units/isolation.h"
 #include "control/node/disk_reserve.h"
+#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -92,7 +93,7 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
   }
   HELIUM_ASSIGN(const std::string text, read_text_file(dir / "report"));
   try {
-    const nlohmann::json result = nlohmann::json::parse(text);
+    const nlohmann::json result = parse_json(text);
     if (status == 0) return result.at("warnings").get<std::vector<std::string>>();
     return fail(Error{.code = result.at("is_public") ? kNotAllowed : ErrorCode(result.at("code").get<int>()),
                       .message = result.at("message").get<std::string>(),

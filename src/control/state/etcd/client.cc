@@ -11,6 +11,7 @@
 #include "common/auth/base64.h"
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
+#include "common/base/text/json.h"
 
 namespace helium::state::etcd {
 namespace {
@@ -108,7 +109,7 @@ Result<json> Client::call(const std::string& method, const json& request) const 
       etcd ? "Check that most members of etcd are running, and that they accept Helium's certificate."
            : "Check that most control nodes are running and can reach each other.";
   if (!response) return fail(ErrorCode::kTimeout, "etcd does not respond: " + response.error().message, hint);
-  json body = json::parse(response->body, nullptr, false);
+  json body = try_parse_json(response->body);
   if (response->status == 200 && body.is_object() && !body.contains("error")) return body;
   const bool has_message = body.is_object() && body["error"].is_string();
   return fail(

@@ -15,12 +15,12 @@
 #include <chrono>
 #include <map>
 #include <memory>
-#include <nlohmann/json.hpp>
 #include <utility>
 
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "control/state/etcd/client.h"
+#include "common/base/text/json.h"
 
 namespace helium::state::etcd {
 
@@ -119,7 +119,7 @@ std::string encode_external(const ExternalEtcd& etcd) {
 }
 
 Result<ExternalEtcd> decode_external(std::string_view text) try {
-  const auto etcd = nlohmann::json::parse(text).get<ExternalEtcd>();
+  const auto etcd = parse_json(text).get<ExternalEtcd>();
   if (etcd.urls.empty() || etcd.prefix.empty())
     return fail(ErrorCode::kInvalid, fmt::format("etcd/{} lacks the URLs or the prefix", kExternalFile));
   for (const std::string& url : etcd.urls) HELIUM_TRY(parse_etcd_url(url));

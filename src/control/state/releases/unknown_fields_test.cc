@@ -5,6 +5,7 @@
 #include <gtest/gtest.h>
 
 #include "control/state/sqlite/state_columns.h"
+#include "common/base/text/json.h"
 
 namespace helium::state {
 namespace {
@@ -13,7 +14,7 @@ TEST(UnknownFields, StayInTheConfigurationOfAClusterWithNodes) {
   ClusterConfig config;
   for (const NodeId id : {1, 2, 3}) config.nodes.push_back({.id = id, .roles = all_node_roles(), .is_excluded = true});
   EXPECT_EQ(decode_config(encode_config(config)).value().unknown_fields, "");
-  nlohmann::json later = nlohmann::json::parse(encode_config(config));
+  nlohmann::json later = parse_json(encode_config(config));
   later["new"] = {1, 2};
   later["proxy"]["listen"]["new"] = "x";
   later["nodes"][0]["rack"] = "first";
@@ -24,7 +25,7 @@ TEST(UnknownFields, StayInTheConfigurationOfAClusterWithNodes) {
   config.nodes[1].is_excluded = false;
   later["nodes"].erase(0);
   later["nodes"][1].erase("excluded");
-  EXPECT_EQ(nlohmann::json::parse(encode_config(config)), later);
+  EXPECT_EQ(parse_json(encode_config(config)), later);
 }
 
 TEST(UnknownFields, StayInTenantsAndTimelines) {
