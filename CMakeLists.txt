@@ -1,9 +1,17 @@
 cmake_minimum_required(VERSION 3.24)
+# clang builds Helium in about half the time of g++. Set CXX to use another compiler.
+if(NOT DEFINED ENV{CXX} AND NOT CMAKE_TOOLCHAIN_FILE)
+  find_program(HELIUM_CLANG clang++-19)
+  if(HELIUM_CLANG)
+    set(ENV{CXX} ${HELIUM_CLANG})
+  endif()
+endif()
 project(helium VERSION 0.2.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
@@ -21,7 +29,8 @@ if("${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 12|Cl
 endif()
 option(HELIUM_WERROR "treat warnings as errors" ${is_tested_compiler})
 option(HELIUM_UNITY "compile several sources of a component as one: less time for all, more for a change of one" OFF)
-option(HELIUM_PRECOMPILE "precompile the system's headers, once for all components (clang only)" OFF)
+option(HELIUM_PRECOMPILE "precompile common headers and templates, once for all components (clang only)" OFF)
+option(HELIUM_OPTIMIZE_ALL "also optimize the components that handle no queries, commits or pages" ON)
 
 # Helium needs the processor's CRC-32C instructions. On arm64, char is made signed as on x86-64, so that both
 # architectures compare and convert bytes alike.
@@ -32,8 +41,10 @@ elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL aarch64)
 else()
   message(FATAL_ERROR "Helium supports x86-64 and arm64, but this processor is ${CMAKE_SYSTEM_PROCESSOR}.")
 endif()
+include(cmake/hardening.cmake)
 include(cmake/compile_time.cmake)
 
+add_link_options(LINKER:--gc-sections,--as-needed,--build-id)
 find_program(HELIUM_MOLD mold)
 if(HELIUM_MOLD AND NOT CMAKE_CROSSCOMPILING)
   add_link_options(-fuse-ld=mold)
@@ -47,6 +58,8 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL Clang)
 else()
   # g++ 12 reports these wrongly: the first for std::variant and std::string, and the second for Asio's coroutines.
   target_compile_options(project_options INTERFACE -Wno-maybe-uninitialized -Wno-mismatched-new-delete)
+  # Without this option, g++ inlines no function with a public name under -fPIC.
+  target_compile_options(project_options INTERFACE -fno-semantic-interposition)
 endif()
 if(HELIUM_WERROR)
   target_compile_options(project_options INTERFACE -Werror)
@@ -68,6 +81,12 @@ add_custom_target(programs)
 add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
 target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HELIUM_BUILD_DIR="${PROJECT_BINARY_DIR}")
+
+# Every program links one of these two (src/common/failpoints/README.md).
+foreach(variant enabled disabled)
+  add_library(failpoints_${variant} OBJECT src/common/failpoints/${variant}.cc)
+  target_link_libraries(failpoints_${variant} PRIVATE project_options)
+endforeach()
 
 enable_testing()
 include(cmake/component.cmake)
@@ -93,6 +112,10 @@ foreach(component
   add_subdirectory(src/${component})
 endforeach()
 add_dependencies(programs helium_vfs)
+# Builds what the cluster of ./quickstart runs.
+add_custom_target(demo)
+add_dependencies(demo helium_bin helium_control_bin helium_proxy_bin helium_diff_bin helium_transfer_bin compute_ctl_bin
+                 helium_vfs pageserver_bin safekeeper_bin storage_broker_bin)
 add_subdirectory(tools)
 add_subdirectory(bench)
 include(cmake/install.cmake)

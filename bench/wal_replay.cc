@@ -17,7 +17,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <chrono>
 #include <fstream>
 #include <iterator>
@@ -37,6 +36,7 @@
 #include "common/redo/redo.h"
 #include "common/redo/side_effects.h"
 #include "common/redo/xact_record.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::redo {
 namespace {
@@ -329,12 +329,13 @@ Result<bool> run(const std::filesystem::path& base, const std::filesystem::path&
 
 int main(int argc, char** argv) {
   std::string base, wal, final_directory;
-  CLI::App app{"Replays the WAL of a crashed PostgreSQL cluster in memory, in one thread, and prints the time."};
-  app.add_option("--base", base, "Copy of the data directory. Replay starts at its latest checkpoint.")->required();
-  app.add_option("--wal", wal, "The pg_wal directory to replay.")->required();
+  helium::ProgramOptions app{
+      "Replays the WAL of a crashed PostgreSQL cluster in memory, in one thread, and prints the time."};
+  app.add_option("--base", base, "Copy of the data directory. Replay starts at its latest checkpoint.").required();
+  app.add_option("--wal", wal, "The pg_wal directory to replay.").required();
   app.add_option("--final", final_directory,
                  "Data directory to compare with, after PostgreSQL's recovery and a clean shutdown.");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
   const auto same = helium::redo::run(base, wal, final_directory);
   if (!same) {
     fmt::print(stderr, "wal_replay: {}\n", same.error().full_text());

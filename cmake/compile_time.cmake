@@ -8,7 +8,7 @@ set(CMAKE_CXX_COMPILER_LAUNCHER env GLIBC_TUNABLES=glibc.malloc.hugetlb=1)
 find_program(HELIUM_CCACHE ccache)
 if(HELIUM_CCACHE)  # DEPEND avoids an extra preprocessor run. ccache requires SLOPPINESS for precompiled headers.
   list(APPEND CMAKE_CXX_COMPILER_LAUNCHER CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
-       CCACHE_SLOPPINESS=pch_defines,time_macros ${HELIUM_CCACHE})
+       CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_PCH_EXTSUM=1 ${HELIUM_CCACHE})
 endif()
 
 # add_sources(layer a.cc b.cc [APART b.cc]) adds sources to a target. With HELIUM_UNITY, all sources except those after
@@ -46,30 +46,9 @@ function(add_sources target)
   endforeach()
 endfunction()
 
-# A sanitizer build (clang) uses one precompiled header. It contains only system headers and is compiled in "/" without
-# any project file, so it is identical in every clone. The release build has none, so it detects a missing #include.
-if(HELIUM_PRECOMPILE)
-  set(HELIUM_PCH ${CMAKE_BINARY_DIR}/system.pch)
-  set(headers algorithm array atomic charconv chrono condition_variable deque expected filesystem fstream functional map memory
-      mutex optional random set span sstream string thread unordered_map variant vector fmt/format.h nlohmann/json.hpp)
-  find_file(HELIUM_GTEST_HEADER gtest/gtest.h REQUIRED)
-  list(TRANSFORM headers PREPEND --include=)
-  separate_arguments(flags UNIX_COMMAND "${CMAKE_CXX_FLAGS}")
-  add_custom_command(OUTPUT ${HELIUM_PCH} DEPFILE ${HELIUM_PCH}.d DEPENDS ${CMAKE_CXX_COMPILER} WORKING_DIRECTORY / VERBATIM
-    COMMAND ${CMAKE_CXX_COMPILER} ${flags} ${CMAKE_CXX23_STANDARD_COMPILE_OPTION} -w -fPIC ${HELIUM_PROCESSOR_OPTIONS}
-            -DFMT_SHARED -DGTEST_HAS_PTHREAD=1 ${headers} -fpch-instantiate-templates -Xclang -fno-pch-timestamp
-            -MD -MF ${HELIUM_PCH}.d -o ${HELIUM_PCH} -x c++-header ${HELIUM_GTEST_HEADER})
-  add_custom_target(precompiled_header DEPENDS ${HELIUM_PCH})
+# The option for code whose speed does not matter. It halves the compile time.
+if(NOT HELIUM_OPTIMIZE_ALL)
+  set(HELIUM_UNOPTIMIZED -O0)
 endif()
-function(use_precompiled_header target)
-  if(HELIUM_PRECOMPILE)  # Not validated: units differ only in -O, -fPIE, -pthread and coverage, which change no type.
-    target_compile_options(${target} PRIVATE "SHELL:-Xclang -include-pch -Xclang system.pch" "SHELL:-Xclang -fno-validate-pch")
-    add_dependencies(${target} precompiled_header)
-    get_target_property(sources ${target} SOURCES)
-    set_property(SOURCE ${sources} APPEND PROPERTY OBJECT_DEPENDS ${HELIUM_PCH})
-  endif()
-endfunction()
 
-# Options for code whose speed does not matter. -O0 must not be mixed with a daemon's optimized code, because the linker
-# keeps an arbitrary copy of a template that several units instantiate.
-set(HELIUM_BARELY_OPTIMIZED $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,$<$<NOT:$<CONFIG:Debug>>:-O1>>)
+include(cmake/precompiled/precompiled.cmake)

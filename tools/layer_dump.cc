@@ -2,11 +2,10 @@
 
 #include <fmt/format.h>
 
-#include <CLI/CLI.hpp>
-
 #include "pageserver/layer/files/layer_file.h"
 #include "pageserver/layer/testing/memory_disk.h"
 #include "pageserver/layer/format/timeline_index.h"
+#include "common/base/text/program_options.h"
 
 using namespace helium;
 using namespace helium::layer;
@@ -103,17 +102,13 @@ Status dump(const std::filesystem::path& path, bool entries) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  CLI::App app{"Print and verify the contents of layer files and timeline index files."};
-  app.set_version_flag("--version", "layer_dump " HELIUM_VERSION, "Print the version and exit.");
+  ProgramOptions app{"Print and verify the contents of layer files and timeline index files."};
+  app.add_version("layer_dump " HELIUM_VERSION);
   std::vector<std::string> paths;
   bool entries = false;
-  app.add_option("file", paths, "Layer files or index files to print.")->required();
+  app.add_option("file", paths, "Layer files or index files to print.").required();
   app.add_flag("-e,--entries", entries, "Also list the key, LSN, kind and size of every version.");
-  try {
-    app.parse(argc, argv);
-  } catch (const CLI::ParseError& error) {
-    return app.exit(error) == 0 ? 0 : 2;
-  }
+  app.parse_or_exit(argc, argv);
   for (const std::string& path : paths) {
     if (paths.size() > 1) fmt::print("{}:\n", path);
     if (const Status done = dump(path, entries); !done) {

@@ -7,7 +7,6 @@
 // file. It stops at the first invalid record, which is the normal end of the WAL and is reported on stderr. With
 // --strict, the exit status is then 1.
 
-#include <CLI/CLI.hpp>
 #include <fmt/format.h>
 
 #include <cstdio>
@@ -16,6 +15,7 @@
 #include "common/pg/wal/wal_record.h"
 #include "common/pg/wal/wal_segment.h"
 #include "common/pg/wal/wal_stream.h"
+#include "common/base/text/program_options.h"
 
 using namespace helium;
 
@@ -97,17 +97,17 @@ Result<std::optional<Error>> dump(const Options& options) {
 
 int main(int argc, char** argv) {
   Options options;
-  CLI::App app("Prints the records of PostgreSQL WAL segment files (14 to 19).");
-  app.set_version_flag("--version", "wal_dump " HELIUM_VERSION, "Print the version and exit.");
+  ProgramOptions app("Prints the records of PostgreSQL WAL segment files (14 to 19).");
+  app.add_version("wal_dump " HELIUM_VERSION);
   app.add_option("files", options.files, "Consecutive WAL segment files, in ascending order.")
-      ->required()
-      ->check(CLI::ExistingFile);
+      .required()
+      .existing_file();
   app.add_option("--start", options.start,
                  "Start at this LSN, which must be a record boundary. The default is the first record.");
   app.add_option("--end", options.end, "Stop before the first record that starts at or after this LSN.");
   app.add_flag("--strict", options.strict,
                "Exit with status 1 if an invalid record is found, as at the end of the WAL.");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
 
   const auto result = dump(options);
   std::fflush(stdout);

@@ -6,7 +6,6 @@
 #include <prometheus/gauge.h>
 #include <prometheus/registry.h>
 
-#include <CLI/CLI.hpp>
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
@@ -17,6 +16,7 @@
 #include "common/base/log.h"
 #include "broker/server.h"
 #include "common/http/server.h"
+#include "common/base/text/program_options.h"
 
 using namespace helium;
 
@@ -94,14 +94,15 @@ int main(int argc, char** argv) {
   std::string listen = "127.0.0.1:50051", listen_http;
   ClusterIdentity cluster;
   std::string credentials;
-  CLI::App app("Helium's storage broker. It relays the progress of safekeepers to pageservers and other safekeepers.");
-  app.set_version_flag("--version", "storage_broker " HELIUM_VERSION, "Print the version and exit.");
-  app.add_option("--listen", listen, "Address to listen on for gRPC, as HOST:PORT")->capture_default_str();
+  ProgramOptions app(
+      "Helium's storage broker. It relays the progress of safekeepers to pageservers and other safekeepers.");
+  app.add_version("storage_broker " HELIUM_VERSION);
+  app.add_option("--listen", listen, "Address to listen on for gRPC, as HOST:PORT").show_default();
   app.add_option("--listen-http", listen_http, "Address to serve /metrics and /v1/status on, as HOST:PORT");
   app.add_option("--credentials", credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", cluster.id, "Id of the cluster. Processes of other clusters are rejected");
   app.add_option("--cluster-folder", cluster.dir, "Directory of the cluster. The broker exits if it is deleted");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
   set_own_cluster(cluster);
   if (const Status adopted = auth::load_credentials(credentials); !adopted) return report_error(adopted.error());
 

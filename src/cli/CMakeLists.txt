@@ -1,5 +1,4 @@
 find_package(CLI11 REQUIRED)
-add_component(cli DEPS process core people api restore LIBS CLI11::CLI11)
-target_compile_options(cli PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(cli UNOPTIMIZED DEPS process core people api restore LIBS CLI11::CLI11)
 target_compile_definitions(cli PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
-add_daemon(helium main.cc DEPS cli)
+add_daemon(helium main.cc UNOPTIMIZED DEPS cli)

@@ -6,8 +6,6 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 
-#include <CLI/CLI.hpp>
-
 #include <algorithm>
 #include <cstdio>
 #include <functional>
@@ -34,6 +32,7 @@
 #include "common/object_store/directory_store.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "common/base/text/program_options.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -204,14 +203,15 @@ int main(int argc, char** argv) {
   raise_descriptor_limit();
   ::umask(0077);  // Other users must not read the pageserver's files.
   Arguments arguments;
-  CLI::App app("Helium's pageserver. It ingests WAL from the safekeepers and serves pages at any LSN to computes.");
-  app.set_version_flag("--version", "pageserver " HELIUM_VERSION, "Print the version and exit.");
-  app.add_option("--id", arguments.id, "Numeric id of this pageserver")->capture_default_str();
+  ProgramOptions app(
+      "Helium's pageserver. It ingests WAL from the safekeepers and serves pages at any LSN to computes.");
+  app.add_version("pageserver " HELIUM_VERSION);
+  app.add_option("--id", arguments.id, "Numeric id of this pageserver").show_default();
   app.add_option("--datadir", arguments.data_dir, "Directory for the pageserver's data. Required except for a check");
   app.add_option("--listen-pg", arguments.listen_pg, "HOST:PORT on which the page service listens for computes")
-      ->capture_default_str();
+      .show_default();
   app.add_option("--listen-http", arguments.listen_http, "HOST:PORT on which the management API listens")
-      ->capture_default_str();
+      .show_default();
   app.add_option("--broker", arguments.broker, "HOST:PORT of the storage broker");
   app.add_option("--pg-records-dir", arguments.pg_records_dir,
                  "Directory in which the cluster records the PostgreSQL build of each major version.");
@@ -224,45 +224,44 @@ int main(int argc, char** argv) {
   app.add_option("--checkpoint-distance-mb", arguments.checkpoint_distance_mb,
                  "Flush a timeline's in-memory layer to disk when it reaches "
                  "this size, in MB")
-      ->check(CLI::Range(1, 4096))
-      ->capture_default_str();
+      .in_range(1, 4096)
+      .show_default();
   app.add_option("--checkpoint-timeout", arguments.checkpoint_timeout_s,
                  "Flush a timeline's in-memory layer to disk when it reaches "
                  "this age, in seconds")
-      ->check(CLI::Range(1, 86400))
-      ->capture_default_str();
+      .in_range(1, 86400)
+      .show_default();
   app.add_option("--page-cache-mb", arguments.page_cache_mb,
                  "Size of the cache of reconstructed pages and relation sizes, "
                  "in MB")
-      ->check(CLI::Range(1, 65536))
-      ->capture_default_str();
+      .in_range(1, 65536)
+      .show_default();
   app.add_option("--background-nice", arguments.background_nice,
                  "Nice value of the ingest, flush and compaction threads. The default is 19 if the pageserver has "
                  "its own scheduling group, and otherwise 0")
-      ->check(CLI::Range(0, 19));
-  CLI::Option* store = app.add_option("--object-store", arguments.object_store.text,
-                                      "Directory or s3://BUCKET/PREFIX to upload layer files to. Without it, "
-                                      "--datadir has the only copy");
+      .in_range(0, 19);
+  const ProgramOption store = app.add_option("--object-store", arguments.object_store.text,
+                                             "Directory or s3://BUCKET/PREFIX to upload layer files to. Without it, "
+                                             "--datadir has the only copy");
   add_s3_options(app, arguments.object_store.s3);
   app.add_option("--disk-budget", arguments.disk_budget,
                  "Maximum size of the layer files in --datadir, for example "
                  "100GB. By default, there is no limit")
-      ->needs(store);
+      .needs(store);
   app.add_option("--disk-reserve-bytes", arguments.disk_reserve_bytes,
                  "Free disk space, in bytes, that layer files must not use");
   app.add_option("--memory-budget", arguments.memory_budget,
                  "Maximum memory, for all timelines together, for ingested WAL "
                  "that is not flushed to layer files yet")
-      ->capture_default_str();
+      .show_default();
   app.add_option("--job-budget", arguments.job_budget,
                  "Maximum amount that compaction writes per second, before "
                  "compression. 0 means no limit")
-      ->capture_default_str();
-  app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit")
-      ->needs(store);
+      .show_default();
+  app.add_option("--fsck", arguments.fsck_tenant, "Check this tenant's data in the object store and exit").needs(store);
   app.add_option("--check-backup", arguments.backup_tenant,
                  "Print as JSON up to where this tenant's timelines can be recovered from the object store, and exit")
-      ->needs(store);
+      .needs(store);
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id,
                  "Id of the cluster. Connections from processes of other "
@@ -270,7 +269,7 @@ int main(int argc, char** argv) {
   app.add_option("--cluster-folder", arguments.cluster.dir,
                  "Directory of the cluster. With --cluster-id, its marker must allow claiming tenants");
   app.add_option("--marker-node", arguments.marker_node, "Use the marker of this node instead of the cluster's");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
   set_own_cluster(arguments.cluster);
   if (const Status adopted = auth::load_credentials(arguments.credentials); !adopted)
     return print_error(adopted.error());

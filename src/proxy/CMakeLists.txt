@@ -7,5 +7,5 @@ add_component(proxy DEPS base io auth wire http web_token
               NO_UNITY web/http_message.cc
               FUZZED session/greeting.cc session/proxy_header.cc session/traffic.cc web/websocket.cc web/http_message.cc
                      pool/conversation.cc pool/statements.cc sql/sql_request.cc sql/sql_response.cc
-                     rest/rest_request.cc rest/rest_syntax.cc rest/rest_statement.cc WAITS HOT)
+                     rest/rest_request.cc rest/rest_syntax.cc rest/rest_statement.cc)
 add_daemon(helium_proxy main.cc DEPS proxy)

@@ -2,7 +2,6 @@
 
 #include <sys/stat.h>
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
 #include <cstdio>
 #include <thread>
@@ -10,6 +9,7 @@
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
 #include "proxy/proxy.h"
+#include "common/base/text/program_options.h"
 
 namespace {
 
@@ -42,11 +42,11 @@ int main(int argc, char** argv) {
   std::vector<std::string> load_balancers, local_networks;
   ClusterIdentity cluster;
 
-  CLI::App app("Helium's proxy. It terminates TLS, authenticates clients and wakes suspended endpoints.");
-  app.set_version_flag("--version", "helium_proxy " HELIUM_VERSION, "Print the version and exit.");
-  app.add_option("--dir", dir, "Cluster directory")->required()->check(CLI::ExistingDirectory);
-  app.add_option("--listen", listen, "HOST:PORT on which to accept PostgreSQL clients")->required();
-  app.add_option("--listen-http", listen_http, "HOST:PORT on which to serve /metrics and /v1/status")->required();
+  ProgramOptions app("Helium's proxy. It terminates TLS, authenticates clients and wakes suspended endpoints.");
+  app.add_version("helium_proxy " HELIUM_VERSION);
+  app.add_option("--dir", dir, "Cluster directory").required().existing_directory();
+  app.add_option("--listen", listen, "HOST:PORT on which to accept PostgreSQL clients").required();
+  app.add_option("--listen-http", listen_http, "HOST:PORT on which to serve /metrics and /v1/status").required();
   app.add_option("--https-port", options.https_port, "A second port on which to accept clients, usually 443");
   app.add_option("--load-balancer", load_balancers,
                  "Address, network or range of load balancers, whose connections must begin with a PROXY header");
@@ -60,15 +60,15 @@ int main(int argc, char** argv) {
   app.add_flag("--relay", options.uses_relay, "Reach endpoints and the control plane through this node's relay");
   app.add_flag("--allow-superusers", options.limits.allows_superusers,
                "Allow superusers and members of superuser roles to log in");
-  app.add_option("--domain", options.domain, "Domain of the endpoints' host names (ID.DOMAIN)")->capture_default_str();
-  CLI::Option* key = app.add_option("--tls-key", options.key, "Private key of the TLS certificate (PEM file)");
-  key->needs(app.add_option("--tls-cert", options.certificate,
-                            "TLS certificate for *.DOMAIN (PEM file). By default, the proxy's own CA issues one")
-                 ->needs(key));
+  app.add_option("--domain", options.domain, "Domain of the endpoints' host names (ID.DOMAIN)").show_default();
+  const ProgramOption key = app.add_option("--tls-key", options.key, "Private key of the TLS certificate (PEM file)");
+  key.needs(app.add_option("--tls-cert", options.certificate,
+                           "TLS certificate for *.DOMAIN (PEM file). By default, the proxy's own CA issues one")
+                .needs(key));
   const auto add_number_option = [&app](const std::string& name, uint32_t& value, const char* help) {
     std::string variable = "HELIUM_PROXY_" + name;
     std::ranges::transform(variable, variable.begin(), [](char c) { return c == '-' ? '_' : std::toupper(c); });
-    app.add_option("--" + name, value, help)->capture_default_str()->check(CLI::PositiveNumber)->envname(variable);
+    app.add_option("--" + name, value, help).show_default().positive().from_environment(variable);
   };
   add_number_option("threads", options.threads, "Number of threads that serve clients");
   add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
@@ -90,7 +90,7 @@ int main(int argc, char** argv) {
                     "Memory for the bodies of HTTP requests and responses. One endpoint can use a quarter of it");
   add_number_option("drain-seconds", options.drain_seconds,
                     "How long sessions may continue after a new proxy has taken over");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
   set_own_cluster(cluster);
   options.cluster = dir;
 

@@ -1,9 +1,7 @@
 find_package(prometheus-cpp REQUIRED)
-find_package(CLI11 REQUIRED)
-add_component(safekeeper DEPS base io auth pg wire http broker_client walclient object_store LIBS prometheus-cpp::core CLI11::CLI11 nlohmann_json::nlohmann_json
-              NO_UNITY inspect/inspect_command.cc FUZZED consensus/control_file.cc)
-set_property(SOURCE inspect/inspect_command.cc PROPERTY COMPILE_OPTIONS ${HELIUM_BARELY_OPTIMIZED})  # mostly CLI11
-add_daemon(safekeeper main.cc DEPS safekeeper LIBS CLI11::CLI11)
+add_component(safekeeper DEPS base io auth pg wire http broker_client walclient object_store LIBS prometheus-cpp::core nlohmann_json::nlohmann_json
+              FUZZED consensus/control_file.cc)
+add_daemon(safekeeper main.cc DEPS safekeeper)
 
 target_link_libraries(safekeeper_test PRIVATE broker)  # cluster_test.cc runs a broker in the same process.
 

@@ -4,7 +4,6 @@
 
 #include <fmt/format.h>
 
-#include <CLI/CLI.hpp>
 #include <cstdio>
 #include <nlohmann/json.hpp>
 
@@ -20,6 +19,7 @@
 #include "safekeeper/server/pg_server.h"
 #include "safekeeper/safekeeper.h"
 #include "common/object_store/open_store.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -40,16 +40,15 @@ struct Arguments {
   std::string credentials;
 };
 
-Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
-  CLI::App app{"Helium safekeeper: stores WAL durably as one member of a quorum, and serves committed WAL"};
-  app.set_version_flag("--version", "safekeeper " HELIUM_VERSION, "Print the version and exit.");
+Result<Arguments> parse_arguments(int argc, char** argv) {
+  ProgramOptions app{"Helium safekeeper: stores WAL durably as one member of a quorum, and serves committed WAL"};
+  app.add_version("safekeeper " HELIUM_VERSION);
   Arguments arguments;
   std::string pg = "127.0.0.1:5454", http = "127.0.0.1:7676", broker, advertised_pg, advertised_http;
-  app.add_option("--id", arguments.id, "Id of this safekeeper, 1 or higher. An id must never be reused")->required();
-  app.add_option("--datadir", arguments.datadir, "Data directory. It is created if it is missing")->required();
-  app.add_option("--listen-pg", pg, "HOST:PORT to listen on for the PostgreSQL protocol")->capture_default_str();
-  app.add_option("--listen-http", http, "HOST:PORT to listen on for the management API and metrics")
-      ->capture_default_str();
+  app.add_option("--id", arguments.id, "Id of this safekeeper, 1 or higher. An id must never be reused").required();
+  app.add_option("--datadir", arguments.datadir, "Data directory. It is created if it is missing").required();
+  app.add_option("--listen-pg", pg, "HOST:PORT to listen on for the PostgreSQL protocol").show_default();
+  app.add_option("--listen-http", http, "HOST:PORT to listen on for the management API and metrics").show_default();
   app.add_option("--advertise-pg", advertised_pg,
                  "HOST:PORT that other processes connect to, if it differs from --listen-pg");
   app.add_option("--advertise-http", advertised_http,
@@ -65,30 +64,22 @@ Result<Arguments> parse_arguments(int argc, char** argv, int& help_exit_code) {
       "Slow down a timeline that has more WAL than this which no pageserver has made durable. 0 means no limit.");
   app.add_option("--keep-wal-mb", arguments.keep_wal_mb,
                  "Maximum megabytes of uploaded WAL to keep in --datadir for lagging readers")
-      ->capture_default_str();
+      .show_default();
   app.add_option(
          "--evict-idle-after", arguments.evict_idle_after,
          "Seconds after which an idle timeline is unloaded from memory. With --object-store, its segment files are removed too")
-      ->capture_default_str();
+      .show_default();
   app.add_option("--wal-upload-interval", arguments.wal_upload_interval,
                  "Seconds within which committed WAL is uploaded to --object-store")
-      ->check(CLI::Range(1, 86400))
-      ->capture_default_str();
+      .in_range(1, 86400)
+      .show_default();
   app.add_option("--credentials", arguments.credentials, auth::kCredentialsHelp);
   app.add_option("--cluster-id", arguments.cluster.id,
                  "Id of the cluster. Connections from processes of other clusters are refused");
   app.add_option("--cluster-folder", arguments.cluster.dir,
                  "Directory of the cluster. With --cluster-id, its marker must allow each change to the object store");
   app.add_option("--marker-node", arguments.marker_node, "Use the marker of this node instead of the cluster's");
-  help_exit_code = -1;
-  try {
-    app.parse(argc, argv);
-  } catch (const CLI::Success& done) {
-    help_exit_code = app.exit(done);
-    return arguments;
-  } catch (const CLI::ParseError& error) {
-    return fail(ErrorCode::kInvalid, error.what());
-  }
+  app.parse_or_exit(argc, argv);
   if (arguments.keep_wal_mb > UINT64_MAX >> 20 || arguments.evict_idle_after > 1000ull * 365 * 86400) {
     return fail(ErrorCode::kInvalid, "--keep-wal-mb or --evict-idle-after is too large");
   }
@@ -183,9 +174,7 @@ int main(int argc, char** argv) {
   raise_descriptor_limit();
   limit_free_heap_memory();
   ::umask(0077);  // Other users must not read the safekeeper's files.
-  int help_exit_code = -1;
-  const auto arguments = safekeeper::parse_arguments(argc, argv, help_exit_code);
-  if (help_exit_code >= 0) return help_exit_code;
+  const auto arguments = safekeeper::parse_arguments(argc, argv);
   const Status done = arguments ? safekeeper::run(*arguments) : fail(arguments.error());
   if (done) return 0;
   std::fprintf(stderr, "safekeeper: %s\n", done.error().full_text().c_str());

@@ -5,7 +5,7 @@ find_program(HELIUM_GRPC_PLUGIN grpc_cpp_plugin REQUIRED)
 # The generated code is a separate library, so that Helium's warning flags do not apply to it.
 add_library(broker_proto STATIC broker.proto)
 target_link_libraries(broker_proto PUBLIC gRPC::grpc++ protobuf::libprotobuf)
-target_compile_options(broker_proto PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+target_compile_options(broker_proto PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-O1>)
 target_include_directories(broker_proto SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR}/proto
                            ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
 file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/proto/broker)
@@ -16,4 +16,4 @@ protobuf_generate(TARGET broker_proto LANGUAGE grpc
                   GENERATE_EXTENSIONS .grpc.pb.h .grpc.pb.cc
                   PLUGIN protoc-gen-grpc=${HELIUM_GRPC_PLUGIN})
 
-add_component(broker_client DEPS base io auth LIBS broker_proto FUZZED message.cc WAITS)
+add_component(broker_client DEPS base io auth LIBS broker_proto FUZZED message.cc)

@@ -1,1 +1,1 @@
-add_component(io DEPS base WAITS)
+add_component(io DEPS base)

@@ -1,3 +1,2 @@
 pkg_check_modules(LIBSECCOMP REQUIRED IMPORTED_TARGET libseccomp)
-add_component(sandbox DEPS base io wire process LIBS PkgConfig::LIBSECCOMP nlohmann_json::nlohmann_json FUZZED egress.cc WAITS)
-target_compile_options(sandbox PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(sandbox DEPS base io wire process LIBS PkgConfig::LIBSECCOMP nlohmann_json::nlohmann_json FUZZED egress.cc)

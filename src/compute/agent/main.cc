@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <cstdio>
 #include <filesystem>
 #include <iostream>
@@ -44,6 +43,7 @@
 #include "common/auth/inherited_credentials.h"
 #include "compute/agent/sandbox/disk_image.h"
 #include "compute/vfs/warm_start/saved_cache.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::agent {
 namespace {
@@ -334,13 +334,13 @@ constexpr int kExitUsage = 2;
 int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::take_ready_pipe();
-  CLI::App app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
-  app.set_version_flag("--version", "compute_ctl " HELIUM_VERSION, "Print the version and exit.");
+  helium::ProgramOptions app("compute_ctl: runs one endpoint's PostgreSQL on Helium's storage");
+  app.add_version("compute_ctl " HELIUM_VERSION);
   std::string endpoint_dir, credentials, primary_lock;
   bool check_only = false, takes_over = false;
-  CLI::Option* dir = app.add_option("--endpoint-dir", endpoint_dir,
-                                    "Directory of the endpoint. It must contain "
-                                    "endpoint.json.");
+  const helium::ProgramOption dir = app.add_option("--endpoint-dir", endpoint_dir,
+                                                   "Directory of the endpoint. It must contain "
+                                                   "endpoint.json.");
   app.add_option("--credentials", credentials, helium::auth::kCredentialsHelp);
   app.add_option("--primary-lock", primary_lock,
                  "Absolute path of an empty file that all primaries of the timeline on this machine share. A new "
@@ -348,7 +348,7 @@ int main(int argc, char** argv) {
   app.add_flag("--check-spec", check_only,
                "Read an endpoint.json from stdin, check that PostgreSQL accepts its "
                "settings, and exit.")
-      ->excludes(dir);
+      .excludes(dir);
   app.add_flag("--take-over", takes_over,
                "Take the timeline over from a running primary. Tests the settings first, "
                "and cancels the take-over if stdin is closed before the election is won.");
@@ -363,30 +363,29 @@ int main(int argc, char** argv) {
   app.add_option("--disk-reserve-bytes", disk_limits.disk_reserve_bytes,
                  "Disk space that the cache and temporary files must leave free, in bytes.");
   helium::agent::SizeOptions size;
-  CLI::Option* limit_file = app.add_option(
+  const helium::ProgramOption limit_file = app.add_option(
       "--memory-limit-file", size.memory_limit_file,
       "File with the endpoint's memory limit in bytes. Each PostgreSQL process may allocate half of it.");
   app.add_option(
       "--spec-digest", size.spec_digest,
       "Pause instead of stopping when idle, so that the node can freeze the endpoint. A request to resume must have this text.");
-  app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.")->needs(limit_file);
-  app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.")->needs(limit_file);
+  app.add_option("--min-cu", size.units.min, "Guaranteed size in compute units. It sets defaults.").needs(limit_file);
+  app.add_option("--max-cu", size.units.max, "Largest size in compute units. It sets defaults.").needs(limit_file);
   helium::agent::SandboxOptions sandbox;
   int credentials_fd = -1;
   bool checks_sandbox = false;
   app.add_option("--sandbox-disk-bytes", sandbox.disk_bytes, "Run the endpoint in a sandbox with a disk of this size.")
-      ->needs(limit_file);
+      .needs(limit_file);
   app.add_option("--sandbox-addresses", sandbox.addresses_file, "File with the addresses that the sandbox may reach.");
   app.add_option("--endpoint-id", sandbox.endpoint_id, "The id under which the sandbox reaches the relay.");
   app.add_option("--in-sandbox", credentials_fd,
                  "The supervisor of a sandbox passes the descriptor of the credentials here.");
   app.add_flag("--check-sandbox", checks_sandbox,
                "Check that a sandbox can be created in the empty directory --endpoint-dir, and exit.");
-  try {
-    app.parse(argc, argv);
-    if (endpoint_dir.empty() && !check_only) throw CLI::RequiredError("--endpoint-dir");
-  } catch (const CLI::ParseError& error) {
-    return app.exit(error) == 0 ? 0 : kExitUsage;
+  app.parse_or_exit(argc, argv);
+  if (endpoint_dir.empty() && !check_only) {
+    std::fputs("--endpoint-dir is required\nRun with --help for more information.\n", stderr);
+    return kExitUsage;
   }
 
   if (const char* cold = std::getenv("HELIUM_COLD"); cold != nullptr && std::string_view(cold) == "1") {

@@ -1,4 +1,4 @@
-add_component(api DEPS core nodes controller jobs merges diff_file merge_report people mcp http FUZZED input.cc)
+add_component(api UNOPTIMIZED DEPS core nodes controller jobs merges diff_file merge_report people mcp http FUZZED input.cc)
 
 # Compiles the OpenAPI description into the program (openapi.h). The relative URL stands for the server that sends it.
 set(description_file ${PROJECT_SOURCE_DIR}/docs/reference/openapi.yaml)
@@ -11,7 +11,6 @@ const char helium::api::kOpenApiDescription[] = R"yaml(@description@)yaml";
 ]])
 target_sources(api PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/openapi.cc)
 
-target_compile_options(api PRIVATE ${HELIUM_BARELY_OPTIMIZED})
 target_compile_definitions(api PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
-add_daemon(helium_control main.cc DEPS api)
-embed_console(helium_control_bin)
+add_daemon(helium_control main.cc UNOPTIMIZED DEPS api)
+embed_console(helium_control_main)

@@ -1,2 +1,1 @@
-add_component(controller DEPS core nodes placement)
-target_compile_options(controller PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(controller UNOPTIMIZED DEPS core nodes placement)

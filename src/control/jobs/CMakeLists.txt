@@ -1,2 +1,1 @@
-add_component(jobs DEPS core)
-target_compile_options(jobs PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(jobs UNOPTIMIZED DEPS core)

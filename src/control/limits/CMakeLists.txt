@@ -1,2 +1,1 @@
-add_component(limits DEPS base io)
-target_compile_options(limits PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(limits UNOPTIMIZED DEPS base io)

@@ -1,2 +1,1 @@
-add_component(merges DEPS jobs)
-target_compile_options(merges PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(merges UNOPTIMIZED DEPS jobs)

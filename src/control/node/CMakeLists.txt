@@ -1,2 +1,1 @@
-add_component(node DEPS state http wire FUZZED node_messages.cc)
-target_compile_options(node PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(node UNOPTIMIZED DEPS state http wire FUZZED node_messages.cc)

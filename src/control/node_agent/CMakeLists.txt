@@ -1,4 +1,3 @@
-add_component(node_agent DEPS core node http)
-target_compile_options(node_agent PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(node_agent UNOPTIMIZED DEPS core node http)
 target_compile_definitions(node_agent PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
-add_daemon(helium_node main.cc DEPS node_agent relay)
+add_daemon(helium_node main.cc UNOPTIMIZED DEPS node_agent relay)

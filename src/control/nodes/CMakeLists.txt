@@ -1,2 +1,1 @@
-add_component(nodes DEPS core)
-target_compile_options(nodes PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(nodes UNOPTIMIZED DEPS core)

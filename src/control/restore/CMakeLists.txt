@@ -1,2 +1,1 @@
-add_component(restore DEPS core backup nodes)
-target_compile_options(restore PRIVATE ${HELIUM_BARELY_OPTIMIZED})
+add_component(restore UNOPTIMIZED DEPS core backup nodes)

@@ -1,1 +1,1 @@
-add_component(diff_row_read DEPS base diff_base)
+add_component(diff_row_read UNOPTIMIZED DEPS base diff_base)

@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <CLI/CLI.hpp>
 #include <chrono>
 #include <cstdio>
 #include <cstring>
 
 #include "safekeeper/inspect/inspect.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -89,22 +89,18 @@ int run(const Arguments& arguments) {
 std::optional<int> run_inspection(int argc, char** argv) {
   if (argc < 2 || (std::strcmp(argv[1], "dump") != 0 && std::strcmp(argv[1], "verify") != 0)) return std::nullopt;
   Arguments arguments{.is_dump = std::strcmp(argv[1], "dump") == 0};
-  CLI::App app{
+  ProgramOptions app{
       arguments.is_dump
           ? "Show the control file and the WAL segments of one timeline"
           : "Read all WAL and report the first invalid record of each timeline. The exit status is 1 if there is one",
       fmt::format("safekeeper {}", argv[1])};
   std::string tenant, timeline;
-  app.add_option("--datadir", arguments.datadir, "Data directory of the safekeeper, which may be running")->required();
+  app.add_option("--datadir", arguments.datadir, "Data directory of the safekeeper, which may be running").required();
   app.add_option("--tenant", tenant, "Tenant id (32 hex digits), optional");
-  auto* timeline_option = app.add_option("--timeline", timeline, "Timeline id (32 hex digits)");
-  if (arguments.is_dump) timeline_option->required();
+  const ProgramOption timeline_option = app.add_option("--timeline", timeline, "Timeline id (32 hex digits)");
+  if (arguments.is_dump) timeline_option.required();
   app.add_flag("--json", arguments.as_json, "Print JSON");
-  try {
-    app.parse(argc - 1, argv + 1);
-  } catch (const CLI::ParseError& error) {
-    return app.exit(error) == 0 ? 0 : 2;
-  }
+  app.parse_or_exit(argc - 1, argv + 1);
   Status parsed;
   const auto parse_option = [&](const std::string& text, auto& to, auto parse) {
     if (text.empty()) return;

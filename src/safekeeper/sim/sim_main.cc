@@ -1,6 +1,5 @@
 // wal_sim runs schedules of the WAL service simulation, for hours if requested, and saves the seeds that fail.
 
-#include <CLI/CLI.hpp>
 #include <algorithm>
 #include <atomic>
 #include <chrono>
@@ -13,6 +12,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "safekeeper/sim/planted_bug_list.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::sim {
 namespace {
@@ -89,18 +89,18 @@ class Campaign {
 
 int main(int argc, char** argv) {
   using namespace helium;
-  CLI::App app{"Simulates the WAL service under faults. Each seed determines one schedule of events"};
+  ProgramOptions app{"Simulates the WAL service under faults. Each seed determines one schedule of events"};
   sim::Arguments arguments;
   app.add_option("--seed", arguments.first_seed, "First seed. The default is a random one");
   app.add_option("--count", arguments.count, "Number of schedules to run");
   app.add_option("--hours", arguments.hours, "Hours to run, if --count is not given");
-  app.add_option("--threads", arguments.threads, "Number of schedules to run in parallel")->capture_default_str();
-  app.add_option("--failures", arguments.failures, "File to append failing seeds to")->capture_default_str();
+  app.add_option("--threads", arguments.threads, "Number of schedules to run in parallel").show_default();
+  app.add_option("--failures", arguments.failures, "File to append failing seeds to").show_default();
   std::vector<std::string> names;
   for (const sim::PlantedBug& bug : sim::kPlantedBugs) names.emplace_back(bug.name);
   app.add_option("--bug", arguments.bug, "Enable a planted bug, and run only the schedules that target it")
-      ->check(CLI::IsMember(names));
-  CLI11_PARSE(app, argc, argv);
+      .one_of(names);
+  app.parse_or_exit(argc, argv);
   if (arguments.first_seed == 0) arguments.first_seed = std::random_device()() * uint64_t{1'000'000} + 1;
   if (arguments.count == 0 && arguments.hours == 0) arguments.count = 100;
   // Turn logging off, because the injected faults cause many expected errors.

@@ -11,12 +11,12 @@
 #include <iostream>
 #include <iterator>
 
-#include <CLI/CLI.hpp>
 #include <fmt/format.h>
 
 #include "common/pg/files/control_file.h"
 #include "common/redo/block_types.h"
 #include "common/redo/oracle/oracle.h"
+#include "common/base/text/program_options.h"
 
 namespace helium::redo {
 namespace {
@@ -101,9 +101,10 @@ Result<bool> run(Arguments arguments) {
 
 int main(int argc, char** argv) {
   helium::redo::Arguments arguments;
-  CLI::App app{"Compares Helium's redo with the check images in a stock cluster's WAL (wal_consistency_checking=all)."};
-  app.set_version_flag("--version", "redo_oracle " HELIUM_VERSION, "Print the version and exit.");
-  app.add_option("--wal", arguments.wal, "The pg_wal directory to replay.")->required();
+  helium::ProgramOptions app{
+      "Compares Helium's redo with the check images in a stock cluster's WAL (wal_consistency_checking=all)."};
+  app.add_version("redo_oracle " HELIUM_VERSION);
+  app.add_option("--wal", arguments.wal, "The pg_wal directory to replay.").required();
   app.add_option("--base", arguments.base,
                  "Copy of the cleanly stopped data directory from before the WAL was written.");
   app.add_option("--final", arguments.final_directory,
@@ -116,7 +117,7 @@ int main(int argc, char** argv) {
                "The cluster has data checksums or wal_log_hints enabled.");
   app.add_flag("--commit-ts", arguments.options.track_commit_timestamp,
                "The cluster has track_commit_timestamp enabled.");
-  CLI11_PARSE(app, argc, argv);
+  app.parse_or_exit(argc, argv);
   const auto passed = helium::redo::run(arguments);
   if (!passed) {
     fmt::print(stderr, "redo_oracle: {}\n", passed.error().full_text());

@@ -1,0 +1,4 @@
+// The precompiled header of the unit tests, in addition to common.h. See precompiled.cmake.
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
