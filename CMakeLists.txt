@@ -82,6 +82,9 @@ add_library(source_dir STATIC cmake/source_dir.cc)
 target_link_libraries(source_dir PRIVATE project_options)
 target_compile_definitions(source_dir PRIVATE HELIUM_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HELIUM_BUILD_DIR="${PROJECT_BINARY_DIR}")
 
+add_library(test_main STATIC src/common/base/testing/test_main.cc)
+target_link_libraries(test_main PUBLIC GTest::gtest GTest::gmock project_options)
+
 # Every program links one of these two (src/common/failpoints/README.md).
 foreach(variant enabled disabled)
   add_library(failpoints_${variant} OBJECT src/common/failpoints/${variant}.cc)

@@ -146,7 +146,6 @@ def compare_wakes(cluster, options):
 def compare_in_zones(directory, options):
     if reason := virtual_hosts.unsupported_reason() or (not shutil.which("perf") and "the cost of TLS needs perf: run 'scripts/deps bench'"):
         raise SystemExit(reason)
-    del os.environ["HELIUM_COLD"]
     os.environ |= failpoints.env(check_state=False)
     with virtual_hosts.Network(directory, BIN) as network, three_zones(network) as cluster:
         return compare_tpcb(cluster, options) | compare_wakes(cluster, options)

@@ -26,8 +26,8 @@ mount --bind "$2/disk" {HOME}
 mount --bind -o ro "$3" {PROGRAMS}
 mount --bind -o ro "$2/../hosts" /etc/hosts
 mount -t tmpfs -o mode=755 tmpfs /run
-mount -t tmpfs tmpfs /dev/shm
 mount --bind "$2/tmp" /tmp
+mount -t tmpfs tmpfs /dev/shm
 ip link set lo up
 echo ready
 read -r _

@@ -1,28 +1,67 @@
-"""Makes pytest-xdist schedule tests one at a time, longest first, so that no worker finishes long after the others."""
+"""Distributes the tests among pytest-xdist's workers, and records the processor time of each test."""
+
+import contextlib
+import os
+import pathlib
 
 import pytest
 
+# These tests start first, so that no worker finishes long after the others.
 LONGEST_FIRST = ("redo_of_a_stock_cluster", "while_zones_fail", "rounds_of_faults", "storm_of_branch_operations", "cluster_lifecycle",
                  "competing_primaries", "list_append", "full_disk", "create_and_drop",
                  "no_difference_over_pgbench", "killed_under_pgbench", "standby_follows", "journey_through_the_console")
 
 
-def _rank(item):
-    return next((rank for rank, name in enumerate(LONGEST_FIRST) if name in item.nodeid), len(LONGEST_FIRST))
+def pytest_addoption(parser):
+    parser.addoption("--only-listed-in", metavar="FILE", help="run only the tests that this file lists, one in each line")
 
 
-def pytest_collection_modifyitems(items):
-    items.sort(key=_rank)
+def _shares_fixtures_with_its_file(item):
+    return any(definitions[-1].scope == "module" for definitions in item._fixtureinfo.name2fixturedefs.values())
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config, log):
-    from xdist.scheduler import LoadScheduling
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Keeps the tests that share a fixture on one worker (--dist loadgroup), so that the fixture is built once."""
+    if path := config.getoption("--only-listed-in"):
+        listed = set(pathlib.Path(path).read_text().splitlines())
+        items[:] = [item for item in items if item.nodeid in listed]
+    for item in items:
+        item.user_properties.append(("name", item.nodeid))  # pytest-xdist adds the group to the id.
+    for item in filter(_shares_fixtures_with_its_file, items):
+        item.add_marker(pytest.mark.xdist_group(item.path.stem))
+    items.sort(key=lambda item: not (_shares_fixtures_with_its_file(item) or any(name in item.nodeid for name in LONGEST_FIRST)))
 
-    class OneAtATime(LoadScheduling):
-        """Gives each worker one running test and one queued test, because a worker must know its next test."""
 
-        def _send_tests(self, node, num):
-            super()._send_tests(node, min(num, 2 - len(self.node2pending[node])))
+def _processor_ticks(pid):
+    """Returns the processor time of a process and of all its descendants, including those that have ended."""
+    ticks = 0
+    with contextlib.suppress(OSError):
+        process = pathlib.Path(f"/proc/{pid}")
+        ticks += sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:15]))
+        for thread in (process / "task").iterdir():
+            with contextlib.suppress(OSError):
+                ticks += sum(map(_processor_ticks, (thread / "children").read_text().split()))
+    return ticks
 
-    return OneAtATime(config, log)
+
+def _processor_seconds():
+    """./check runs each worker under tini, which adopts the worker's daemons. Otherwise they are not counted."""
+    is_under_tini = pathlib.Path(f"/proc/{os.getppid()}/comm").read_text() == "tini\n"
+    return _processor_ticks(os.getppid() if is_under_tini else os.getpid()) / os.sysconf("SC_CLK_TCK")
+
+
+_counted_seconds = 0
+
+
+def pytest_collection_finish():
+    global _counted_seconds
+    _counted_seconds = _processor_seconds()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item):
+    global _counted_seconds
+    yield
+    before, _counted_seconds = _counted_seconds, max(_counted_seconds, _processor_seconds())
+    item.user_properties.append(("processor_seconds", _counted_seconds - before))

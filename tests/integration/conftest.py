@@ -1,10 +1,7 @@
 """Fixtures that give each test a cluster in its own directory, then destroy the cluster and check its logs."""
 
 import os
-import pathlib
 import re
-import shutil
-import tempfile
 
 import pytest
 
@@ -12,19 +9,16 @@ from harness.cgroups import cgroup  # noqa: F401
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import PG_DISTRIB_DIR, Cluster
+from harness.directories import cluster_directory
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 
 @pytest.fixture
-def temp_dir():
-    """A directory for one cluster. pytest's own directory is private to root, and computes drop root privileges."""
-    path = pathlib.Path(tempfile.mkdtemp(prefix="helium-test-"))
-    path.chmod(0o755)
-    yield path
-    if os.environ.get("HELIUM_TEST_KEEP"):
-        print(f"kept the test directory {path}")
-    else:
-        shutil.rmtree(path, ignore_errors=True)
+def temp_dir(request):
+    """A directory for one cluster. Long tests may need much space, and files in memory count towards a cgroup's limit."""
+    on_disk = any(map(request.node.get_closest_marker, ("on_disk", "long"))) or "cgroup" in request.fixturenames
+    with cluster_directory(on_disk) as path:
+        yield path
 
 
 @pytest.fixture
@@ -74,8 +68,7 @@ def cluster_of_version(make_cluster, version):
 @pytest.fixture(scope="module")
 def api():
     """The API client of a cluster that runs all daemons. The tests of one file share this cluster."""
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
         try:
             cluster.__init__(path)
@@ -124,7 +117,11 @@ def _print_logs(cluster):
             print(f"warning or error: {path.relative_to(cluster.repo)}: {line[:400]}")
 
 
-@pytest.fixture
-def warm(monkeypatch):
-    """Makes endpoints that start from now on keep their caches and prewarm, as they do in production."""
-    monkeypatch.delenv("HELIUM_COLD")
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """Applies the mark `cold`. It is not a fixture, because the cluster of a whole file starts before a test's fixtures."""
+    mark = item.get_closest_marker("cold")
+    if mark and mark.args != (False,):
+        os.environ["HELIUM_COLD"] = "1"
+    else:
+        os.environ.pop("HELIUM_COLD", None)

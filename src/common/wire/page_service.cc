@@ -126,7 +126,7 @@ Result<ClientMessage> decode_hello(FrameReader& in) {
   message.timeline.timeline.bytes = in.array<16>();
   message.term = in.u64();
   message.primary = in.flag();
-  if (message.version >= 4 && in.remaining() > 0) {
+  if (in.remaining() > 0) {
     message.history.resize(in.count(8 + 8));
     for (TermSwitch& entry : message.history) {
       entry.term = in.u64();
@@ -386,7 +386,7 @@ Bytes encode(const Hello& message) {
   out.raw(message.timeline.timeline.bytes.data(), 16);
   out.u64(message.term);
   out.u8(message.primary);
-  if (message.version >= 4 && !message.history.empty()) {
+  if (!message.history.empty()) {
     CHECK(message.history.size() <= kMaxHelloTerms);
     out.u32(static_cast<uint32_t>(message.history.size()));
     for (const TermSwitch& entry : message.history) {

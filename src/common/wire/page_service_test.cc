@@ -270,7 +270,7 @@ TEST(PageService, APrimarysHistoryTravelsAsInVersion4) {
   hello.term = 8;
   EXPECT_FALSE(decode(encode(hello))) << "the history must end in the primary's term";
   hello.version = 3;
-  EXPECT_TRUE(std::get<Hello>(decode(encode(hello)).value()).history.empty());
+  EXPECT_EQ(decode(encode(hello)).error().code, ErrorCode::kUnsupportedVersion);
 }
 
 TEST(PageService, ALaterProtocolVersionIsNamed) {

@@ -204,7 +204,7 @@ Result<int> copy_in_sandbox(nlohmann::json job) {
 }
 
 Result<nlohmann::json> copy_branch() {
-  const nlohmann::json job = try_parse_json(std::cin);
+  const nlohmann::json job = try_parse_json(std::string(std::istreambuf_iterator<char>(std::cin), {}));
   if (uses_sandbox) return fail(exit_after_step(copy_in_sandbox(job)));
   CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
     if (job.at("action") == "columns") return;

@@ -315,8 +315,7 @@ Result<fs::path> sibling_program(std::string_view name) {
   fs::path program = self.parent_path() / name;
   if (!fs::exists(program, error)) {
     return fail(ErrorCode::kNotFound, fmt::format("the program '{}' is missing", name),
-                fmt::format("It must be in the same directory as '{}'. Build it with 'cmake --build --preset "
-                            "release'.",
+                fmt::format("It must be in the same directory as '{}'. Build it with 'scripts/build release programs'.",
                             self.string()));
   }
   return program;

@@ -43,3 +43,13 @@ inline std::unexpected<Refusal> refuse(std::string sqlstate, std::string message
 inline std::unexpected<Refusal> close_silently() { return std::unexpected(Refusal()); }
 
 }  // namespace helium::proxy
+
+namespace helium {
+
+// Lets HELIUM_TRY and HELIUM_ASSIGN return the error of a ClientResult.
+template <std::same_as<proxy::Refusal> T>
+[[gnu::cold]] std::unexpected<T> fail(T refusal) {
+  return std::unexpected(std::move(refusal));
+}
+
+}  // namespace helium

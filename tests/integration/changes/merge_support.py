@@ -4,16 +4,15 @@ import contextlib
 import itertools
 import json
 import os
-import pathlib
 import sqlite3
 import subprocess
-import tempfile
 
 import psycopg
 import pytest
 
 from harness import failpoints
 from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
+from harness.directories import cluster_directory
 from harness.stock_server import StockServer
 
 ROLE = "app"  # an ordinary role, which owns the databases
@@ -24,8 +23,8 @@ _numbers = itertools.count()
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def merge_server(request):
-    with tempfile.TemporaryDirectory(prefix="helium-test-") as path:
-        server = StockServer(pathlib.Path(path) / "data", free_port_block(), request.param, autovacuum="off")
+    with cluster_directory() as path:
+        server = StockServer(path / "data", free_port_block(), request.param, autovacuum="off")
         with server.initdb():
             server.sql(f"CREATE ROLE {ROLE} LOGIN CREATEDB")
             yield server

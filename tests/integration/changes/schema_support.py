@@ -4,16 +4,15 @@ import difflib
 import itertools
 import json
 import os
-import pathlib
 import re
 import subprocess
-import tempfile
 
 import psycopg
 import pytest
 
 from harness import failpoints
 from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
+from harness.directories import cluster_directory
 from harness.stock_server import StockServer
 
 VERSIONS = [pytest.param(version, marks=[] if version in (14, 18) else [pytest.mark.long]) for version in range(14, 20)
@@ -24,8 +23,8 @@ _numbers = itertools.count()
 @pytest.fixture(scope="module", params=VERSIONS)
 def schema_server(request):
     """The ordinary role `app` owns the databases. It is a member of `team`, and `reader` is unrelated."""
-    with tempfile.TemporaryDirectory(prefix="helium-test-") as path:
-        server = StockServer(pathlib.Path(path) / "data", free_port_block(), request.param, autovacuum="off",
+    with cluster_directory() as path:
+        server = StockServer(path / "data", free_port_block(), request.param, autovacuum="off",
                              wal_level="logical", full_page_writes="off")
         with server.initdb():
             server.sql('CREATE ROLE app LOGIN; CREATE ROLE team; CREATE ROLE reader; CREATE ROLE "Odd role"; GRANT team TO app')

@@ -7,10 +7,8 @@ the exact rows, and then plant one bug at a time in the pageserver or in helium_
 import contextlib
 import datetime
 import json
-import os
 import signal
 import subprocess
-import tempfile
 import types
 import urllib.error
 
@@ -20,6 +18,7 @@ import diff_program
 from diff_program import ROLE, SETTINGS, JobError, State, changed_blocks, connect, diff, lease, static_state
 from harness import failpoints
 from harness.cluster import BIN, Cluster, parse_lsn, wait_until
+from harness.directories import cluster_directory
 
 PLANTED = failpoints.env(planted_bugs=True)
 
@@ -93,8 +92,7 @@ def update(old, new):
 
 @contextlib.contextmanager
 def cluster_with_planted_bugs():
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path, pytest.MonkeyPatch.context() as patch:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path, pytest.MonkeyPatch.context() as patch:
         failpoints.patch(patch, planted_bugs=True)
         cluster = Cluster.__new__(Cluster)
         try:

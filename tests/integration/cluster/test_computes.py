@@ -4,13 +4,13 @@ is the only control node. Each test leaves all nodes up."""
 import concurrent.futures
 import json
 import os
-import tempfile
 import threading
 
 import psycopg
 import pytest
 
 from harness.cluster import BIN, PG_BIN, wait_until
+from harness.directories import cluster_directory
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
@@ -21,8 +21,7 @@ from test_proxies import add_standby, connect_at, https_at, value_at, wait_for_f
 def cluster():
     if reason := virtual_hosts.unsupported_reason():
         pytest.skip(reason)
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         with virtual_hosts.Network(path, BIN) as network, S3Server(host=network.address) as s3_server:
             result = NodeCluster(network, s3_server)
             result.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)

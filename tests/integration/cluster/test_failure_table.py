@@ -11,7 +11,7 @@ from harness.cluster import wait_until
 from harness.zones import ViaProxy, three_zones
 from test_node_life import capture_between_hosts
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.cold, pytest.mark.long]
 
 # The patterns match the command lines. The agent helium_node is not listed, because systemd restarts it.
 DAEMONS = ["/safekeeper ", "/pageserver ", "/storage_broker", "^[^ ]*etcd ", "/helium_control", "/helium_proxy", "/compute_ctl"]

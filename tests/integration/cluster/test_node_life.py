@@ -22,6 +22,7 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import BIN, PG_BIN, wait_until
+from harness.directories import cluster_directory
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster, virtual_hosts
 from s3_server import S3Server
@@ -38,8 +39,7 @@ def states_of_endpoints(cluster):
 def cluster():
     if reason := virtual_hosts.unsupported_reason():
         pytest.skip(reason)
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         with virtual_hosts.Network(path, BIN) as network, S3Server(host=network.address) as s3_server:
             cluster = NodeCluster(network, s3_server)
             cluster.expect_log(*STORAGE_UNAVAILABLE)

@@ -17,6 +17,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster
 from s3_server import S3Server
 
+pytestmark = pytest.mark.cold
+
 STORAGE = "safekeeper,pageserver"
 
 

@@ -14,7 +14,6 @@ import socket
 import ssl
 import struct
 import subprocess
-import tempfile
 import threading
 import urllib.parse
 
@@ -22,6 +21,7 @@ import psycopg
 import pytest
 
 from harness.cluster import BIN, PG_BIN, wait_until
+from harness.directories import cluster_directory
 from harness.nodes import NodeCluster, virtual_hosts
 from harness.proxy_support import Client, PgConnection, message, tls_context
 from s3_server import S3Server
@@ -34,8 +34,7 @@ SLEEPERS = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
 def cluster():
     if reason := virtual_hosts.unsupported_reason():
         pytest.skip(reason)
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         with virtual_hosts.Network(path, BIN) as network, S3Server(host=network.address) as s3_server:
             result = NodeCluster(network, s3_server)
             result.enable()

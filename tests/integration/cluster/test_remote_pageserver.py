@@ -8,7 +8,7 @@ import pytest
 from harness.cluster import PG_DISTRIB_DIR
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.cold, pytest.mark.long]
 
 
 @pytest.fixture

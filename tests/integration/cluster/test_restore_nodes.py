@@ -14,6 +14,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.nodes import NodeCluster
 from s3_server import S3Server
 
+pytestmark = pytest.mark.cold
+
 FENCED = ["stopping the daemons of this node", "stopped uploading WAL to the object store"]
 
 

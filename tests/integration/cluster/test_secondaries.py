@@ -15,6 +15,8 @@ import pytest
 from harness.cluster import freeze, http, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
+pytestmark = pytest.mark.cold
+
 SUM = PAGES * (PAGES - 1) // 2
 
 

@@ -22,6 +22,8 @@ from system import fault_seed, wait_for_progress
 from test_list_append import assert_clean
 from zone_faults import ZoneFaults
 
+pytestmark = pytest.mark.cold
+
 # The faults cause many warnings. These messages are never acceptable.
 DAMAGE = re.compile(r"CHECK failed|check failed|PANIC|checksum mismatch|invalid page|terminated by signal (6|11)|terminate called")
 

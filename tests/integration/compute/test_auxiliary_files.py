@@ -19,6 +19,8 @@ import pytest
 
 from harness.cluster import PASSWORD, parse_lsn, pid_alive, wait_until
 
+pytestmark = pytest.mark.cold
+
 LOGICAL = {"wal_level": "logical"}
 
 

@@ -5,8 +5,11 @@ import random
 import signal
 
 import psycopg
+import pytest
 
 from harness.cluster import pid_alive, wait_until
+
+pytestmark = pytest.mark.cold
 
 CLIENTS = 6
 

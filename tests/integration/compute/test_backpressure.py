@@ -9,6 +9,8 @@ import pytest
 
 from harness.cluster import freeze, http, wait_until
 
+pytestmark = pytest.mark.cold
+
 
 def limited_endpoint(cluster, *limits):
     main = cluster.endpoint(start=False)

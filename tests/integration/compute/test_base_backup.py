@@ -21,6 +21,8 @@ from harness.stock_standby import AS_USER, StockStandby
 from test_read_only import catch_up, frozen, standby_of
 from test_tablespaces import create as create_tablespace, make_location
 
+pytestmark = pytest.mark.cold
+
 ROWS = 9000  # of 2 kB each
 KEEP_WAL = {"wal_keep_size": "1GB"}
 

@@ -15,6 +15,8 @@ import pytest
 from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, freeze, wait_until
 
+pytestmark = pytest.mark.cold
+
 MEGABYTE = 1 << 20
 BUDGET = 4 * MEGABYTE
 EVERY_VERSION = [14, pytest.param(15, marks=pytest.mark.long), pytest.param(16, marks=pytest.mark.long),

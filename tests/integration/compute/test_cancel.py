@@ -9,6 +9,8 @@ import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
 
+pytestmark = pytest.mark.cold
+
 SETTINGS = {"autovacuum": "off", "max_parallel_workers_per_gather": "0"}
 PARALLEL = ("SET LOCAL max_parallel_workers_per_gather = 2; SET LOCAL parallel_setup_cost = 0;"
             "SET LOCAL min_parallel_table_scan_size = 0;")

@@ -9,6 +9,8 @@ import pytest
 from harness.cluster import wait_until
 from test_cache import make_small_cache_endpoint, wide_table  # noqa: F401
 
+pytestmark = pytest.mark.cold
+
 PAGES = 600
 SUM = sum(range(10 * PAGES + 1))
 WAYS = {

@@ -21,7 +21,7 @@ from test_cache import BUDGET, largest_size
 sys.path.append(str(ROOT / "tests" / "suites"))
 from suites import copy_with_pgvector  # noqa: E402
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.cold, pytest.mark.long]
 PGVECTOR = BIN.parent / "pgvector"
 
 

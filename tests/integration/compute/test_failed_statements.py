@@ -14,6 +14,8 @@ from harness.cluster import wait_until
 from test_read_only import catch_up, frozen, standby_of
 from test_versions import oldest_and_newest_by_default
 
+pytestmark = pytest.mark.cold
+
 SETTINGS = {"wal_writer_delay": "10s", "wal_writer_flush_after": "1GB", "bgwriter_delay": "10s", "autovacuum": "off",
             "allow_in_place_tablespaces": "on"}
 

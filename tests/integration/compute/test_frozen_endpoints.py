@@ -22,9 +22,8 @@ also_in_a_sandbox = pytest.mark.parametrize("api", ["none", pytest.param("tenant
 
 
 @pytest.fixture
-def api(cgroup, make_cluster_of, monkeypatch, request):
+def api(cgroup, make_cluster_of, request):
     """The API of a cluster that has the memory for two running endpoints and some frozen ones."""
-    monkeypatch.delenv("HELIUM_COLD")
     is_isolated = getattr(request, "param", "none") == "tenants"
     options = [*isolation_options(cgroup), "--pg-distrib-dir", str(PG_DISTRIB_DIR)] if is_isolated else []
     cluster = make_cluster_of(ControlPlaneCluster, init_options=options)

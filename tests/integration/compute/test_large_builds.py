@@ -14,6 +14,8 @@ from harness.cluster import wait_until
 from harness.stock_server import each_version_only_15_by_default
 from test_cache import BUDGET, largest_size, make_small_cache_endpoint, verify_pages  # noqa: F401
 
+pytestmark = pytest.mark.cold
+
 KEY = "(lpad({0}::text, 6, '0') || repeat(md5({0}::text), 14)) COLLATE \"C\""
 INDEXES = {"gin": (f"ARRAY[{KEY}]", "@>", 14000), "spgist": (KEY, "=", 24000)}
 

@@ -12,8 +12,11 @@ import signal
 import threading
 
 import psycopg
+import pytest
 
 from harness.cluster import parse_lsn, pid_alive, wait_until
+
+pytestmark = pytest.mark.cold
 
 PUBLISHER = {"wal_level": "logical", "max_prepared_transactions": "10"}
 SUBSCRIBER = {"max_prepared_transactions": "10", "wal_retrieve_retry_interval": "100ms"}

@@ -1,5 +1,9 @@
 """Under load, pgbench's sums are correct, indexes match their tables, and tables of every persistence type work."""
 
+import pytest
+
+pytestmark = pytest.mark.cold
+
 
 def test_pgbench_with_sums_and_amcheck(cluster, size):
     endpoint = cluster.endpoint(settings={"shared_buffers": size("16MB", "64MB")})

@@ -18,6 +18,8 @@ from harness.cluster import freeze, parse_lsn, pid_alive, wait_until
 from test_cache import BUDGET, wide_table
 from test_versions import INSTALLED, each_version, make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
+pytestmark = pytest.mark.cold
+
 
 def standby_of(cluster, name="standby", branch="main", settings=None, options=(), **more):
     return cluster.endpoint(name, branch, settings, options=["--hot-standby", *options], **more)

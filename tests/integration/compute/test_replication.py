@@ -14,6 +14,8 @@ from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, parse_lsn, wait_until
 from harness.stock_standby import StockStandby, connection_string
 
+pytestmark = pytest.mark.cold
+
 SEGMENT_SIZE = 16 << 20
 TABLES = ("pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history", "documents")
 

@@ -11,6 +11,8 @@ import pytest
 from harness.cluster import parse_lsn, wait_until
 from harness.stock_server import each_version_only_15_by_default, location
 
+pytestmark = pytest.mark.cold
+
 QUIET_SETTINGS = {"autovacuum": "off"}
 ADD_JOBS = "INSERT INTO job (pad) SELECT repeat('p', 200) FROM generate_series(1, %s)"
 FREE_SPACE = "SELECT * FROM pg_freespace('job') WHERE avail > 0"

@@ -5,6 +5,8 @@ continue from storage must then continue after the last value: a branch, a read 
 restart. No checkpoint runs before the branch, the replica and the export, although stock PostgreSQL would need one.
 """
 
+import pytest
+
 from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR
 from harness.stock_server import each_version_only_15_by_default
@@ -12,6 +14,8 @@ from test_export import export
 from test_import import imported, new_source
 from test_read_only import catch_up, standby_of
 from test_versions import oldest_and_newest_by_default
+
+pytestmark = pytest.mark.cold
 
 SETTINGS = {"max_prepared_transactions": 2, "checkpoint_timeout": "1h", "wal_consistency_checking": "sequence"}
 VALUES_LEFT = 30  # log_cnt after three values
@@ -102,7 +106,8 @@ def test_no_value_is_handed_out_twice(cluster_of_version, version):
     check_no_value_comes_again(main, handed_out)
 
 
-def test_a_clean_restart_continues_without_a_gap(cluster, warm, monkeypatch):
+@pytest.mark.cold(False)
+def test_a_clean_restart_continues_without_a_gap(cluster, monkeypatch):
     failpoints.patch(monkeypatch, cache_stress=True)  # every block that may be evicted is evicted
     main = cluster.endpoint(settings=SETTINGS | {"shared_buffers": "1MB"})
     handed_out = give_sequences_new_files(main, 15)

@@ -13,8 +13,11 @@ import signal
 import threading
 
 import psycopg
+import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
+
+pytestmark = pytest.mark.cold
 
 
 class Writers:

@@ -19,8 +19,6 @@ from harness.cluster import wait_until
 from test_read_only import frozen
 from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
 
-pytestmark = pytest.mark.usefixtures("warm")
-
 
 def query_message(text):
     return b"Q" + struct.pack("!i", len(text) + 5) + text.encode() + b"\0"

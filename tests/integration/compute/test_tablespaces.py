@@ -12,6 +12,8 @@ import tarfile
 
 import psycopg
 import pytest
+
+pytestmark = pytest.mark.cold
 ROWS = 3000
 
 

@@ -14,6 +14,8 @@ import pytest
 
 from harness.cluster import BIN, PG_DISTRIB_DIR, http
 
+pytestmark = pytest.mark.cold
+
 SUPPORTED = (14, 15, 16, 17, 18, 19)
 INSTALLED = [version for version in SUPPORTED if os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK)]
 SUBTRANSACTIONS = 70  # more than a backend's cache of 64

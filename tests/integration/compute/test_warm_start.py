@@ -11,7 +11,6 @@ import pytest
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
 from test_cache import MEGABYTE, verify_pages, wide_table
 
-pytestmark = pytest.mark.usefixtures("warm")
 PAGES = 800
 SUM = sum(range(1, 10 * PAGES + 1))
 

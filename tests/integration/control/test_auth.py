@@ -16,7 +16,6 @@ import signal
 import socket
 import struct
 import subprocess
-import tempfile
 import threading
 
 import psycopg
@@ -25,15 +24,16 @@ import pytest
 from harness import failpoints
 from harness.storage_clients import PageServiceClient, ProposerConnection, RawConnection, Refused, WalServiceClient, encode_string, http_status
 from harness.cluster import PASSWORD, ROOT, Cluster, http, pid_alive, wait_until
+from harness.directories import cluster_directory
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.cold, pytest.mark.sanitized_long]
 
 TERMS_PER_START = 1 << 24
 
 
 @pytest.fixture(scope="module")
 def shared():
-    with tempfile.TemporaryDirectory(prefix="helium-test-") as directory:
+    with cluster_directory() as directory:
         cluster = Cluster(directory, start=False)
         try:
             cluster.init()

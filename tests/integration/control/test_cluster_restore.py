@@ -23,6 +23,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import cut_power, lose_machine, outcomes, restore_command, state_backup, wait_for_state_upload
 from harness.s3_fixtures import s3_options
 
+pytestmark = pytest.mark.cold
+
 LOST = "later commits are lost"
 
 

@@ -12,6 +12,8 @@ import pytest
 from harness.cluster import free_port_block, pid_alive, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
+pytestmark = pytest.mark.cold
+
 
 def test_a_restore_fences_a_primary_that_the_control_plane_cannot_find(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)

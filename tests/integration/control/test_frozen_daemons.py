@@ -10,7 +10,6 @@ import select
 import signal
 import sqlite3
 import subprocess
-import tempfile
 import types
 import uuid
 
@@ -18,6 +17,7 @@ import pytest
 
 from harness.cluster import link_cached_initdb_images, wait_until
 from harness.control_plane import Branch, ControlPlaneCluster
+from harness.directories import cluster_directory
 from harness.s3_fixtures import s3_options
 from s3_server import S3Server
 
@@ -53,11 +53,10 @@ class TwoPageserverCluster(ControlPlaneCluster):
 @pytest.fixture(scope="module")
 def shared():
     """The logs are not checked, because a frozen daemon makes all of its clients warn of timeouts."""
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path, S3Server() as store:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path, S3Server() as store:
         cluster = TwoPageserverCluster.__new__(TwoPageserverCluster)
         try:
-            cluster.__init__(path, init_options=s3_options(store, pathlib.Path(path)))
+            cluster.__init__(path, init_options=s3_options(store, path))
             link_cached_initdb_images(cluster.repo / "pageserver_2" / "initdb_cache")
             cluster.create_tenant("--pageserver", "1")
             healthy = cluster.api.project(name="healthy")

@@ -17,6 +17,8 @@ import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
 
+pytestmark = pytest.mark.cold
+
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
 LOCK_OFFSET = 3264  # docs/formats/compute_shared_memory.md

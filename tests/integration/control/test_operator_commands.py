@@ -7,18 +7,18 @@ import shutil
 import socket
 import re
 import subprocess
-import tempfile
 
 import psycopg
 import pytest
 import yaml
 
 from harness.cluster import BIN, ROOT, Cluster, pid_alive, wait_until
+from harness.directories import cluster_directory
 
 
 @pytest.fixture(scope="module")
 def service_cluster():
-    with tempfile.TemporaryDirectory(prefix="helium-test-") as directory:
+    with cluster_directory() as directory:
         cluster = Cluster(f"{directory}/100% {'long' * 30}", start=False)
         cluster.environment = os.environ | {"PATH": f"{BIN}:{os.environ['PATH']}", "HELIUM_REPO_DIR": str(cluster.repo),
                                             "HELIUM_LISTEN": "127.0.0.1", "HELIUM_ADMIN_PASSWORD": "p@ss:w/rd %"}

@@ -6,7 +6,6 @@ import fcntl
 import json
 import os
 import shutil
-import tempfile
 
 import psycopg
 import pytest
@@ -14,6 +13,7 @@ from psycopg.errors import InsufficientPrivilege
 
 from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
+from harness.directories import cluster_directory
 
 LOGICAL = {"enable_logical_replication": True}
 DEFAULT_EXTENSIONS = """autoinc bloom dblink dict_xsyn earthdistance insert_username intagg moddatetime pg_buffercache
@@ -23,8 +23,7 @@ DEFAULT_EXTENSIONS = """autoinc bloom dblink dict_xsyn earthdistance insert_user
 
 @pytest.fixture(scope="module")
 def api():
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
         try:
             cluster.__init__(path, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])

@@ -21,7 +21,7 @@ def saved_bytes(branch):
     return sum(path.stat().st_blocks * 512 for path in (branch.dir / "kept_cache").iterdir())
 
 
-def test_the_budget_removes_caches_with_unlogged_tables_last(make_cluster_of, warm, temp_dir):
+def test_the_budget_removes_caches_with_unlogged_tables_last(make_cluster_of, temp_dir):
     cluster = make_cluster_of(ControlPlaneCluster)
     unlogged = cluster.api.project()
     logged, hostile = unlogged.child(), unlogged.child()

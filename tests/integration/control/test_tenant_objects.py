@@ -2,11 +2,9 @@
 
 import concurrent.futures
 import contextlib
-import os
 import pathlib
 import re
 import subprocess
-import tempfile
 import urllib.parse
 
 import psycopg
@@ -14,6 +12,7 @@ import pytest
 
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
+from harness.directories import cluster_directory
 
 ODD = "o'd\\d \"$$ ü/?"
 QUOTED = '"' + ODD.replace('"', '""') + '"'
@@ -26,8 +25,7 @@ def project(request):
     """The first branch of a project of that version. Tests work on children of it."""
     if not (PG_DISTRIB_DIR / f"v{request.param}").exists():
         pytest.skip(f"no PostgreSQL {request.param}: see scripts/pg_versions")
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
+    with cluster_directory() as path:
         cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
         try:
             cluster.__init__(path, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])

@@ -17,6 +17,8 @@ from harness import failpoints, openapi
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
 
+pytestmark = pytest.mark.cold
+
 SUMS = """SELECT ARRAY[(SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers),
                        (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)]"""
 

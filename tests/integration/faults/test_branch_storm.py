@@ -19,6 +19,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 from system import fault_seed
 
+pytestmark = pytest.mark.cold
+
 
 def run_storm(make_cluster_of, usual_seconds):
     seconds = int(os.environ.get("HELIUM_STORM_SECONDS", usual_seconds))

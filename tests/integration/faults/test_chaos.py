@@ -16,6 +16,8 @@ from ledger import Ledger, create_tables
 from nemesis import Nemesis
 from system import PROGRESS_TIMEOUT_S, System, fault_seed, wait_for_progress
 
+pytestmark = pytest.mark.cold
+
 ROWS_BEFORE, ROWS_AFTER = 30, 30
 
 

@@ -15,6 +15,8 @@ from harness.cluster import wait_until
 from network import SAFEKEEPERS
 from system import PROGRESS_TIMEOUT_S, System, fault_seed, wait_for_progress
 
+pytestmark = pytest.mark.cold
+
 
 def to_safekeepers(name, mode):
     return [(name, safekeeper, mode) for safekeeper in SAFEKEEPERS]

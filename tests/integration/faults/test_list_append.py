@@ -17,6 +17,8 @@ from list_append import ListAppend, create_tables
 from nemesis import Nemesis
 from system import System, fault_seed, wait_for_progress
 
+pytestmark = pytest.mark.cold
+
 
 def run(make_cluster_of, directory, level, seed, rounds):
     rng = random.Random(seed)

@@ -9,9 +9,13 @@ import stat
 import subprocess
 import threading
 
+import pytest
+
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.cluster import pid_alive, wait_until
 from network import ProxiedCluster
+
+pytestmark = pytest.mark.cold
 
 NO_QUORUM_RULES = [("a", "sk1", "cut"), ("a", "sk2", "cut")]
 

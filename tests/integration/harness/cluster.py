@@ -26,9 +26,6 @@ import psycopg
 from harness import failpoints
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-# Tests restart an endpoint to make it read from storage, so all starts are cold. Tests of warm starts use the fixture
-# `warm`.
-os.environ.setdefault("HELIUM_COLD", "1")
 # Every program aborts if it waits for the network, a child process or another lock while it holds the cluster lock.
 os.environ |= failpoints.env(check_blocking=True, check_state=True)
 os.environ["HELIUM_CONTEXT"] = "local"  # never use the remote server that the developer may have selected

@@ -13,6 +13,7 @@ import pytest
 from harness.cgroups import new_cgroup
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, wait_until
 from harness.control_plane import ControlPlaneCluster
+from harness.directories import cluster_directory
 
 SMALLEST = {"autoscaling_limit_min_cu": 0.25, "autoscaling_limit_max_cu": 0.25}
 
@@ -70,11 +71,9 @@ class ConfiguredCluster(ControlPlaneCluster):
 
 @contextlib.contextmanager
 def cluster_of_superusers(is_isolated, settings=()):
-    """Yields a running cluster whose owners are superusers, and whose endpoints keep their caches."""
+    """Yields a running cluster whose owners are superusers."""
     with new_cgroup() as cgroup, pytest.MonkeyPatch.context() as patch, \
-            tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path:
-        os.chmod(path, 0o755)
-        patch.delenv("HELIUM_COLD", raising=False)
+            cluster_directory(on_disk=True) as path:
         patch.setenv("SECRET_OF_THE_OPERATOR", "1")
         cluster = ConfiguredCluster.__new__(ConfiguredCluster)
         cluster.is_isolated, cluster.settings = is_isolated, {"sandbox-disk": "1GB", "compute-frozen-seconds": 0} | dict(settings)

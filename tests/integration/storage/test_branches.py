@@ -10,7 +10,7 @@ import pytest
 
 from harness.cluster import format_lsn, parse_lsn
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.cold, pytest.mark.sanitized_long]
 
 
 def test_branches_at_the_current_and_an_earlier_lsn_see_the_rows_at_that_lsn(cluster):

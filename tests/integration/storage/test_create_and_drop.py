@@ -6,7 +6,11 @@ Method: the endpoint's shared memory holds about 8,000 files and 3,000 chunks (f
 drops many more than that, while it changes and reads a permanent table.
 """
 
+import pytest
+
 from harness import failpoints
+
+pytestmark = pytest.mark.cold
 
 ROUNDS = 12
 TABLES = 100  # per round; each has four files, three of them with blocks

@@ -16,6 +16,8 @@ import pytest
 
 from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
 
+pytestmark = pytest.mark.cold
+
 MEGABYTE = 1 << 20
 VERSIONS = [(15, "ext4"), pytest.param(16, "tmpfs", marks=pytest.mark.long), pytest.param(17, "ext4", marks=pytest.mark.long),
             (18, "tmpfs")]
@@ -159,7 +161,8 @@ def test_a_full_disk_fails_statements_and_nothing_else(endpoint_disk, make_clust
 
 
 @pytest.mark.parametrize("file_system", ["ext4", pytest.param("tmpfs", marks=pytest.mark.long)])
-def test_a_saved_cache_is_removed_to_free_space_for_a_start(warm, endpoint_disk, make_cluster, file_system):
+@pytest.mark.cold(False)
+def test_a_saved_cache_is_removed_to_free_space_for_a_start(endpoint_disk, make_cluster, file_system):
     cluster = make_cluster()
     cluster.expect_log("the disk is full")
     endpoint_disk(cluster, file_system)

@@ -11,6 +11,8 @@ import pytest
 
 from harness.cluster import parse_lsn, wait_until
 
+pytestmark = pytest.mark.cold
+
 ROWS = "SELECT i AS k, 0 AS v, md5(i::text) AS x FROM generate_series(1, {}) i"
 
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.cold
+
 INDEXES = {
     "btree": ("btree (id)", "SELECT count(*) FROM t WHERE id BETWEEN 100 AND 199", 100),
     "hash": ("hash (id)", "SELECT count(*) FROM t WHERE id = 4242", 1),

@@ -4,8 +4,12 @@ owner.
 Method: the history window is zero. The standby's agent is stopped by a signal, so it cannot contact the new owner.
 """
 
+import pytest
+
 from harness.cluster import parse_lsn
 from test_read_only import catch_up, frozen, pause, standby_of
+
+pytestmark = pytest.mark.cold
 
 
 def test_a_lease_inside_the_record_of_a_copy_keeps_its_source(cluster):

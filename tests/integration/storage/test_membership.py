@@ -15,6 +15,8 @@ from harness import failpoints
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 
+pytestmark = pytest.mark.cold
+
 
 def membership(cluster, number, timeline_id=None):
     return cluster.safekeeper(number, path=cluster.timeline_path(timeline_id) + "/membership")

@@ -10,6 +10,8 @@ import pytest
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import wait_until
 
+pytestmark = pytest.mark.cold
+
 
 def metric(cluster, name):
     return float(re.search(rf"^{name} (\S+)$", cluster.pageserver("GET", "/metrics"), re.M).group(1))

@@ -5,8 +5,12 @@ import re
 import subprocess
 import time
 
+import pytest
+
 from harness.cluster import PG_BIN, format_lsn, parse_lsn, pid_alive, wait_until
 from test_vanilla_wal import SEGMENT, check_prev_links, connection_string
+
+pytestmark = pytest.mark.cold
 
 SEGMENT_SIZE = 16 << 20
 SAFEKEEPERS = (1, 2, 3)

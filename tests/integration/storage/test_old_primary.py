@@ -15,6 +15,8 @@ import pytest
 from harness.cluster import _descendants, pid_alive, wait_until
 from test_takeover import TAKE_OVER
 
+pytestmark = pytest.mark.cold
+
 
 @contextlib.contextmanager
 def stopped(pid):

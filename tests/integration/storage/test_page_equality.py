@@ -4,7 +4,11 @@ The comparison covers every fork of every permanent relation, SLRU pages and for
 PostgreSQL masks, but compares visibility map bytes, PD_ALL_VISIBLE and GiST NSNs in full.
 """
 
+import pytest
+
 from harness.cluster import http
+
+pytestmark = pytest.mark.cold
 
 
 def verify(endpoint):

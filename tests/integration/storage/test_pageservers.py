@@ -16,6 +16,8 @@ from harness import failpoints
 from harness.cluster import freeze, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
+pytestmark = pytest.mark.cold
+
 
 @pytest.fixture
 def two(make_cluster_of):

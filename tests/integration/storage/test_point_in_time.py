@@ -15,6 +15,8 @@ from harness.cluster import parse_lsn
 from test_export import export
 from test_history import moment
 
+pytestmark = pytest.mark.cold
+
 # Overwrites GetCurrentTimestamp in the backend that loads it.
 WRONG_CLOCK = r"""
 #include <stdint.h>

@@ -12,6 +12,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import lose_machine, restore_command
 from harness.s3_fixtures import s3_options
 
+pytestmark = pytest.mark.cold
+
 USER_OBJECTS = """SELECT ARRAY(SELECT datname || ' of ' || pg_get_userbyid(datdba) FROM pg_database WHERE oid >= 16384)
                       || ARRAY(SELECT rolname::text FROM pg_roles WHERE oid >= 16384 ORDER BY oid)"""
 

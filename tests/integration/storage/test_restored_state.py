@@ -12,13 +12,15 @@ import shlex
 import shutil
 import signal
 import subprocess
-import tempfile
 
 import psycopg
 import pytest
 
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import Cluster, parse_lsn, pid_alive, wait_until
+from harness.directories import cluster_directory
+
+pytestmark = pytest.mark.cold
 
 SK1, SK2, SK3 = SAFEKEEPERS = [f"safekeepers/sk{n}" for n in (1, 2, 3)]
 PAGESERVER, STORE, CONTROL_DB, ENDPOINTS, KEYS = "pageserver_1", "object_store", "control.db*", "endpoints", "keys"
@@ -89,9 +91,8 @@ def first_day(cluster):
 @pytest.fixture(scope="module")
 def two_days():
     """On the second day, main gets row 2 and a branch `child` with row 3. Everything is uploaded, and caches are kept."""
-    with tempfile.TemporaryDirectory(prefix="helium-test-", ignore_cleanup_errors=True) as path, \
+    with cluster_directory() as path, \
             pytest.MonkeyPatch.context() as patch:
-        os.chmod(path, 0o755)
         patch.delenv("HELIUM_COLD")
         cluster = Cluster.__new__(Cluster)
         try:

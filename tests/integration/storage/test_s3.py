@@ -15,6 +15,8 @@ from harness.s3_fixtures import s3_options, write_keys
 from s3_server import S3Server
 from test_offload import SAFEKEEPERS, check_received, local_segments, receive_all, wait_until_offloaded
 
+pytestmark = pytest.mark.cold
+
 
 @pytest.fixture(autouse=True)
 def clear_user_credentials(monkeypatch):

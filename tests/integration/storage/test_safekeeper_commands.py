@@ -10,6 +10,8 @@ import pytest
 
 from harness.cluster import PG_BIN, http, parse_lsn, wait_until
 
+pytestmark = pytest.mark.cold
+
 SEGMENT_SIZE = 16 << 20
 
 

@@ -11,6 +11,8 @@ import contextlib
 import psycopg
 import pytest
 
+pytestmark = pytest.mark.cold
+
 
 def restart_without_local_files(endpoint):
     endpoint.stop("immediate")

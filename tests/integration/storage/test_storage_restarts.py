@@ -8,6 +8,8 @@ import pytest
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import parse_lsn, wait_until
 
+pytestmark = pytest.mark.cold
+
 
 def test_every_daemon_is_killed_under_pgbench(cluster, size):
     cluster.expect_log(*STORAGE_UNAVAILABLE)

@@ -15,6 +15,8 @@ from harness.storage_clients import ProposerConnection
 from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, PG_VERSION, pid_alive, wait_until
 
+pytestmark = pytest.mark.cold
+
 
 def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(cluster):
     cluster.expect_log(*TAKE_OVER)

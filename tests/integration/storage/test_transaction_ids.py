@@ -14,6 +14,8 @@ import pytest
 from harness.cluster import pid_alive, wait_until
 from test_vanilla_wal import wal_dir, waldump
 
+pytestmark = pytest.mark.cold
+
 
 def xids_in_wal(cluster):
     lines = waldump(wal_dir(cluster, cluster.main_id), cluster.initdb_lsn)

@@ -6,7 +6,11 @@ import shutil
 import subprocess
 import time
 
+import pytest
+
 from harness.cluster import PG_BIN, parse_lsn, wait_until
+
+pytestmark = pytest.mark.cold
 
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 

@@ -15,6 +15,8 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import HeliumError, parse_lsn
 from harness.wal_corruption import change_record
 
+pytestmark = pytest.mark.cold
+
 CHECKED = {"wal_consistency_checking": "all", "autovacuum": "off"}
 
 

@@ -11,6 +11,8 @@ import pytest
 
 from harness.cluster import parse_lsn, wait_until
 
+pytestmark = pytest.mark.cold
+
 NEVER = ["--wal-upload-interval", "86400"]
 
 

@@ -12,6 +12,8 @@ from harness.cluster import parse_lsn, wait_until
 from test_history import size
 from test_offload import SEGMENT_SIZE, receive_all, segment_name, stored, write
 
+pytestmark = pytest.mark.cold
+
 
 def finish_segments(endpoint, count):
     """Finishes `count` segments, with one row in each."""

@@ -48,7 +48,8 @@ Status SuspendController::start() {
   }
   HELIUM_ASSIGN(dir_, open_file(wire::kSocketDir, O_PATH | O_DIRECTORY));
   HELIUM_ASSIGN(listener_, listen_in(dir_, wire::kAgentSocket));
-  if (is_sandboxed()) ::fchmodat(dir_.get(), wire::kAgentSocket, 0666, 0);  // The proxy is another user.
+  if (is_sandboxed() && ::fchmodat(dir_.get(), wire::kAgentSocket, 0666, 0) != 0)  // The proxy is another user.
+    return fail_errno("let the proxy use the socket", errno);
   wakeup_fd_ = Fd(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
   thread_ = std::jthread([this](const std::stop_token& stop) { run(stop); });
   return {};

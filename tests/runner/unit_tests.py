@@ -1,0 +1,156 @@
+"""Finds and runs the unit tests, which are GoogleTest programs."""
+
+import concurrent.futures
+import fnmatch
+import functools
+import json
+import os
+import pathlib
+import re
+import subprocess
+import tempfile
+
+from runner import report
+from runner.builds import build, build_dir, component_of, wrapper_of
+from runner.report import ADOPT_ORPHANS, CORES, ROOT
+
+TIMEOUT_S = 900
+LONG_TIMEOUT_S = 2 * 3600
+LONG_CASES = "*.Long*"
+# These programs start first and run in several parts, so that no core is still busy long after the others.
+LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test", "agent_test"}
+PARTS = 4
+
+SANITIZER_ENV = {
+    "asan": {
+        "ASAN_OPTIONS": "detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=0",
+        "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
+    },
+    "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
+}
+
+# Single-threaded searches and bulk work that are many times slower under a sanitizer. They run daily in the release
+# build, and under ASan only with --long.
+LONG_UNDER_ASAN = {
+    "controller_test": ["FailoverModel.LosesNoCommit*"],
+    "layer_test": ["StoreCrash.APowerCut*"],
+    # the variant without them, as computes run, stays daily
+    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",
+                        "PageService.ATwoPhaseFileLarger*"],
+    "placement_test": ["PlacementModel.KeepsTheRules*"],
+    "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of version 15; those of 18 stay daily
+    "safekeeper_test": ["MembershipChange.CompetingChangers*", "TimelineResidency.ACrashAtAnyStep*"],
+    "vfs_test": ["ArenaModel.LateAccessToRemovedFile*", "BlockState.EveryInterleaving*"],
+    "wire_test": ["PageService.AReplyOverTheFrameLimit*"],
+}
+
+# These components use no threads in their code or tests, so they are not built for ThreadSanitizer.
+ONE_THREAD = {"pg_test", "redo_test", "sim_test", "web_token_test", "wire_test"}
+
+# These tests are also skipped under ThreadSanitizer: tests in gRPC's threads, which it cannot analyze (see tsan.supp),
+# single-threaded exhaustive searches, which would take many minutes, and tests of stock clusters, which are other
+# programs.
+NOT_UNDER_TSAN = {
+    "broker_test": "Broker.*",
+    "agent_test": "RecordEnd.*",
+    "layer_test": "StoreCrash.*:StoreRandom.*:*EveryFlippedBit*:LayerMap.*:EngineModel.*:AssignmentModel.*",
+    "object_store_test": "WalTailModel.*",
+    "pageserver_test": "StockCluster*:IngestAuxiliary.*:BranchModel.*:ForkSizes.*:PageService.ATwoPhaseFileLarger*",
+    "safekeeper_test": "MembershipChange.*:TimelineResidency.ACrashAtAnyStep*:TimelineResidency.AStoreThatFailsAtAnyStep*",
+    "vfs_test": "BlockState.*:ArenaModel.*",
+}
+
+
+@functools.cache
+def declared_cases():
+    """Returns {program: ["Suite.Case"]} as the sources declare them, so that a name can be found without a build."""
+    programs = {}
+    for source in sorted((ROOT / "src").rglob("*_test.cc")):
+        found = re.findall(r"^(?:TYPED_)?TEST(?:_F|_P)?\(\s*(\w+),\s*(\w+)\)", source.read_text(), re.M)
+        programs.setdefault(f"{component_of(source)}_test", []).extend(map(".".join, found))
+    return programs
+
+
+def _without_parameter(name):
+    """Turns "Prefix/Suite.Case/3" into "Suite.Case"."""
+    return re.sub(r"(^|:)(?:\w+/)?(\w+)(?:/\d+)?(\.\w+)(?:/\w+)?$", r"\1\2\3", name)
+
+
+def _matches(case, patterns):
+    return any(fnmatch.fnmatchcase(case, pattern) for pattern in patterns)
+
+
+def _is_selected(preset, program, case, names, long):
+    if names and not any(name in f"{program}:{form}" for name in names for form in (case, _without_parameter(case))):
+        return False
+    if _matches(case, [LONG_CASES]):
+        return long and preset == "release"
+    if preset == "tsan" and (program in ONE_THREAD or _matches(case, NOT_UNDER_TSAN.get(program, "").split(":"))):
+        return False
+    return long == (preset == "asan" and _matches(case, LONG_UNDER_ASAN.get(program, [])))
+
+
+def select(preset, names=(), long=False):
+    """Returns the names of the tests to run, as "program:Suite.Case", without their parameters."""
+    names = [_without_parameter(name) for name in names]
+    return [f"{program}:{case}" for program, cases in declared_cases().items() for case in cases
+            if _is_selected(preset, program, case, names, long)]
+
+
+def programs(preset, names=(), long=False):
+    if long and preset == "asan":  # Its patterns can name parameters, which only the programs know.
+        return [program for program in programs("release", names) if program in LONG_UNDER_ASAN]
+    return sorted({name.partition(":")[0] for name in select(preset, names, long)})
+
+
+def _cases_in(preset, program):
+    listing = subprocess.check_output([*wrapper_of(preset), build_dir(preset) / "tests" / program, "--gtest_list_tests"], text=True)
+    suite, cases = "", []
+    for line in listing.splitlines():
+        name = line.split("#")[0].rstrip()
+        if line.startswith("  "):
+            cases.append(suite + name.strip())
+        elif name.endswith("."):
+            suite = name
+    return cases
+
+
+def _run_cases(preset, program, cases, timeout):
+    """Returns the arguments of report.add() for each case. A crash counts as a failure of the case that ran last."""
+    with tempfile.TemporaryDirectory() as directory:
+        json_file = pathlib.Path(directory) / "report.json"
+        command = [*ADOPT_ORPHANS, "timeout", "--foreground", "--verbose", "--signal=KILL", str(timeout), *wrapper_of(preset),
+                   build_dir(preset) / "tests" / program, f"--gtest_filter={':'.join(cases)}", f"--gtest_output=json:{json_file}"]
+        with open(json_file.with_name("output"), "w+", errors="replace") as log:
+            status = subprocess.run(command, stdout=log, stderr=log, env=os.environ | SANITIZER_ENV.get(preset, {}), cwd=directory).returncode
+            log.seek(0)
+            output = log.read()
+        results = []
+        for suite in json.loads(json_file.read_text())["testsuites"] if json_file.exists() else []:
+            for case in suite["testsuite"]:
+                if case.get("result") in ("SUPPRESSED", "SKIPPED") or case.get("status") == "NOTRUN":
+                    continue
+                messages = "\n".join(failure["failure"] for failure in case.get("failures", []))
+                results.append((f"{case['classname']}.{case['name']}", not messages, messages, float(case.get("processor_seconds", 0)),
+                                float(case["time"].rstrip("s"))))
+        if (status != 0 or not json_file.exists()) and all(ok for _, ok, *_ in results):
+            begun = re.findall(r"^\[ RUN      \] (.*)", output, re.M)
+            results.append((begun[-1] if begun else cases[0], False, f"{output}\nThe program ended with status {status}."))
+        return results
+
+
+def run(preset, names=(), long=False):
+    selected = programs(preset, names, long)
+    if not selected:
+        return
+    build(preset, selected)
+    with report.step(f"unit tests, {preset}"), concurrent.futures.ThreadPoolExecutor(2 * CORES) as pool:  # Many tests wait.
+        runs = {}
+        for program in sorted(selected, key=lambda program: program not in LONGEST_PROGRAMS):
+            cases = [case for case in _cases_in(preset, program) if _is_selected(preset, program, case, names, long)]
+            parts = min(len(cases), PARTS if program in LONGEST_PROGRAMS else 1)
+            for part in range(parts):
+                runs[pool.submit(_run_cases, preset, program, cases[part::parts], LONG_TIMEOUT_S if long else TIMEOUT_S)] = program
+        for done in concurrent.futures.as_completed(runs):
+            for case, *result in done.result():
+                report.add(f"{runs[done]}:{case} [{preset}]", *result)
