@@ -89,16 +89,19 @@ def free_port_block():
     raise RuntimeError("no free ports for a cluster")
 
 
-def wait_until(condition, timeout=30, what="the condition", interval=0.05):
-    """Polls until condition() is true and returns its value. Fails after `timeout` seconds."""
-    deadline = time.monotonic() + timeout
+def wait_until(condition, timeout=30, what="the condition", interval=None):
+    """Polls until condition() is true and returns its value. Fails after `timeout` seconds.
+
+    Without an `interval` in seconds, the pauses grow, because a poll often starts a process."""
+    deadline, pause = time.monotonic() + timeout, 0.03
     while True:
         value = condition()
         if value:
             return value
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {timeout} s waiting for {what}")
-        time.sleep(interval)
+        time.sleep(pause if interval is None else interval)
+        pause = min(1.4 * pause, 0.3)
 
 
 def freeze(pid):

@@ -86,7 +86,7 @@ class NodeCluster(Cluster):
         return result.stderr[result.stderr.index("error: "):]
 
     def connect_to_api(self):
-        context = ssl.create_default_context()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         return http.client.HTTPSConnection(self.host.address, self.api_port, timeout=180, context=context)
 
