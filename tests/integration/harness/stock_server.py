@@ -1,17 +1,26 @@
 """A stock PostgreSQL server of any version without Helium. Tests import from it or start it on an export."""
 
+import contextlib
+import hashlib
 import os
 import shutil
 import subprocess
+import tempfile
 
 import pytest
 
-from harness.cluster import PG_DISTRIB_DIR, USER, Endpoint
+from harness.cluster import INITDB_IMAGES, PG_DISTRIB_DIR, USER, Endpoint
 from harness.stock_standby import AS_USER
 
-each_version_only_15_by_default = pytest.mark.parametrize("version", [
-    pytest.param(version, marks=[] if version == 15 else [pytest.mark.long]) for version in range(14, 20)
-    if (PG_DISTRIB_DIR / f"v{version}").exists()])
+
+def each_version_with_default(default):
+    """Runs a test with each installed `version`. All versions but `default` run only in ./check --long."""
+    return pytest.mark.parametrize("version", [
+        pytest.param(version, marks=[] if version == default else [pytest.mark.long]) for version in range(14, 20)
+        if (PG_DISTRIB_DIR / f"v{version}").exists()])
+
+
+each_version_only_15_by_default = each_version_with_default(15)
 
 
 class StockServer(Endpoint):
@@ -30,7 +39,21 @@ class StockServer(Endpoint):
         assert result.returncode == 0, result.stdout + result.stderr + (self.log.read_text()[-3000:] if self.log.exists() else "")
 
     def initdb(self, *options):
-        self.run("initdb", "-D", self.data, "-U", self.user, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *options)
+        """Creates the data directory. The result is cached, so servers with equal options share a system identifier."""
+        options = ("-U", self.user, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *options)
+        program = (PG_DISTRIB_DIR / f"v{self.version}" / "bin" / "postgres").resolve()
+        key = repr((program, program.stat().st_mtime_ns, os.getuid(), options))
+        image = INITDB_IMAGES / f"stock_{hashlib.sha256(key.encode()).hexdigest()[:16]}"
+        if image.exists():
+            _copy_directory(image, self.data)
+            return self
+        self.run("initdb", "-D", self.data, *options)
+        if not (self.data / "pg_wal").is_symlink():
+            with contextlib.suppress(OSError):  # another test was faster, or another user owns the build directory
+                INITDB_IMAGES.mkdir(exist_ok=True)
+                with tempfile.TemporaryDirectory(dir=INITDB_IMAGES) as partial:
+                    _copy_directory(self.data, f"{partial}/data")
+                    os.rename(f"{partial}/data", image)
         return self
 
     def start(self):
@@ -53,6 +76,11 @@ class StockServer(Endpoint):
         """Allows connections from this machine without a password."""
         (self.data / "pg_hba.conf").write_text("host all all 127.0.0.1/32 trust\n")
         return self
+
+
+def _copy_directory(source, target):
+    """Keeps the owners of the files, unlike shutil.copytree()."""
+    subprocess.run(["cp", "-aT", source, target], check=True)
 
 
 def location(path):
