@@ -19,8 +19,6 @@ import pytest
 
 from harness.cluster import PASSWORD, parse_lsn, pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 LOGICAL = {"wal_level": "logical"}
 
 
@@ -49,6 +47,7 @@ def refused_messages(cluster):
     return sum(float(value) for value in re.findall(r"^pageserver_auxiliary_messages_refused_total\{.*\} (\S+)$", text, re.M))
 
 
+@pytest.mark.cold
 def test_sequences_continue_after_a_clean_stop(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE SEQUENCE s")
@@ -119,12 +118,12 @@ def test_a_start_restores_any_number_of_rewrite_mappings(cluster):
     assert len(rows) == 2
 
 
-def test_a_logical_slot_gives_each_change_once_across_kills(cluster):
+def test_a_logical_slot_gives_each_change_once_across_kills(cluster, size):
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
     endpoint.sql("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
     wanted = []
-    for number in range(3):
+    for number in range(size(1, 3)):
         endpoint.sql("INSERT INTO t VALUES (%s)", 10 * number)
         # Old WAL in more than one segment, and a row committed after it.
         endpoint.sql("SELECT pg_switch_wal()")
@@ -306,7 +305,7 @@ def test_a_branch_has_none_of_its_parents_slots(cluster):
     assert changes(endpoint) == [1]
 
 
-@pytest.mark.parametrize("version", [14, 18, pytest.param(19, marks=pytest.mark.long)])
+@pytest.mark.parametrize("version", [14, pytest.param(18, marks=pytest.mark.long), pytest.param(19, marks=pytest.mark.long)])
 def test_slots_and_statistics_of_other_versions(make_cluster, version):
     from harness.cluster import PG_DISTRIB_DIR
 

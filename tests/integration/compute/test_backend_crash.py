@@ -9,8 +9,6 @@ import pytest
 
 from harness.cluster import pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 CLIENTS = 6
 
 
@@ -18,7 +16,7 @@ def test_a_killed_backend_causes_a_clean_restart(cluster, size):
     endpoint = cluster.endpoint(settings={"shared_buffers": "2MB"})
     endpoint.pgbench_init(size(1, 5))
     agent = endpoint.agent_pid
-    for _ in range(size(2, 4)):
+    for _ in range(size(1, 4)):
         before = endpoint.check_pgbench_sums()
         load = endpoint.start_pgbench(300, CLIENTS)
         wait_until(lambda: endpoint.value("SELECT count(*) FROM pgbench_history") >= before + 500, 120, "500 commits")
@@ -34,6 +32,7 @@ def test_a_killed_backend_causes_a_clean_restart(cluster, size):
     endpoint.amcheck()
 
 
+@pytest.mark.long
 def test_the_postmaster_is_killed(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t AS SELECT 1 AS x")

@@ -9,8 +9,6 @@ import pytest
 
 from harness.cluster import freeze, http, wait_until
 
-pytestmark = pytest.mark.cold
-
 
 def limited_endpoint(cluster, *limits):
     main = cluster.endpoint(start=False)
@@ -86,6 +84,7 @@ def test_a_pageserver_without_broker_updates_is_notified_of_new_wal(cluster, wri
     cluster.wait_for_ingest(main.lsn())
 
 
+@pytest.mark.cold
 @pytest.mark.long
 def test_the_last_feedback_of_a_hung_pageserver_expires(cluster, writing):
     main = limited_endpoint(cluster, "received=1MB:2MB")

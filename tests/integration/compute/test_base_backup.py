@@ -21,8 +21,6 @@ from harness.stock_standby import AS_USER, StockStandby
 from test_read_only import catch_up, frozen, standby_of
 from test_tablespaces import create as create_tablespace, make_location
 
-pytestmark = pytest.mark.cold
-
 ROWS = 9000  # of 2 kB each
 KEEP_WAL = {"wal_keep_size": "1GB"}
 
@@ -73,6 +71,7 @@ def stock_server(endpoint, data, verify=True):
         server.stop("immediate")
 
 
+@pytest.mark.cold
 @pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
 def test_files_are_removed_and_truncated_while_they_are_sent(cluster, temp_dir, source):
     primary = cluster.endpoint(settings=SETTINGS | KEEP_WAL | {"full_page_writes": "on"})
@@ -125,6 +124,7 @@ def test_a_database_is_dropped_while_it_is_sent(cluster, temp_dir, source):
         assert not (server.data / path).parent.exists()
 
 
+@pytest.mark.cold
 def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster, temp_dir):
     endpoint = cluster.endpoint(settings=SETTINGS | KEEP_WAL)
     path = fill(endpoint, "dropped")
@@ -152,6 +152,7 @@ def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster
         assert server.value("SELECT to_regclass('dropped')") is None
 
 
+@pytest.mark.cold
 @pytest.mark.parametrize("version", [pytest.param(each, marks=[pytest.mark.long] * (each != PG_VERSION)) for each in range(14, 20)])
 def test_a_backup_of_a_standby_has_no_page_from_after_its_end(make_cluster, temp_dir, version):
     """Replay keeps the changed pages in its buffers, so the backup gets them from the pageserver."""

@@ -14,13 +14,10 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, freeze, wait_until
-
-pytestmark = pytest.mark.cold
+from harness.stock_server import each_version_with_default
 
 MEGABYTE = 1 << 20
 BUDGET = 4 * MEGABYTE
-EVERY_VERSION = [14, pytest.param(15, marks=pytest.mark.long), pytest.param(16, marks=pytest.mark.long),
-                 pytest.param(17, marks=pytest.mark.long), 18, pytest.param(19, marks=pytest.mark.long)]
 
 
 @pytest.fixture
@@ -65,7 +62,7 @@ def verify_pages(endpoint):
     assert report["differences"] == 0, report
 
 
-@pytest.mark.parametrize("version", EVERY_VERSION)
+@each_version_with_default(14)
 def test_one_transaction_writes_three_times_the_cache_beside_a_long_and_a_prepared_one(make_small_cache_endpoint, version):
     endpoint = make_small_cache_endpoint(version, max_prepared_transactions=1)
     endpoint.sql("BEGIN; CREATE TABLE prepared AS SELECT 1 i; PREPARE TRANSACTION 'p'")
@@ -106,7 +103,8 @@ def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(make_small_c
     verify_pages(endpoint)
 
 
-@pytest.mark.parametrize("version", EVERY_VERSION)
+@pytest.mark.cold
+@each_version_with_default(18)
 def test_the_last_checkpoint_writes_three_times_the_cache(make_small_cache_endpoint, version):
     endpoint = make_small_cache_endpoint(version, shared_buffers="32MB", bgwriter_lru_maxpages=0)
     with endpoint.connect() as session, open(endpoint.dir / "cache" / "blocks", "rb") as blocks:
@@ -206,13 +204,15 @@ def test_vacuum_finds_what_splits_have_moved_behind_it(make_small_cache_endpoint
         assert dangling == (0,)
 
 
-def test_pgbench_with_a_tenth_of_its_data_in_the_cache_over_two_restarts(make_small_cache_endpoint, size):
-    budget = size(4, 150)
-    endpoint = make_small_cache_endpoint(cache=f"{budget}MB", shared_buffers=size("1MB", "128MB"), autovacuum="on")
-    endpoint.tool("pgbench", "-i", "-q", "-s", str(size(2, 100)), timeout=3600)
+@pytest.mark.long
+@pytest.mark.cold
+def test_pgbench_with_a_tenth_of_its_data_in_the_cache_over_two_restarts(make_small_cache_endpoint):
+    budget = 150
+    endpoint = make_small_cache_endpoint(cache=f"{budget}MB", shared_buffers="128MB", autovacuum="on")
+    endpoint.tool("pgbench", "-i", "-q", "-s", "100", timeout=3600)
     transactions = 0
     for mode in ["immediate", "fast", None]:
-        transactions += endpoint.pgbench(size(1, 200), 4, "-b", "tpcb-like", "-b", "select-only")
+        transactions += endpoint.pgbench(200, 4, "-b", "tpcb-like", "-b", "select-only")
         print(f"{transactions} transactions, the cache had at most {largest_size(endpoint) / MEGABYTE:.1f} MB")
         assert largest_size(endpoint) < 2 * budget * MEGABYTE
         if mode:

@@ -42,7 +42,8 @@ def is_waiting(observer, pid):
 
 
 @pytest.mark.parametrize("version, io_method", [
-    (18, "worker"), (18, "sync"), (15, None), pytest.param(19, "worker", marks=pytest.mark.long),
+    (18, "worker"), (15, None), pytest.param(18, "sync", marks=pytest.mark.long),
+    pytest.param(19, "worker", marks=pytest.mark.long),
     pytest.param(19, "sync", marks=pytest.mark.long), pytest.param(14, None, marks=pytest.mark.long),
     pytest.param(17, None, marks=pytest.mark.long)])
 def test_a_read_can_be_canceled_while_the_pageserver_is_down(cluster_of_version, io_method):

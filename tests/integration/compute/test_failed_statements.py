@@ -11,8 +11,8 @@ import psycopg
 import pytest
 
 from harness.cluster import wait_until
+from harness.stock_server import each_version_with_default
 from test_read_only import catch_up, frozen, standby_of
-from test_versions import oldest_and_newest_by_default
 
 pytestmark = pytest.mark.cold
 
@@ -49,7 +49,7 @@ def directories_in_tablespaces(endpoint):
     return list((endpoint.dir / "pgdata" / "pg_tblspc").glob("*/PG_*/*"))
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(14)
 def test_a_canceled_move_of_a_database_leaves_no_copy(cluster_of_version, version):
     cluster = cluster_of_version
     main = cluster.endpoint(settings=SETTINGS)

@@ -14,8 +14,6 @@ from harness.cluster import wait_until
 from harness.stock_server import each_version_only_15_by_default
 from test_cache import BUDGET, largest_size, make_small_cache_endpoint, verify_pages  # noqa: F401
 
-pytestmark = pytest.mark.cold
-
 KEY = "(lpad({0}::text, 6, '0') || repeat(md5({0}::text), 14)) COLLATE \"C\""
 INDEXES = {"gin": (f"ARRAY[{KEY}]", "@>", 14000), "spgist": (KEY, "=", 24000)}
 
@@ -60,6 +58,7 @@ def test_a_sorted_gist_build_is_evicted_from_the_cache(make_small_cache_endpoint
     assert endpoint.value("SELECT count(*) FROM t WHERE p <@ box '(101,101),(30100,30100)'") == 30000
 
 
+@pytest.mark.cold
 @pytest.mark.long
 @pytest.mark.parametrize("version, method", [(14, "spgist"), (15, "gin"), (18, "gin"), (19, "gin")])
 def test_builds_beside_an_abort_truncations_and_a_stop(make_small_cache_endpoint, version, method):

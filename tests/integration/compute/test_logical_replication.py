@@ -16,8 +16,6 @@ import pytest
 
 from harness.cluster import parse_lsn, pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 PUBLISHER = {"wal_level": "logical", "max_prepared_transactions": "10"}
 SUBSCRIBER = {"max_prepared_transactions": "10", "wal_retrieve_retry_interval": "100ms"}
 
@@ -70,14 +68,14 @@ def progress(subscriber):
                                       "FROM pg_replication_origin_status"))
 
 
-def test_a_killed_subscriber_applies_each_transaction_exactly_once(cluster):
+def test_a_killed_subscriber_applies_each_transaction_exactly_once(cluster, size):
     publisher, subscriber = make_pair(cluster)
     stop = threading.Event()
 
     def write(number):
         with publisher.connect() as connection:
             i = 0
-            while not stop.is_set():
+            while not stop.wait(size(0.01, 0)):
                 connection.execute("INSERT INTO t VALUES (%s, %s)", [i, number])
                 i += 1
 
@@ -85,7 +83,7 @@ def test_a_killed_subscriber_applies_each_transaction_exactly_once(cluster):
     for writer in writers:
         writer.start()
     try:
-        for round_number in range(4):
+        for round_number in range(size(2, 4)):
             before = subscriber.value("SELECT count(*) FROM t")
             wait_until(lambda: subscriber.value("SELECT count(*) FROM t") > before + 50, 60, "applied rows")
             known = progress(subscriber)
@@ -111,6 +109,7 @@ def test_a_killed_subscriber_applies_each_transaction_exactly_once(cluster):
     check_rows(publisher, subscriber)
 
 
+@pytest.mark.long
 def test_a_publisher_that_loses_its_disk_keeps_its_subscriber(cluster):
     publisher, subscriber = make_pair(cluster)
     for round_number in range(3):
@@ -126,10 +125,10 @@ def test_a_publisher_that_loses_its_disk_keeps_its_subscriber(cluster):
     assert publisher.value("SELECT count(*) FROM pg_replication_slots WHERE active") == 1
 
 
-def test_prepared_transactions_are_applied_once_across_kills(cluster):
+def test_prepared_transactions_are_applied_once_across_kills(cluster, size):
     publisher, subscriber = make_pair(cluster, "two_phase = true")
     wait_until(lambda: subscriber.value("SELECT subtwophasestate = 'e' FROM pg_subscription"), 60, "two-phase mode")
-    for i in range(4):
+    for i in range(size(2, 4)):
         with publisher.connect() as connection:
             connection.execute("BEGIN")
             connection.execute("INSERT INTO t VALUES (%s, 0)", [i])
@@ -147,7 +146,7 @@ def test_prepared_transactions_are_applied_once_across_kills(cluster):
         subscriber.start()
         assert progress(subscriber) >= known
     check_rows(publisher, subscriber)
-    assert subscriber.sql("SELECT i FROM t ORDER BY i") == [(1,), (3,)]
+    assert subscriber.sql("SELECT i FROM t ORDER BY i") == size([(1,)], [(1,), (3,)])
 
 
 def test_a_branch_of_a_subscriber_leaves_its_parents_slot_alone(cluster):

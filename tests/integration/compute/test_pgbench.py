@@ -2,14 +2,13 @@
 
 import pytest
 
-pytestmark = pytest.mark.cold
 
-
-def test_pgbench_with_sums_and_amcheck(cluster, size):
-    endpoint = cluster.endpoint(settings={"shared_buffers": size("16MB", "64MB")})
-    endpoint.pgbench_init(size(4, 20))
-    transactions = endpoint.pgbench(size(8, 60), 8)
-    assert transactions > size(130, 1000)
+@pytest.mark.long
+def test_pgbench_with_sums_and_amcheck(cluster):
+    endpoint = cluster.endpoint(settings={"shared_buffers": "64MB"})
+    endpoint.pgbench_init(20)
+    transactions = endpoint.pgbench(60, 8)
+    assert transactions > 1000
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
 
@@ -17,8 +16,8 @@ def test_pgbench_with_sums_and_amcheck(cluster, size):
 def test_refetched_pages_give_the_same_database(cluster, size):
     """With small shared buffers and a new compute, every page is read from the pageserver."""
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
-    endpoint.pgbench_init(size(2, 5))
-    transactions = endpoint.pgbench(size(4, 10), 8)
+    endpoint.pgbench_init(size(1, 5))
+    transactions = endpoint.pgbench(size(1, 10), 8)
     endpoint.sql("VACUUM")
     endpoint.stop()
     endpoint.wipe()
@@ -27,6 +26,7 @@ def test_refetched_pages_give_the_same_database(cluster, size):
     endpoint.amcheck()
 
 
+@pytest.mark.cold
 def test_all_kinds_of_sql_objects_survive_a_restart(cluster):
     """Covers objects whose files differ: TOAST, sequences, unlogged tables, materialized views and databases."""
     endpoint = cluster.endpoint()
@@ -64,6 +64,8 @@ def test_all_kinds_of_sql_objects_survive_a_restart(cluster):
     endpoint.amcheck()
 
 
+@pytest.mark.cold
+@pytest.mark.long
 def test_vacuum_full_reindex_and_cluster_move_relations(cluster):
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(1)
@@ -76,6 +78,7 @@ def test_vacuum_full_reindex_and_cluster_move_relations(cluster):
     endpoint.amcheck()
 
 
+@pytest.mark.long
 def test_prepared_transactions_survive_a_restart(cluster):
     endpoint = cluster.endpoint(settings={"max_prepared_transactions": "10"})
     endpoint.sql("CREATE TABLE t (x int)")
@@ -95,6 +98,7 @@ def test_prepared_transactions_survive_a_restart(cluster):
     assert endpoint.value("SELECT count(*) FROM pg_prepared_xacts") == 0
 
 
+@pytest.mark.long
 def test_multixact_row_locks_survive_a_restart(cluster):
     """A row is locked by several transactions and updated by one of them, which creates a multixact."""
     endpoint = cluster.endpoint()

@@ -15,8 +15,9 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import freeze, parse_lsn, pid_alive, wait_until
+from harness.stock_server import each_version_with_default
 from test_cache import BUDGET, wide_table
-from test_versions import INSTALLED, each_version, make_cluster_with, oldest_and_newest_by_default  # noqa: F401
+from test_versions import INSTALLED, each_version, make_cluster_with  # noqa: F401
 
 pytestmark = pytest.mark.cold
 
@@ -91,7 +92,7 @@ def check_stays_read_only(endpoint):
         endpoint.sql("INSERT INTO t VALUES (0)")
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(19)
 def test_read_only_endpoints_start_during_open_transactions_and_are_never_promoted(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"max_prepared_transactions": 3, "max_connections": 120})
@@ -468,14 +469,15 @@ def test_a_standby_that_is_forced_out_of_recovery_never_commits(cluster, temp_di
     assert "has left recovery" in (standby.dir / "postgres.log").read_text()
 
 
-def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
+@pytest.mark.long
+def test_three_static_endpoints_and_two_standbys_under_kills(cluster):
     seed = random.randrange(1 << 32)
     print("seed", seed)
     rng = random.Random(seed)
     small, cache = {"shared_buffers": "1MB"}, ["--cache-size", "24MB"]
     cluster.expect_log("beyond its budget")
     main = cluster.endpoint(settings={"checkpoint_timeout": "30s"})
-    rows = size(2000, 300_000)
+    rows = 300_000
     main.sql(f"CREATE TABLE accounts AS SELECT id, 0 AS balance, repeat('x', 80) FROM generate_series(1, {rows}) id;"
              "ALTER TABLE accounts ADD PRIMARY KEY (id); CREATE TABLE history (amount int); CREATE EXTENSION amcheck")
     done, errors, acknowledged, snapshots = threading.Event(), [], [0], {}
@@ -529,16 +531,16 @@ def test_three_static_endpoints_and_two_standbys_under_kills(cluster, size):
                 for word in ("on", "off")]
     snapshots |= {standby: [acknowledged[0]] for standby in standbys}
     threads = [threading.Thread(target=repeat_until_done, args=(0.05, write))]
-    threads += [threading.Thread(target=repeat_until_done, args=(size(0.3, 2), read, endpoint)) for endpoint in snapshots]
+    threads += [threading.Thread(target=repeat_until_done, args=(2, read, endpoint)) for endpoint in snapshots]
     kills = [lambda group=group: rng.choice([kill_agent, kill_postmaster])(rng.choice(group)) for group in ([main], standbys, statics)]
     kills += [lambda: cluster.restart("pageserver"), lambda: cluster.restart(f"sk{rng.randint(1, 3)}")]
-    end = time.monotonic() + size(0, 600)
+    end = time.monotonic() + 600
     try:
         for thread in threads:
             thread.start()
         for rounds in itertools.count(1):
             for kill in rng.sample(kills, len(kills)):
-                time.sleep(rng.uniform(0, size(0.5, 5)))
+                time.sleep(rng.uniform(0, 5))
                 kill()
             if errors or time.monotonic() >= end:
                 break

@@ -14,8 +14,6 @@ from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, parse_lsn, wait_until
 from harness.stock_standby import StockStandby, connection_string
 
-pytestmark = pytest.mark.cold
-
 SEGMENT_SIZE = 16 << 20
 TABLES = ("pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history", "documents")
 
@@ -59,8 +57,9 @@ def standby_of(temp_dir):
         standby.stop("immediate")
 
 
-@pytest.mark.parametrize("wal_method", ["stream", pytest.param("none", marks=pytest.mark.long)])
-def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_of, wal_method):
+@pytest.mark.parametrize("wal_method, seconds, rate", [
+    pytest.param("stream", 1, ("-R", "100"), id="stream"), pytest.param("none", 4, (), id="none", marks=pytest.mark.long)])
+def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_of, wal_method, seconds, rate):
     """Takes a base backup under load, then stops, kills and replaces the compute. The standby must get all data.
 
     With "none" the backup contains no WAL, so the standby also gets its first segment from the safekeeper.
@@ -68,7 +67,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     cluster.expect_log(*TAKE_OVER)
     first = cluster.endpoint("first", branch="main")
     fill(first)
-    load = first.start_pgbench(20)
+    load = first.start_pgbench(120, 4, *rate)
     standby = standby_of(first, "-X", wal_method)
     load.stop()
     standby.follow(safekeeper=2, name="my_standby")
@@ -79,19 +78,21 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     (reader,) = wait_until(readers, 30, "the standby among the safekeeper's readers")
     assert reader["kind"] == "replication", reader
 
-    load = first.start_pgbench(4)
+    load = first.start_pgbench(seconds, 4, *rate)
     add_documents(first, 1)
     load.finish()
     first.restart("fast")
-    load = first.start_pgbench(3)
+    load = first.start_pgbench(seconds, 4, *rate)
     add_documents(first, 1001)
     load.finish()
     first.restart("immediate")
-    load = first.start_pgbench(20)
-    time.sleep(1)
+    history = "SELECT count(*) FROM pgbench_history"
+    before = first.value(history)
+    load = first.start_pgbench(120, 4, *rate)
+    wait_until(lambda: first.value(history) > before + 20, 60, "commits")
     second = cluster.endpoint("second", branch="main", take_over=True)  # replaces the first one under load
     load.wait_after_server_loss()
-    second.pgbench(3)
+    second.pgbench(seconds, 4, *rate)
     add_documents(second, 2001)
     second.sql("DELETE FROM documents WHERE id % 3 = 0")
     second.sql("VACUUM")
@@ -117,6 +118,7 @@ def test_a_stock_standby_follows_a_safekeeper_across_computes(cluster, standby_o
     assert standby.corruption_log_lines() == []
 
 
+@pytest.mark.long
 def test_a_standby_changes_its_safekeeper(cluster, standby_of):
     """The standby's safekeeper dies. The standby continues from another one without losing anything."""
     endpoint = cluster.endpoint("main")
@@ -179,7 +181,7 @@ def compare_segments(cluster, target, upto):
     return sum(path.suffix == "" for path in files)
 
 
-@pytest.mark.parametrize("options", [(), ("--synchronous",)])
+@pytest.mark.parametrize("options", [pytest.param((), marks=pytest.mark.long), ("--synchronous",)])
 def test_receivewal_is_ended_and_resumes(cluster, temp_dir, options):
     endpoint = cluster.endpoint("main")
     endpoint.sql("CREATE TABLE t (x text)")
@@ -210,6 +212,7 @@ def test_receivewal_stops_at_its_end_position(cluster, temp_dir):
     assert "error" not in receiver.stderr, receiver.stderr
 
 
+@pytest.mark.long
 def test_receivewal_follows_through_changes_of_compute_at_any_safekeeper(cluster, temp_dir):
     cluster.expect_log(*TAKE_OVER)
     endpoint = cluster.endpoint("first", branch="main")

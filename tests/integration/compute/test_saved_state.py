@@ -11,8 +11,6 @@ import pytest
 from harness.cluster import parse_lsn, wait_until
 from harness.stock_server import each_version_only_15_by_default, location
 
-pytestmark = pytest.mark.cold
-
 QUIET_SETTINGS = {"autovacuum": "off"}
 ADD_JOBS = "INSERT INTO job (pad) SELECT repeat('p', 200) FROM generate_series(1, %s)"
 FREE_SPACE = "SELECT * FROM pg_freespace('job') WHERE avail > 0"
@@ -96,6 +94,7 @@ def test_old_wal_is_fetched_on_demand(cluster):
     assert endpoint.value("SELECT count(*) FROM pg_logical_slot_get_changes('s', NULL, NULL) WHERE data ~ 'INSERT'") == 502
 
 
+@pytest.mark.cold
 @each_version_only_15_by_default
 def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, temp_dir):
     cluster = cluster_of_version
@@ -127,6 +126,7 @@ def test_the_archive_gets_each_segment_once_and_whole(cluster_of_version, temp_d
         assert is_equal, name
 
 
+@pytest.mark.cold
 @pytest.mark.parametrize("version", [pytest.param(17, marks=pytest.mark.long), 18, pytest.param(19, marks=pytest.mark.long)])
 def test_wal_summaries_have_no_gap(cluster_of_version):
     endpoint = cluster_of_version.endpoint(settings=QUIET_SETTINGS | {"summarize_wal": "on"})

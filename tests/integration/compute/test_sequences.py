@@ -5,17 +5,12 @@ continue from storage must then continue after the last value: a branch, a read 
 restart. No checkpoint runs before the branch, the replica and the export, although stock PostgreSQL would need one.
 """
 
-import pytest
-
 from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR
 from harness.stock_server import each_version_only_15_by_default
 from test_export import export
 from test_import import imported, new_source
 from test_read_only import catch_up, standby_of
-from test_versions import oldest_and_newest_by_default
-
-pytestmark = pytest.mark.cold
 
 SETTINGS = {"max_prepared_transactions": 2, "checkpoint_timeout": "1h", "wal_consistency_checking": "sequence"}
 VALUES_LEFT = 30  # log_cnt after three values
@@ -87,7 +82,7 @@ def check_no_value_comes_again(server, handed_out):
     assert {key: (stored[key], value) for key, value in handed_out.items() if abs(stored[key]) < abs(value)} == {}
 
 
-@oldest_and_newest_by_default
+@each_version_only_15_by_default
 def test_no_value_is_handed_out_twice(cluster_of_version, version):
     cluster = cluster_of_version
     main = cluster.endpoint(settings=SETTINGS)
@@ -106,7 +101,6 @@ def test_no_value_is_handed_out_twice(cluster_of_version, version):
     check_no_value_comes_again(main, handed_out)
 
 
-@pytest.mark.cold(False)
 def test_a_clean_restart_continues_without_a_gap(cluster, monkeypatch):
     failpoints.patch(monkeypatch, cache_stress=True)  # every block that may be evicted is evicted
     main = cluster.endpoint(settings=SETTINGS | {"shared_buffers": "1MB"})

@@ -17,8 +17,6 @@ import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 
 class Writers:
     """Threads that insert numbered rows and remember which were acknowledged."""
@@ -60,7 +58,7 @@ def test_commits_survive_an_immediate_stop_under_pgbench_and_loss_of_local_files
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(size(1, 5))
     endpoint.sql("CREATE TABLE log (writer int, i int, PRIMARY KEY (writer, i))")
-    for _ in range(3):
+    for _ in range(size(1, 3)):
         endpoint.sql("TRUNCATE log")
         load = endpoint.start_pgbench(60, 4)
         with Writers(endpoint) as writers:
@@ -116,6 +114,7 @@ def test_a_killed_compute_leaves_no_shared_memory(cluster):
     assert endpoint.value("SHOW shared_memory_type") == "sysv"
 
 
+@pytest.mark.cold
 def test_postgres_loads_during_the_election_and_its_first_catalogs_are_prefetched(cluster):
     endpoint = cluster.endpoint()
     first = endpoint.status()["postgres_pid"]
@@ -133,6 +132,8 @@ def test_postgres_loads_during_the_election_and_its_first_catalogs_are_prefetche
     wait_until(lambda: endpoint.metric("cache_present_bytes") > 200 * 8192, what="the prefetch of the catalogs")
 
 
+@pytest.mark.long
+@pytest.mark.cold
 def test_a_fast_stop_loses_nothing_even_without_local_files(cluster):
     endpoint = cluster.endpoint()
     endpoint.pgbench_init(2)
@@ -145,11 +146,12 @@ def test_a_fast_stop_loses_nothing_even_without_local_files(cluster):
         assert endpoint.check_pgbench_sums() == transactions
 
 
-def test_many_starts_in_a_row(cluster):
+@pytest.mark.cold
+def test_many_starts_in_a_row(cluster, size):
     """Each start writes a checkpoint after the last record, and the rows of every run survive."""
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE lives (n int)")
-    for n in range(12):
+    for n in range(size(4, 12)):
         endpoint.sql("INSERT INTO lives VALUES (%s)", n)
         endpoint.restart("immediate" if n % 2 else "fast")
-    assert endpoint.sql("SELECT n FROM lives ORDER BY n") == [(n,) for n in range(12)]
+    assert endpoint.sql("SELECT n FROM lives ORDER BY n") == [(n,) for n in range(size(4, 12))]

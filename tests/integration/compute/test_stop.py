@@ -16,8 +16,9 @@ import pytest
 from harness import failpoints
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
+from harness.stock_server import each_version_with_default
 from test_read_only import frozen
-from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
+from test_versions import make_cluster_with  # noqa: F401
 
 
 def query_message(text):
@@ -34,7 +35,7 @@ def count(endpoint, condition):
     return endpoint.value(f"SELECT count(*) FROM pg_stat_activity WHERE {condition}")
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(14)
 def test_stalled_clients_do_not_make_a_stop_unclean(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"wal_level": "logical", "wal_sender_timeout": 0,

@@ -8,8 +8,9 @@ import pytest
 
 from harness.control_plane import ControlPlaneCluster
 from harness.cluster import wait_until
+from harness.stock_server import each_version_with_default
 from test_read_only import catch_up, frozen, standby_of
-from test_versions import make_cluster_with, oldest_and_newest_by_default  # noqa: F401
+from test_versions import make_cluster_with  # noqa: F401
 
 
 def insert_in_subtransactions(connection, who, count):
@@ -30,7 +31,7 @@ def check_locked(standby, table):
         standby.sql(f"SET lock_timeout = 10; TABLE {table}")
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(19)
 def test_a_standby_starts_beside_many_subtransactions(make_cluster_with, version):
     cluster = make_cluster_with(version)
     main = cluster.endpoint(settings={"max_prepared_transactions": 3})
@@ -111,7 +112,7 @@ def test_a_standby_that_could_not_query_the_primary_restarts_before_returning_wr
     assert counts(standby) == {"big": 90} and standby.status()["restarts"] == 1
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(14)
 def test_a_primary_keeps_a_standbys_rows_from_its_start_on(make_cluster_with, version):
     """The standby's agent polls for the primary only five times a second, and VACUUM is the first statement."""
     cluster = make_cluster_with(version)
@@ -149,7 +150,8 @@ def test_a_primary_keeps_a_standbys_rows_from_its_start_on(make_cluster_with, ve
     wait_until(is_pruned, what="the rows to be pruned once the query has ended", interval=0.2)
 
 
-@oldest_and_newest_by_default
+@pytest.mark.cold
+@each_version_with_default(14)
 def test_a_logical_slot_keeps_its_confirmed_position_over_a_restart(make_cluster_with, version):
     main = make_cluster_with(version).endpoint(settings={"wal_level": "logical"})
     main.sql("CREATE TABLE t (n int)")

@@ -13,7 +13,6 @@ import tarfile
 import psycopg
 import pytest
 
-pytestmark = pytest.mark.cold
 ROWS = 3000
 
 
@@ -128,6 +127,7 @@ def test_tables_in_tablespaces_survive_loss_of_local_files_and_branching(cluster
     assert list(fast.iterdir()) == []
 
 
+@pytest.mark.long
 def test_alter_table_set_tablespace_there_and_back(cluster, temp_dir):
     fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()
@@ -211,6 +211,7 @@ def test_databases_in_tablespaces(cluster, temp_dir):
     assert list(one.iterdir()) == [] and list(two.iterdir()) == []
 
 
+@pytest.mark.cold
 def test_a_base_backup_has_the_tablespaces(cluster, temp_dir):
     fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()

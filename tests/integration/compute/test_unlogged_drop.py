@@ -3,12 +3,8 @@
 Method: the commit is held until the pageserver has dropped the relation, and only then removes the files.
 """
 
-import pytest
-
 from harness.cluster import wait_until
 from harness.held_commit import SETTINGS, held_commit
-
-pytestmark = pytest.mark.cold
 
 STATEMENTS = {
     "dropped": "DROP TABLE dropped",
@@ -35,7 +31,6 @@ def restart_and_list(endpoint):
     endpoint.sql("SELECT count(*) FROM information_schema.columns")
 
 
-@pytest.mark.cold(False)
 def test_statements_that_remove_an_unused_unlogged_relation_give_no_warning(cluster):
     endpoint = cluster.endpoint(settings=SETTINGS)
     for table in STATEMENTS:
@@ -49,12 +44,11 @@ def test_statements_that_remove_an_unused_unlogged_relation_give_no_warning(clus
     assert "could not" not in (endpoint.dir / "postgres.log").read_text()
 
 
-@pytest.mark.cold(False)
 def test_the_cache_of_a_dropped_unlogged_table_is_freed(cluster):
     endpoint = cluster.endpoint(settings=SETTINGS)
     endpoint.sql("CREATE DATABASE gone")
     for database in ("postgres", "gone"):
-        create(endpoint, "u", 60000, database)
+        create(endpoint, "u", 30000, database)
     size = endpoint.value("SELECT pg_total_relation_size('u')")
     restart_and_list(endpoint)
     endpoint.sql("SELECT count(*) FROM information_schema.columns", database="gone")

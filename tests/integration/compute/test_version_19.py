@@ -6,7 +6,7 @@ from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.stock_server import StockServer
 from test_versions import make_cluster_with, oracle, verify_pages  # noqa: F401
 
-pytestmark = [pytest.mark.cold, pytest.mark.skipif(not (PG_DISTRIB_DIR / "v19").exists(), reason="no PostgreSQL 19: see scripts/pg_versions")]
+pytestmark = pytest.mark.skipif(not (PG_DISTRIB_DIR / "v19").exists(), reason="no PostgreSQL 19: see scripts/pg_versions")
 MEMBERS_PER_SEGMENT = 1636 * 32
 
 

@@ -13,8 +13,7 @@ import subprocess
 import pytest
 
 from harness.cluster import BIN, PG_DISTRIB_DIR, http
-
-pytestmark = pytest.mark.cold
+from harness.stock_server import each_version_with_default
 
 SUPPORTED = (14, 15, 16, 17, 18, 19)
 INSTALLED = [version for version in SUPPORTED if os.access(PG_DISTRIB_DIR / f"v{version}" / "bin" / "postgres", os.X_OK)]
@@ -22,9 +21,6 @@ SUBTRANSACTIONS = 70  # more than a backend's cache of 64
 ABORTED_AT = "0/600"  # the origin progress that the abort of a prepared transaction carries
 
 each_version = pytest.mark.parametrize("version", INSTALLED)
-# The daily check runs the oldest and the newest version. All other tests use 15.
-oldest_and_newest_by_default = pytest.mark.parametrize("version", [
-    pytest.param(version, marks=pytest.mark.long) if version in INSTALLED[1:-1] else version for version in INSTALLED])
 
 
 @pytest.fixture
@@ -113,7 +109,7 @@ def oracle(cluster, timeline_id=None):
     return report
 
 
-@oldest_and_newest_by_default
+@each_version_with_default(19)
 def test_cluster_lifecycle(make_cluster_with, version):
     """Runs a load with every kind of record under the oracle, branches, kills the compute, and restarts it cold."""
     cluster = make_cluster_with(version, init_options=["--check-redo"])
@@ -124,7 +120,7 @@ def test_cluster_lifecycle(make_cluster_with, version):
     assert endpoint.tool("psql", "-XAtc", "SELECT 40 + 2").stdout == "42\n"
 
     endpoint.pgbench_init(1)
-    transactions = endpoint.pgbench(1, 4)
+    transactions = endpoint.pgbench(1, 4, "-R", "100")
     assert endpoint.check_pgbench_sums() == transactions
     sessions = write_in_every_way(endpoint)
     endpoint.sql("CHECKPOINT")
@@ -146,7 +142,7 @@ def test_cluster_lifecycle(make_cluster_with, version):
     endpoint.sql("UPDATE locked SET x = x + 1")
     assert endpoint.value("SELECT sum(x) FROM locked") == 150
     assert endpoint.value("SELECT nextval('s')") > 100
-    transactions += endpoint.pgbench(1, 4)
+    transactions += endpoint.pgbench(1, 4, "-R", "100")
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.amcheck()
     verify_pages(endpoint)
@@ -189,7 +185,7 @@ def test_load(make_cluster_with, version):
 
 
 @pytest.mark.parametrize("version, options, expected", [
-    (15, ["--data-checksums"], "on"),
+    pytest.param(15, ["--data-checksums"], "on", marks=pytest.mark.long),
     pytest.param(18, [], "on"),
     pytest.param(18, ["--no-data-checksums"], "off", marks=pytest.mark.long),
     pytest.param(19, [], "on", marks=pytest.mark.long),

@@ -1,13 +1,9 @@
 """Commits continue while PostgreSQL's WAL buffers are full and inserters wait for the lock of the process that
 syncs."""
 
-import pytest
-
 import concurrent.futures
 import random
 import time
-
-pytestmark = pytest.mark.cold
 
 
 def test_a_sync_does_not_wait_for_a_record_whose_inserter_waits_for_the_sync(cluster, size):

@@ -14,8 +14,6 @@ from harness.cluster import PG_BIN, PG_DISTRIB_DIR, format_lsn, parse_lsn, wait_
 from harness.stock_server import StockServer, amcheck, check_filled, each_version_only_15_by_default, fill, location
 from harness.stock_standby import AS_USER
 
-pytestmark = pytest.mark.cold
-
 
 def export(cluster, name, *options, version=15):
     """Exports a branch and returns a stock server for the result. Its `lsn` is the LSN that the command printed."""

@@ -16,8 +16,6 @@ from harness.stock_server import StockServer, amcheck, check_filled, each_versio
 from test_export import export
 from test_tour import ordinary_user  # noqa: F401
 
-pytestmark = pytest.mark.cold
-
 SETTINGS = {"max_prepared_transactions": 2, "track_commit_timestamp": "on"}
 
 

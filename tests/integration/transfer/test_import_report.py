@@ -10,8 +10,6 @@ from harness.control_plane import ControlPlaneCluster
 from harness.stock_server import each_version_only_15_by_default
 from test_import import new_source
 
-pytestmark = pytest.mark.cold
-
 
 @each_version_only_15_by_default
 def test_every_kind_of_source_gets_a_report(make_cluster_of, temp_dir, version):

@@ -13,8 +13,6 @@ from test_export import export
 from test_import import cluster, imported, new_source, refusal  # noqa: F401
 from test_pageservers import two  # noqa: F401
 
-pytestmark = pytest.mark.cold
-
 as_root = pytest.mark.skipif(os.getuid() != 0, reason="is about root's rights")
 
 
