@@ -13,6 +13,7 @@ from harness.cluster import format_lsn, parse_lsn
 pytestmark = [pytest.mark.cold, pytest.mark.sanitized_long]
 
 
+@pytest.mark.long
 def test_branches_at_the_current_and_an_earlier_lsn_see_the_rows_at_that_lsn(cluster):
     """Branches are created under pgbench load, and the row counts of pgbench_history identify their moments."""
     main = cluster.endpoint()
@@ -38,25 +39,26 @@ def test_branches_at_the_current_and_an_earlier_lsn_see_the_rows_at_that_lsn(clu
         endpoint.stop("immediate")
 
 
-def test_a_new_branch_has_all_acknowledged_commits_even_under_load(cluster):
+def test_a_new_branch_has_all_acknowledged_commits_even_under_load(cluster, size):
     """A row that was acknowledged before `timeline branch` began is on the branch; one inserted after is not."""
     main = cluster.endpoint()
     main.pgbench_init(1)
     main.sql("CREATE TABLE marks (n int)")
-    load = main.start_pgbench(20, 4)
+    load = main.start_pgbench(20, 4, *size(["-R", "200"], []))
     try:
-        for n in range(5):
+        for n in range(size(2, 5)):
             main.sql("INSERT INTO marks VALUES (%s)", n)
             cluster.branch(f"b{n}")
     finally:
         load.stop()
-    for n in range(5):
+    for n in range(size(2, 5)):
         endpoint = cluster.endpoint(f"b{n}")
         assert endpoint.value("SELECT max(n) FROM marks") == n
         endpoint.check_pgbench_sums()
         endpoint.stop("immediate")
 
 
+@pytest.mark.long
 def test_writes_are_isolated_in_both_directions(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (id int PRIMARY KEY, x text)")
@@ -169,6 +171,7 @@ def test_branching_when_the_compute_is_gone(cluster):
     assert main.value("SELECT count(*) FROM t") == 3000
 
 
+@pytest.mark.long
 def test_branching_time_does_not_depend_on_size(cluster):
     """Compares the time to branch two databases whose sizes differ a thousandfold. bench/ has the absolute figures."""
     main = cluster.endpoint()
@@ -186,6 +189,7 @@ def test_branching_time_does_not_depend_on_size(cluster):
     assert ratios[3] < 5, ratios
 
 
+@pytest.mark.long
 def test_branches_run_side_by_side(cluster):
     main = cluster.endpoint()
     main.pgbench_init(1)
@@ -208,7 +212,7 @@ def test_branches_run_side_by_side(cluster):
         assert endpoint.check_pgbench_sums() == before + count
 
 
-@pytest.mark.parametrize("mode", ["fast", "immediate"])
+@pytest.mark.parametrize("mode", [pytest.param("fast", marks=pytest.mark.long), "immediate"])
 def test_a_branch_of_a_stopped_timeline_starts_after_everything_restarted(cluster, mode):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT generate_series(1, 100) AS x")

@@ -24,6 +24,7 @@ DROP = f"""DO $$ BEGIN
   FOR i IN 1..{TABLES} LOOP EXECUTE format('DROP TABLE t%s', i); END LOOP; END $$"""
 
 
+@pytest.mark.long
 def test_a_small_file_table_never_fills_up(cluster):
     endpoint = cluster.endpoint(start=False)
     cluster.helium("endpoint", "start", "main", env=failpoints.env(arena_mb=4))

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.cold
 
 MEGABYTE = 1 << 20
 VERSIONS = [(15, "ext4"), pytest.param(16, "tmpfs", marks=pytest.mark.long), pytest.param(17, "ext4", marks=pytest.mark.long),
-            (18, "tmpfs")]
+            pytest.param(18, "tmpfs", marks=pytest.mark.long)]
 
 
 @pytest.fixture

@@ -105,6 +105,7 @@ def test_a_branch_is_restored_to_a_time_and_reset_to_its_parent(cluster):
     assert cluster.endpoint("main_old_1").value("SELECT to_regclass('t')") is None
 
 
+@pytest.mark.long
 def test_a_promoted_branch_keeps_its_history_and_older_siblings_without_its_ancestor(cluster):
     main = cluster.endpoint(settings={"wal_level": "logical"})
     main.sql(f"CREATE TABLE t AS {ROWS.format(5000)}; CREATE INDEX ON t (k)")

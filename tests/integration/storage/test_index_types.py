@@ -14,7 +14,7 @@ INDEXES = {
 }
 
 
-@pytest.mark.parametrize("when", ["built over rows", "filled row by row"])
+@pytest.mark.parametrize("when", ["built over rows", pytest.param("filled row by row", marks=pytest.mark.long)])
 def test_indexes_of_every_type_survive(cluster, when):
     endpoint = cluster.endpoint()
     fill = ("INSERT INTO t SELECT i, ARRAY[i % 50, 100 + i % 7], point(i % 100, i / 100), 'word' || i"
@@ -74,6 +74,7 @@ def test_an_unlogged_table_has_its_indexes_after_a_restart(cluster):
     assert endpoint.value("SELECT count(*) FROM u") == 2000
 
 
+@pytest.mark.long
 def test_a_copied_database_has_its_brin_summaries(cluster):
     """WAL does not contain the revmap of a database that was created with STRATEGY wal_log.
 

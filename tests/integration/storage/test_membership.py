@@ -59,7 +59,7 @@ class Writer:
             with self.endpoint.connect() as connection:
                 n = 0
                 last = time.monotonic()
-                while not self.stopping.is_set():
+                while not self.stopping.wait(0.01):
                     connection.execute("INSERT INTO written VALUES (%s)", (n,))
                     self.acknowledged.append(n)
                     n += 1
@@ -70,6 +70,7 @@ class Writer:
             self.error = error
 
     def finish(self):
+        wait_until(lambda: len(self.acknowledged) > 10 or self.error, 60, "enough commits for check_rows()")
         self.stopping.set()
         self.thread.join()
         assert self.error is None, self.error
@@ -82,6 +83,7 @@ def check_rows(endpoint, acknowledged):
     assert len(acknowledged) > 10
 
 
+@pytest.mark.long
 def test_a_running_safekeeper_is_replaced_under_load(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()

@@ -88,6 +88,7 @@ def check_received(cluster, target, upto):
     check_prev_links(lines)
 
 
+@pytest.mark.long
 def test_finished_wal_is_offloaded_and_stays_readable(make_cluster, temp_dir):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0"])
     endpoint = cluster.endpoint()
@@ -128,6 +129,7 @@ def test_finished_wal_is_offloaded_and_stays_readable(make_cluster, temp_dir):
     assert all(re.search(r"safekeeper_local_wal_bytes [1-9]", text) for text in metrics)
 
 
+@pytest.mark.long
 def test_an_idle_branch_is_evicted_from_memory_and_disk_and_restored_on_demand(make_cluster, temp_dir):
     cluster = make_cluster(init_options=["--keep-wal-mb", "0", "--evict-idle-after", "2"])
     endpoint = cluster.endpoint()
@@ -192,6 +194,7 @@ def test_an_unavailable_store_blocks_nothing_and_offload_catches_up_later(make_c
     assert segment_name(first) in stored(cluster)
 
 
+@pytest.mark.long
 def test_without_a_store_all_wal_stays(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none", "--evict-idle-after", "1"])
     endpoint = cluster.endpoint()

@@ -18,9 +18,9 @@ def counters(report):
     return {name: (each["compared"], each["differences"]) for name, each in report["records"].items()}
 
 
-def varied_load(endpoint, size):
-    endpoint.pgbench_init(size(1, 2))
-    endpoint.pgbench(size(3, 8), 6)
+def varied_load(endpoint):
+    endpoint.pgbench_init(2)
+    endpoint.pgbench(8, 6)
     endpoint.sql("CREATE SEQUENCE s")
     endpoint.sql("SELECT nextval('s') FROM generate_series(1, 200)")
     endpoint.sql("CREATE TABLE wide (id int PRIMARY KEY, a text, b text)")
@@ -43,15 +43,16 @@ def varied_load(endpoint, size):
         connection.execute("ROLLBACK TO a")
         connection.execute("SELECT * FROM pgbench_tellers FOR SHARE")
     endpoint.sql("VACUUM FULL pgbench_tellers")
-    endpoint.pgbench(size(1, 4), 6)
+    endpoint.pgbench(4, 6)
     endpoint.sql("VACUUM")
 
 
 @pytest.mark.parametrize("full_page_writes", ["off", "on"])
-def test_no_difference_over_pgbench_and_more(make_cluster, full_page_writes, size):
+@pytest.mark.long
+def test_no_difference_over_pgbench_and_more(make_cluster, full_page_writes):
     cluster = make_cluster(init_options=["--check-redo"])
     endpoint = cluster.endpoint(settings={"wal_consistency_checking": "all", "full_page_writes": full_page_writes})
-    varied_load(endpoint, size)
+    varied_load(endpoint)
     cluster.wait_for_ingest(endpoint.lsn(), timeout=120)
     report = oracle_report(cluster)
     different = {name: each for name, each in report["records"].items() if each["differences"]}

@@ -28,10 +28,11 @@ def check_visibility(endpoint, *tables):
 PGBENCH_TABLES = ["pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history"]
 
 
-def test_every_block_after_pgbench_and_vacuum(cluster, size):
+@pytest.mark.long
+def test_every_block_after_pgbench_and_vacuum(cluster):
     endpoint = cluster.endpoint(settings={"shared_buffers": "64MB", "autovacuum_naptime": "1s"})
     endpoint.pgbench_init(5)
-    endpoint.pgbench(size(4, 12), 8)
+    endpoint.pgbench(12, 8)
     endpoint.sql("VACUUM")
     endpoint.pgbench(3, 8)
     endpoint.sql("CHECKPOINT")

@@ -93,6 +93,7 @@ def test_the_api_and_the_proxy_resolve_a_timestamp_equally(api):
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the wrong clock is x86-64 machine code")
+@pytest.mark.long
 def test_a_commit_with_a_wrong_clock_does_not_distort_timestamp_lookup(cluster):
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE TABLE t (n int)")

@@ -52,7 +52,8 @@ def test_projects_share_a_layer_but_no_identity_and_no_password(api):
         second.connect(password=first.password)
 
 
-@pytest.mark.parametrize("database, role", [("my \"shop\"", "O'Brien"), ("neondb", "alice"), ("shop", "neondb_owner")])
+@pytest.mark.parametrize("database, role", [("my \"shop\"", "O'Brien"), pytest.param("neondb", "alice", marks=pytest.mark.long),
+                                            pytest.param("shop", "neondb_owner", marks=pytest.mark.long)])
 def test_the_database_and_its_owner_get_the_requested_names(api, database, role):
     project = api.project(branch={"database_name": database, "role_name": role})
     assert_started_from_template(project, database, role)

@@ -20,8 +20,6 @@ from harness.control_plane import ControlPlaneCluster
 from harness.cluster import Cluster, parse_lsn, pid_alive, wait_until
 from harness.directories import cluster_directory
 
-pytestmark = pytest.mark.cold
-
 SK1, SK2, SK3 = SAFEKEEPERS = [f"safekeepers/sk{n}" for n in (1, 2, 3)]
 PAGESERVER, STORE, CONTROL_DB, ENDPOINTS, KEYS = "pageserver_1", "object_store", "control.db*", "endpoints", "keys"
 MACHINE = [*SAFEKEEPERS, PAGESERVER, CONTROL_DB, ENDPOINTS, KEYS, "marker"]  # everything but the object store
@@ -91,9 +89,7 @@ def first_day(cluster):
 @pytest.fixture(scope="module")
 def two_days():
     """On the second day, main gets row 2 and a branch `child` with row 3. Everything is uploaded, and caches are kept."""
-    with cluster_directory() as path, \
-            pytest.MonkeyPatch.context() as patch:
-        patch.delenv("HELIUM_COLD")
+    with cluster_directory() as path:
         cluster = Cluster.__new__(Cluster)
         try:
             cluster.__init__(path)
@@ -334,6 +330,7 @@ def test_an_old_object_store_and_pageserver_are_filled_again_from_the_safekeeper
 
 
 @pytest.mark.parametrize("witness", ["branch point", pytest.param("offloaded WAL", marks=pytest.mark.long)])
+@pytest.mark.cold
 def test_an_old_machine_is_refused_although_no_layer_of_the_day_was_uploaded(cluster, witness):
     main = first_day(cluster)
     if witness == "branch point":
@@ -373,6 +370,7 @@ def test_a_tenant_sees_a_history_conflict_but_not_the_repair_hint(make_cluster_o
     assert "helium timeline restore" in (cluster.repo / "control.log").read_text()
 
 
+@pytest.mark.cold
 def test_an_old_control_db_does_not_purge_a_branch_that_was_recovered(make_cluster_of):
     cluster = make_cluster_of(ControlPlaneCluster)
     api = cluster.api

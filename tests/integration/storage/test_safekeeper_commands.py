@@ -10,8 +10,6 @@ import pytest
 
 from harness.cluster import PG_BIN, http, parse_lsn, wait_until
 
-pytestmark = pytest.mark.cold
-
 SEGMENT_SIZE = 16 << 20
 
 
@@ -69,7 +67,7 @@ def test_status_of_a_stopped_safekeeper(cluster):
     assert "stopped" in cluster.helium("safekeeper", "list").splitlines()[3]
 
 
-@pytest.mark.parametrize("running", [True, False])
+@pytest.mark.parametrize("running", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_dump_explains_control_file_and_segments(cluster, running):
     endpoint = load(cluster, rows=250000)
     lsn = endpoint.lsn()
@@ -125,11 +123,11 @@ def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     assert ": good, " in cluster.helium("safekeeper", "verify", "1")
 
 
-def test_verify_beside_a_running_writer(cluster):
+def test_verify_beside_a_running_writer(cluster, size):
     endpoint = cluster.endpoint("main")
     endpoint.pgbench_init(1)
-    running = endpoint.start_pgbench(20)
-    for number in (1, 2, 3, 1, 2, 3):
+    running = endpoint.start_pgbench(20, 4, *size(["-R", "300"], []))
+    for number in (1, 2, 3) * size(1, 2):
         assert ": good, " in cluster.helium("safekeeper", "verify", str(number))
     running.stop()
 

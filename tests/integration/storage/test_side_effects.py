@@ -60,6 +60,7 @@ def test_prepared_transactions_on_a_branch(cluster):
 
 
 @pytest.mark.parametrize("version", [15, 19])  # 19 has another format for multixacts.
+@pytest.mark.long
 def test_records_that_change_several_slru_pages_are_stored_completely(cluster_of_version):
     """The pageserver divides such records among their pages. PostgreSQL's own pages before the restart are the oracle."""
     endpoint = cluster_of_version.endpoint(settings={"track_commit_timestamp": "on", "max_prepared_transactions": "5", "autovacuum": "off"})
@@ -91,6 +92,7 @@ def test_records_that_change_several_slru_pages_are_stored_completely(cluster_of
     assert endpoint.value("SELECT count(*) FROM t") == 60000
 
 
+@pytest.mark.long
 def test_commit_timestamps_are_switched_on_and_off(cluster):
     endpoint = cluster.endpoint(settings={"track_commit_timestamp": "on"})
 
@@ -137,6 +139,7 @@ def test_commit_timestamps_are_switched_on_and_off(cluster):
     assert times(other, first) == known
 
 
+@pytest.mark.long
 def test_relation_maps_of_a_database_and_the_shared_one(cluster):
     """VACUUM FULL and REINDEX of mapped catalogs record the new file only in a map file."""
     endpoint = cluster.endpoint()
@@ -163,6 +166,7 @@ def test_relation_maps_of_a_database_and_the_shared_one(cluster):
         where.amcheck()
 
 
+@pytest.mark.long
 def test_multixact_segments_are_truncated(cluster):
     """Creates more than two segments of multixacts. After freezing, the old segments are removed permanently."""
     endpoint = cluster.endpoint(settings={"synchronous_commit": "off", "autovacuum": "off", "vacuum_multixact_freeze_min_age": "0",

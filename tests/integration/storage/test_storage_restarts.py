@@ -1,5 +1,6 @@
 """Storage daemons may be killed at any moment. Clients see at most a pause, and pgbench's sums stay correct."""
 
+import signal
 import time
 
 import psycopg
@@ -11,17 +12,18 @@ from harness.cluster import parse_lsn, wait_until
 pytestmark = pytest.mark.cold
 
 
-def test_every_daemon_is_killed_under_pgbench(cluster, size):
+@pytest.mark.long
+def test_every_daemon_is_killed_under_pgbench(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings={"shared_buffers": "8MB"})
-    endpoint.pgbench_init(size(2, 10))
-    load = endpoint.start_pgbench(size(22, 36), 6)
+    endpoint.pgbench_init(10)
+    load = endpoint.start_pgbench(36, 6)
     time.sleep(2)
     for daemon in ("pageserver", "sk1", "sk3", "storage_broker", "pageserver", "sk2", "storage_broker", "sk1"):
         cluster.restart(daemon, pause=0.5)
-        time.sleep(size(1, 2))
+        time.sleep(2)
     transactions = load.finish()
-    assert transactions > size(200, 500)
+    assert transactions > 500
     assert endpoint.check_pgbench_sums() == transactions
     endpoint.stop("immediate")
     endpoint.wipe()
@@ -30,18 +32,26 @@ def test_every_daemon_is_killed_under_pgbench(cluster, size):
     endpoint.amcheck()
 
 
-def test_pageserver_and_safekeepers_killed_together(cluster):
+def test_pageserver_and_safekeepers_killed_together(cluster, size):
     """Simulates a power loss of everything except the compute, and then of everything."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
-    endpoint.pgbench_init(2)
-    load = endpoint.start_pgbench(15, 4)
-    time.sleep(4)
+    endpoint.pgbench_init(size(1, 2))
+    load = endpoint.start_pgbench(600, 4, *size(["-R", "200"], []))
+
+    def wait_for_commits():
+        count = "SELECT count(*) FROM pgbench_history"
+        wanted = endpoint.value(count) + size(50, 3000)
+        wait_until(lambda: endpoint.value(count) >= wanted, 120, "commits of pgbench")
+
+    wait_for_commits()
     daemons = ("pageserver", "sk1", "sk2", "sk3", "storage_broker")
     for daemon in daemons:
         cluster.kill(daemon)
     time.sleep(1)
     cluster.start()
+    wait_for_commits()
+    load.process.send_signal(signal.SIGALRM)  # pgbench ends as if its time were over
     transactions = load.finish()
     assert endpoint.check_pgbench_sums() == transactions
     for daemon in daemons:
@@ -102,12 +112,12 @@ def test_a_single_safekeeper_is_not_enough_to_start_or_branch(cluster):
     assert endpoint.value("SELECT x FROM t") == 1
 
 
-def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
+def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster, size):
     """A different safekeeper is down at each restart of the compute, so the newest rows are only on the other two."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (round int)")
-    for round_number in range(6):
+    for round_number in range(size(2, 6)):
         lagging = f"sk{round_number % 3 + 1}"
         cluster.kill(lagging)
         endpoint.sql("INSERT INTO t SELECT %s FROM generate_series(1, 200)", round_number)
@@ -117,9 +127,10 @@ def test_a_lagging_safekeeper_never_wins_and_catches_up(cluster):
         endpoint.start()
         assert endpoint.value("SELECT count(*) FROM t WHERE round = %s", round_number) == 200
         cluster.start_daemon(f"sk{(round_number + 1) % 3 + 1}")
-    assert endpoint.value("SELECT count(*) FROM t") == 1200
+    assert endpoint.value("SELECT count(*) FROM t") == 200 * size(2, 6)
 
 
+@pytest.mark.long
 def test_a_killed_pageserver_recovers_its_unflushed_data(cluster):
     """The pageserver is killed before it has written a layer. It reads the WAL again from the end of its files."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
@@ -139,7 +150,7 @@ def test_a_killed_pageserver_recovers_its_unflushed_data(cluster):
 def test_connections_stay_when_the_pageserver_is_down_for_a_while(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
-    endpoint.pgbench_init(3)
+    endpoint.pgbench_init(1)
     endpoint.stop()
     endpoint.start()
     with endpoint.connect() as connection:
@@ -150,7 +161,7 @@ def test_connections_stay_when_the_pageserver_is_down_for_a_while(cluster):
             connection.execute("SELECT sum(abalance) FROM pgbench_accounts")
         connection.execute("SET statement_timeout = 0")
         cluster.start_daemon("pageserver")
-        assert connection.execute("SELECT count(*) FROM pgbench_accounts").fetchone()[0] == 300000
+        assert connection.execute("SELECT count(*) FROM pgbench_accounts").fetchone()[0] == 100000
 
 
 def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):

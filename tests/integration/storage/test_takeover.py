@@ -15,8 +15,6 @@ from harness.storage_clients import ProposerConnection
 from harness.expected_logs import TAKE_OVER
 from harness.cluster import PG_BIN, PG_VERSION, pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 
 def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(cluster):
     cluster.expect_log(*TAKE_OVER)
@@ -46,6 +44,7 @@ def test_the_first_endpoint_is_killed_at_once_and_acknowledges_nothing_more(clus
     assert "fenced by second" in [line for line in cluster.helium("endpoint", "list").splitlines() if " first " in line][0]
 
 
+@pytest.mark.long
 def test_takeover_under_load_loses_nothing_acknowledged(cluster):
     cluster.expect_log(*TAKE_OVER)
     from test_stateless import Writers
@@ -60,6 +59,7 @@ def test_takeover_under_load_loses_nothing_acknowledged(cluster):
     writers.check(second)
 
 
+@pytest.mark.long
 def test_two_endpoints_taking_turns(cluster):
     cluster.expect_log(*TAKE_OVER)
     one = cluster.endpoint("one", branch="main")
@@ -75,6 +75,7 @@ def test_two_endpoints_taking_turns(cluster):
     assert one.sql("SELECT n FROM turns ORDER BY n") == [(n,) for n in range(6)]
 
 
+@pytest.mark.long
 def test_a_frozen_first_endpoint_is_fenced_when_it_resumes(cluster, monkeypatch):
     """The whole compute is stopped with SIGSTOP during the take-over. After it resumes, it must acknowledge nothing."""
     failpoints.patch(monkeypatch, separate_machines=True)  # otherwise the second endpoint would kill it
@@ -134,6 +135,7 @@ def test_a_take_over_that_cannot_start_does_not_disturb_a_restarting_primary(clu
     # again.
     wait_until(lambda: first.status()["status"] == "running")
     assert "was restarted" not in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
+    cluster.expect_log("promised a later term that no compute won")  # if the next command is slow
     assert ProposerConnection(cluster, cluster.token("endpoint-second"), safekeeper=3).vote(2 << 24)
     assert "'first' was restarted" in cluster.run("endpoint", "start", "second", "--take-over", check=False).stdout
     first.wait_for_sql()

@@ -52,7 +52,8 @@ def multixact_only(connection):
     connection.execute("SELECT * FROM locked FOR SHARE")
 
 
-@pytest.mark.parametrize("open_transaction", [plain, sub, prepared, multixact_only])
+@pytest.mark.parametrize("open_transaction", [
+    sub, *(pytest.param(each, marks=pytest.mark.long) for each in (plain, prepared, multixact_only))])
 def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     endpoint = cluster.endpoint(settings={"max_prepared_transactions": "5"})
     endpoint.sql("CREATE TABLE t (x text)")
@@ -77,8 +78,9 @@ def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     endpoint.start()
     next_xid = endpoint.value("SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint")
     assert next_xid > seen
-    for _ in range(30):  # a wrong counter would assign the lost ids again
-        endpoint.sql("INSERT INTO t VALUES ('later')")
+    with endpoint.connect() as connection:
+        for _ in range(30):  # a wrong counter would assign the lost ids again
+            connection.execute("INSERT INTO t VALUES ('later')")
     rows = dict(endpoint.sql("SELECT x, count(*) FROM t GROUP BY x"))
     assert rows == {"kept": 1, "later": 30}
     if open_transaction is prepared:
@@ -87,11 +89,11 @@ def test_next_xid_is_greater_than_any_in_wal(cluster, open_transaction):
     endpoint.sql("UPDATE locked SET x = 2")
 
 
-def test_next_oid_and_multixact_do_not_go_back(cluster):
+def test_next_oid_and_multixact_do_not_go_back(cluster, size):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x int)")
     oids = set()
-    for n in range(4):
+    for n in range(size(2, 4)):
         endpoint.sql(f"CREATE TABLE o{n} ()")
         oid = endpoint.value(f"SELECT 'o{n}'::regclass::oid::bigint")
         assert oid not in oids and (not oids or oid > max(oids))

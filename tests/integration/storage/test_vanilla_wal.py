@@ -10,8 +10,6 @@ import pytest
 
 from harness.cluster import PG_BIN, parse_lsn, wait_until
 
-pytestmark = pytest.mark.cold
-
 SEGMENT = re.compile(r"[0-9A-F]{24}")
 
 
@@ -62,6 +60,7 @@ def connection_string(cluster, timeline_id):
             f"options='-c tenant_id={cluster.tenant_id} -c timeline_id={timeline_id}'")
 
 
+@pytest.mark.long
 def test_waldump_reads_the_segments_across_endpoint_restarts(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")
@@ -83,6 +82,7 @@ def test_waldump_reads_the_segments_across_endpoint_restarts(cluster):
     assert sizes == {16 * 1024 * 1024}
 
 
+@pytest.mark.long
 def test_receivewal_reads_a_timeline_and_its_files_are_the_same(cluster, temp_dir):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (x text)")

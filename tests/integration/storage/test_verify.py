@@ -157,6 +157,7 @@ def test_an_inapplicable_record_affects_only_its_page_and_is_counted(cluster):
     assert all(f"{bad} blk 1" in line or f"{bad} (" in line for line in found), found
 
 
+@pytest.mark.long
 def test_a_database_copied_from_a_users_template_is_no_difference(cluster):
     """CREATE DATABASE logs maps and BRIN revmaps without their content, also for the template's user tables."""
     endpoint = cluster.endpoint(settings=CHECKED)
