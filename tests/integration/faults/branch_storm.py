@@ -85,7 +85,7 @@ class Storm:
         """Takes one step. Returns its description and a branch that should be checked."""
         branch = self.rng.choice(self.branches)
         # Steps that have not run yet are more likely, so that a short storm draws all kinds.
-        weights = [weight if self.drawn[step.__name__] else max(weight, 20) for step, weight in self.weights.items()]
+        weights = [weight if self.drawn[step.__name__] else 10 * max(weight, 10) for step, weight in self.weights.items()]
         chosen = self.rng.choices(list(self.weights), weights)[0]
         self.drawn[chosen.__name__] += 1
         description = f"{branch.name}: {chosen(branch)}"

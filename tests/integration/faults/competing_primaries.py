@@ -25,8 +25,9 @@ COLD_READ_INTERVAL_S = 0.1  # slow enough that a run still has unread tables whe
 
 def create_tables(endpoint):
     endpoint.sql("CREATE TABLE writes (compute_run text, kind text, client int, n int, filler text)")
-    for number in range(COLD_TABLES):
-        endpoint.sql(f"CREATE TABLE cold_{number} AS SELECT i, repeat('x', 500) AS filler FROM generate_series(1, 300) AS i")
+    with endpoint.connect() as connection:
+        for number in range(COLD_TABLES):
+            connection.execute(f"CREATE TABLE cold_{number} AS SELECT i, repeat('x', 500) AS filler FROM generate_series(1, 300) AS i")
 
 
 @dataclasses.dataclass
@@ -107,13 +108,13 @@ class WorkloadClient(threading.Thread):
             while not self.workload.stopping.is_set():
                 try:
                     compute_run = self.connect()
-                    while not self.workload.stopping.is_set():
+                    while not self.workload.stopping.wait(self.workload.delay_s):
                         self.run_operation(compute_run)
                 except psycopg.Error as error:
                     self.last_error = error
                     if self.connection is not None:
                         self.connection.close()
-                    self.workload.stopping.wait(0.02)
+                    self.workload.stopping.wait(0.02 + self.workload.delay_s)
         except Exception as error:  # noqa: BLE001: reported to the test
             self.exception = error
 
@@ -161,7 +162,8 @@ class Workload:
     """All clients of both endpoints. Responses are recorded in `events`, and acknowledged rows also in a synced
     file."""
 
-    def __init__(self, endpoints, directory):
+    def __init__(self, endpoints, directory, delay_s):
+        self.delay_s = delay_s  # the time between two requests of a client
         self.endpoints = endpoints
         self.stopping = threading.Event()
         self.events = []

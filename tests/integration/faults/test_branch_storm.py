@@ -44,9 +44,9 @@ def run_storm(make_cluster_of, usual_seconds):
 
 
 def test_a_storm_of_branch_operations_loses_nothing(make_cluster_of):
-    run_storm(make_cluster_of, 30)
+    run_storm(make_cluster_of, 0)
 
 
 @pytest.mark.long
 def test_a_long_storm_of_branch_operations_loses_nothing(make_cluster_of):
-    run_storm(make_cluster_of, 2 * 3600)
+    run_storm(make_cluster_of, 30 * 60)

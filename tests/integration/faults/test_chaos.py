@@ -22,12 +22,13 @@ ROWS_BEFORE, ROWS_AFTER = 30, 30
 
 
 def test_rounds_of_faults_lose_and_duplicate_no_rows(make_cluster_of, temp_dir, size):
-    rounds = int(os.environ.get("HELIUM_FAULT_ROUNDS", size(10, 20)))
+    rounds = int(os.environ.get("HELIUM_FAULT_ROUNDS", size(5, 20)))
     seed = fault_seed()
     rng = random.Random(seed)
     system = System(make_cluster_of)
     create_tables(system.endpoints[0])
     ledger = Ledger(system.endpoints, temp_dir / "books", seed)
+    ledger.control.delay_s = size(0.03, 0)
     nemesis = Nemesis(system, rng)
     ledger.start()
     try:

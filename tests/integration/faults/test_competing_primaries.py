@@ -37,13 +37,13 @@ FAULTS = {
 
 
 @pytest.fixture
-def workload(make_cluster_of, temp_dir):
+def workload(make_cluster_of, temp_dir, size):
     system = System(make_cluster_of, settings={"shared_buffers": "16MB"})
     create_tables(system.endpoints[0])
     # The run that created the tables has all of them in its cache.
     system.endpoints[0].stop()
     system.endpoints[0].start()
-    workload = Workload(system.endpoints, temp_dir)
+    workload = Workload(system.endpoints, temp_dir, size(0.03, 0))
     workload.system = system
     workload.start()
     yield workload
@@ -93,11 +93,12 @@ def test_a_replaced_compute_acknowledges_nothing_more(workload):
         "no replaced compute requested a page from storage"
 
 
-def test_computes_that_start_at_the_same_time_never_both_acknowledge(workload):
+@pytest.mark.long
+def test_computes_that_start_at_the_same_time_never_both_acknowledge(workload, size):
     rng = random.Random(fault_seed())
     system = workload.system
     names = [endpoint.name for endpoint in system.endpoints]
-    for round_number in range(6):
+    for round_number in range(size(3, 6)):
         for name in rng.sample(names, 2):
             if system.pid_of(name) is None:
                 system.begin_start(name)

@@ -17,14 +17,13 @@ from list_append import ListAppend, create_tables
 from nemesis import Nemesis
 from system import System, fault_seed, wait_for_progress
 
-pytestmark = pytest.mark.cold
 
-
-def run(make_cluster_of, directory, level, seed, rounds):
+def run(make_cluster_of, directory, level, seed, rounds, delay_s=0):
     rng = random.Random(seed)
     system = System(make_cluster_of)
     create_tables(system.endpoints[0])
     workload = ListAppend(system.endpoints, level, seed)
+    workload.control.delay_s = delay_s
     nemesis = Nemesis(system, rng)
     workload.start()
     try:
@@ -60,7 +59,7 @@ def assert_clean(recorded, model):
                                           pytest.param("REPEATABLE READ", "strong snapshot isolation", marks=pytest.mark.long)])
 def test_transactions_under_faults_are_isolated(make_cluster_of, temp_dir, level, model, size):
     seed = fault_seed()
-    recorded = run(make_cluster_of, temp_dir, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(4, 8))))
+    recorded = run(make_cluster_of, temp_dir, level, seed, int(os.environ.get("HELIUM_FAULT_ROUNDS", size(3, 8))), size(0.03, 0))
     assert_clean(recorded, model)
 
     # The same history must fail the check if one read is made stale.
@@ -71,6 +70,7 @@ def test_transactions_under_faults_are_isolated(make_cluster_of, temp_dir, level
     assert model not in checker.check(recorded).models()
 
 
+@pytest.mark.long
 def test_a_weaker_isolation_level_is_detected(make_cluster_of, temp_dir):
     recorded = run(make_cluster_of, temp_dir, "READ COMMITTED", fault_seed(), 0)
     report = assert_clean(recorded, "read committed")

@@ -15,8 +15,6 @@ from harness.cluster import wait_until
 from network import Network
 from proxy import SocketOwners
 
-pytestmark = pytest.mark.cold
-
 
 class Echo:
     def __init__(self):
