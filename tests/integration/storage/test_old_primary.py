@@ -96,7 +96,6 @@ def postgres_below(agent):
 
 
 @pytest.mark.parametrize("way", ["api", "proxy"])
-@pytest.mark.own_cluster
 def test_a_start_by_the_control_plane_kills_the_old_primary(api, main, way):
     agent = endpoint_by_command(api, main, f"old-{way}")
     postgres = postgres_below(agent)
@@ -122,7 +121,6 @@ def test_a_reset_by_command_is_refused_while_the_old_primary_exists(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.own_cluster
 def test_a_restore_by_the_api_kills_the_old_primary(api, main):
     api.cluster.expect_log("operation will be retried.*did not stop within")
     dev = main.child()
