@@ -1,7 +1,6 @@
 """A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description
 and our own (openapi.py)."""
 
-import datetime
 import functools
 import json
 import pathlib
@@ -9,7 +8,6 @@ import re
 import subprocess
 import urllib.parse
 
-import jsonschema
 import psycopg
 import pytest
 import yaml
@@ -38,21 +36,18 @@ def validator(method, template, status):
     response = responses["default" if status >= 400 else str(status)]
     if "$ref" in response:
         response = openapi_spec()["components"]["responses"][response["$ref"].split("/")[-1]]
-    formats = jsonschema.FormatChecker(())
-    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
-    return jsonschema.Draft4Validator(response["content"]["application/json"]["schema"], jsonschema.RefResolver("", openapi_spec()), formats)
+    return openapi.make_validator(response["content"]["application/json"]["schema"], openapi_spec())
 
 
 def validate_response(method, path, status, body):
-    matching_paths = [each for each, methods in openapi_spec()["paths"].items()
-                      if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
+    template = openapi.route_of(method, path, openapi_spec)
     is_newer_than_spec = "/logs/" in path  # newer than the description; neon 6 validates these responses itself
     is_own_route = path.endswith("/upgrade") or "/merge_requests" in path or re.match("/projects/[^/]+/(diffs|row_histories)", path)
     is_own_route = is_own_route or "/branch_copies" in path or path.endswith("/masking_columns")
-    assert matching_paths or status >= 400 or is_newer_than_spec or is_own_route or openapi.is_for_console(method, path), \
+    assert template or status >= 400 or is_newer_than_spec or is_own_route or openapi.is_for_console(method, path), \
         f"{method} {path} is not in the OpenAPI description"
-    if matching_paths and status != 204:
-        validator(method, min(matching_paths, key=lambda each: each.count("{")), status).validate(body)
+    if template and status != 204:
+        validator(method, template, status).validate(body)
 
 
 class Api:

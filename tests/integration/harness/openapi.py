@@ -29,17 +29,45 @@ def description(closed=False):
     return to_json_schema(yaml.load(FILE.read_text(), yaml.CSafeLoader), closed)
 
 
-def route_of(method, path):
-    """Returns the path template that describes a request, or None."""
-    templates = [each for each, methods in description()["paths"].items()
-                 if method.lower() in methods and re.fullmatch(re.sub("{.*?}", "[^/]+", each), path.split("?")[0])]
-    return min(templates, key=lambda each: each.count("{"), default=None)
+@functools.cache
+def _routes(load, method):
+    """Returns the templates, those with the fewest parameters first, and a pattern that has one group for each."""
+    templates = sorted((each for each, methods in load()["paths"].items() if method in methods), key=lambda each: each.count("{"))
+    return templates, re.compile("|".join(f"({re.sub('{.*?}', '[^/]+', each)})" for each in templates) or "(?!)")
+
+
+def route_of(method, path, load=description):
+    """Returns the path template that describes a request, or None. load() returns the OpenAPI description."""
+    templates, pattern = _routes(load, method.lower())
+    found = pattern.fullmatch(path.split("?")[0])
+    return found and templates[found.lastindex - 1]
 
 
 def is_for_console(method, path):
     """Returns True for the routes of the console and its users. Neon's description lacks most of them."""
     template = route_of(method, path)
     return bool(template and {"Console", "People", "Sign-in", "Webhooks"} & set(description()["paths"][template][method.lower()]["tags"]))
+
+
+def make_validator(schema, document):
+    """Resolves the schema's references into `document` in advance, because jsonschema searches the document for each one."""
+    targets = {}
+
+    def resolve(node):
+        if isinstance(node, list):
+            return [resolve(each) for each in node]
+        if not isinstance(node, dict):
+            return node
+        if not (reference := node.get("$ref")):
+            return {name: resolve(child) for name, child in node.items()}
+        if reference not in targets:
+            targets[reference] = {}  # A schema may refer to itself.
+            targets[reference].update(resolve(functools.reduce(dict.__getitem__, reference.split("/")[1:], document)))
+        return targets[reference]
+
+    formats = jsonschema.FormatChecker(())
+    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
+    return jsonschema.Draft4Validator(resolve(schema), format_checker=formats)
 
 
 @functools.cache
@@ -54,9 +82,7 @@ def validator(method, template, status, closed):
     if "$ref" in response:
         response = components["responses"][response["$ref"].split("/")[-1]]
     schema = response["content"]["application/json"]["schema"] if "content" in response else {"type": "null"}
-    formats = jsonschema.FormatChecker(())
-    formats.checks("date-time", ValueError)(lambda text: not isinstance(text, str) or datetime.datetime.fromisoformat(text))
-    return jsonschema.Draft4Validator(schema | {"components": components}, format_checker=formats)
+    return make_validator(schema, description(closed))
 
 
 def validate(method, path, status, body, closed=False):
