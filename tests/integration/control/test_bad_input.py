@@ -120,6 +120,7 @@ def test_a_port_with_another_protocol_is_reported(cluster):
     assert endpoint.value("SELECT x FROM t") == 1
 
 
+@pytest.mark.cold
 def test_garbage_on_every_port_is_harmless(cluster):
     endpoint = cluster.endpoint()
     ports = [cluster.pageserver_port, cluster.pageserver_http, cluster.broker_port, cluster.broker_http,
@@ -143,6 +144,7 @@ def test_garbage_on_every_port_is_harmless(cluster):
         assert "running" in cluster.helium(daemon, "status")
 
 
+@pytest.mark.cold
 def test_a_damaged_layer_file_is_reported_and_contained(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("could not fetch a block", "could not look up relations", "layer compaction failed")
@@ -187,6 +189,7 @@ def test_a_damaged_layer_file_is_reported_and_contained(make_cluster):
     assert endpoint.value("SELECT count(DISTINCT x) FROM t") == 20000
 
 
+@pytest.mark.cold
 def test_a_damaged_wal_segment_at_one_safekeeper_loses_nothing(cluster):
     cluster.expect_log("could not load timeline")
     endpoint = cluster.endpoint()
@@ -234,6 +237,8 @@ def move_safekeeper_to(cluster, number, mount_point):
     directory.symlink_to(target)
 
 
+@pytest.mark.cold
+@pytest.mark.long  # The default check fills two disks, in the next test.
 def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
     cluster = make_cluster(start=False, init_options=["--object-store", "none"])
     cluster.expect_log(*SAFEKEEPER_DISK_FULL)
@@ -252,6 +257,7 @@ def test_a_full_disk_at_one_safekeeper_is_no_outage(small_disk, make_cluster):
     assert endpoint.value("SELECT count(*) FROM t") == 100000
 
 
+@pytest.mark.cold
 def test_commits_wait_while_two_disks_are_full_and_resume_when_space_is_freed(small_disk, make_cluster):
     cluster = make_cluster(start=False)
     cluster.expect_log(*SAFEKEEPER_DISK_FULL)
@@ -289,6 +295,7 @@ def test_commits_wait_while_two_disks_are_full_and_resume_when_space_is_freed(sm
     assert endpoint.value("SELECT count(*) FROM t") == 24000
 
 
+@pytest.mark.cold
 def test_a_safekeeper_that_lost_its_directory_does_not_vote_for_an_empty_log(cluster):
     """A safekeeper that has lost its state must not rejoin under its old identity."""
     endpoint = cluster.endpoint()
@@ -333,6 +340,7 @@ def test_forbidden_settings_are_refused_with_a_reason(cluster):
     assert not (cluster.repo / "endpoints" / "bad").exists()
 
 
+@pytest.mark.cold
 def test_a_missing_file_is_named_and_nothing_is_removed(make_cluster):
     cluster = make_cluster(init_options=["--object-store", "none"])  # otherwise the store would supply the file
     cluster.expect_log("could not fetch a block", "could not look up relations", "layer compaction failed")

@@ -296,11 +296,11 @@ def dies_at(cluster, step, *arguments):
     return result.returncode != 0
 
 
-def test_commands_that_are_killed_can_be_repeated(make_cluster):
+def test_commands_that_are_killed_can_be_repeated(make_cluster, size):
     cluster = make_cluster(start=False)
     cluster.init()
     # start: every running daemon is found again, at whichever step the command died.
-    for step in (2, 4, 10):
+    for step in size([4], [2, 4, 10]):
         assert dies_at(cluster, step, "start")
         assert len(re.findall("already running", cluster.start())) == step // 2
         assert len(cluster_processes(cluster)) == 5

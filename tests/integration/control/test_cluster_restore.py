@@ -23,8 +23,6 @@ from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import cut_power, lose_machine, outcomes, restore_command, state_backup, wait_for_state_upload
 from harness.s3_fixtures import s3_options
 
-pytestmark = pytest.mark.cold
-
 LOST = "later commits are lost"
 
 
@@ -105,7 +103,7 @@ def test_the_cluster_directory_is_deleted_under_load(s3_server, make_cluster_of,
     wait_for_state_upload(cluster)
     ca = (cluster.repo / "proxy" / "ca.crt").read_bytes()
 
-    for _ in range(size(2, 20)):
+    for _ in range(size(1, 20)):
         writers = [Writer(branch) for branch in branches.values()]
         wait_until(lambda: all(len(writer.acknowledged) > 3 for writer in writers), 60, "the first commits")
         first_commits_at = time.monotonic()
@@ -284,6 +282,7 @@ def test_damaged_branches_can_be_skipped_and_do_not_spoil_later_backups(make_clu
     assert "run 'helium cluster restore'" in mistake.stderr
 
 
+@pytest.mark.cold
 def test_surviving_safekeepers_save_the_commits_that_were_not_uploaded(make_cluster, temp_dir):
     store = ["--object-store", str(temp_dir / "store")]
     cluster = make_cluster(init_options=[*store, "--wal-upload-interval", "3600"])

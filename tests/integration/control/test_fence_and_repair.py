@@ -12,9 +12,8 @@ import pytest
 from harness.cluster import free_port_block, pid_alive, wait_until
 from harness.expected_logs import STORAGE_UNAVAILABLE
 
-pytestmark = pytest.mark.cold
 
-
+@pytest.mark.cold
 def test_a_restore_fences_a_primary_that_the_control_plane_cannot_find(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint()
@@ -61,6 +60,7 @@ def test_an_order_to_attach_is_refused_after_a_later_one(cluster):
     assert cluster.pageserver("GET", tenant + "/claim")["assignment"] == 6
 
 
+@pytest.mark.cold
 def test_a_safekeeper_with_an_empty_disk_is_replaced_while_commits_continue(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE, "a safekeeper has lost WAL and is being replaced")
     main = cluster.endpoint()

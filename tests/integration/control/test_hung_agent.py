@@ -17,8 +17,6 @@ import pytest
 
 from harness.cluster import freeze, pid_alive, wait_until
 
-pytestmark = pytest.mark.cold
-
 PTRACE_SINGLESTEP, PTRACE_SYSCALL, PTRACE_SEIZE, PTRACE_INTERRUPT = 9, 24, 0x4206, 0x4207
 WAIT_ALL = 0x40000000  # __WALL
 LOCK_OFFSET = 3264  # docs/formats/compute_shared_memory.md
@@ -83,6 +81,7 @@ def with_cold_table(endpoint):
 
 
 @pytest.mark.skipif(FUTEX_SYSCALL is None, reason="the number of the futex system call is not known")
+@pytest.mark.cold
 def test_the_agent_recovers_when_a_backend_dies_inside_the_arenas_lock(cluster):
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
     agent, postmaster = endpoint.agent_pid, endpoint.status()["postgres_pid"]
@@ -97,6 +96,7 @@ def test_the_agent_recovers_when_a_backend_dies_inside_the_arenas_lock(cluster):
     assert endpoint.agent_pid == agent
 
 
+@pytest.mark.cold
 def test_hung_agents_are_replaced_unless_their_branch_was_taken_over(cluster, monkeypatch):
     cluster.expect_log(KILLED)
     for name in ("frozen", "replaced", "healthy"):
@@ -163,6 +163,7 @@ def test_a_new_agent_is_not_judged_by_the_heartbeat_of_a_killed_one(cluster):
 
 
 @pytest.mark.long
+@pytest.mark.cold
 def test_an_agent_that_waits_for_storage_is_not_hung(cluster):
     endpoint = with_cold_table(cluster.endpoint(settings={"autovacuum": "off"}))
     cluster.helium("control", "start", env={"HELIUM_AGENT_TIMEOUT_SECONDS": "8"})

@@ -7,6 +7,8 @@ import pytest
 
 from test_versions import INSTALLED
 
+pytestmark = pytest.mark.cold
+
 
 def copy_again_and_again(endpoint, copies, version, change_every):
     """Replaces the database `app` by a file copy of itself, or moves it to the other tablespace. Returns the rows added."""

@@ -2,7 +2,11 @@
 
 import json
 
+import pytest
+
 from harness.cluster import wait_until
+
+pytestmark = pytest.mark.cold
 
 
 def parents(main):

@@ -17,8 +17,6 @@ from harness import failpoints, openapi
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
 
-pytestmark = pytest.mark.cold
-
 SUMS = """SELECT ARRAY[(SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers),
                        (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)]"""
 
@@ -70,6 +68,7 @@ def assert_unchanged(main, timelines):
 
 @pytest.mark.long  # The daily check runs the commands of the guide, which upgrade a project too.
 @pytest.mark.parametrize("old, new", [(15, 18), (15, 19), (14, 15), (18, 19)])
+@pytest.mark.cold
 def test_a_pgbench_project_is_upgraded_under_load_by_one_command(api, old, new):
     require(old, new)
     main = api.project(pg_version=old)
