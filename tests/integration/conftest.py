@@ -1,16 +1,18 @@
 """Fixtures that give each test a cluster in its own directory, then destroy the cluster and check its logs."""
 
+import contextlib
 import os
 import re
 
 import pytest
 
+from harness.api_clusters import WorkerCluster
 from harness.cgroups import cgroup  # noqa: F401
-from harness.control_plane import ControlPlaneCluster
-from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import PG_DISTRIB_DIR, Cluster
 from harness.directories import cluster_directory
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
+
+SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
 
 
 @pytest.fixture
@@ -65,20 +67,22 @@ def cluster_of_version(make_cluster, version):
     return make_cluster(init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)], tenant_options=["--pg-version", str(version)])
 
 
+@pytest.fixture(scope="session")
+def worker_cluster():
+    with contextlib.closing(WorkerCluster()) as owner:
+        yield owner
+
+
 @pytest.fixture(scope="module")
-def api():
-    """The API client of a cluster that runs all daemons. The tests of one file share this cluster."""
-    with cluster_directory() as path:
-        cluster = ControlPlaneCluster.__new__(ControlPlaneCluster)
-        try:
-            cluster.__init__(path)
-            # Tests stop storage daemons, and an operation of an earlier test in the file may still be running then.
-            cluster.expect_log(*STORAGE_UNAVAILABLE)
-            yield cluster.api
-            cluster.check_logs()
-        finally:
-            if hasattr(cluster, "repo"):
-                cluster.destroy()
+def api(worker_cluster, request):
+    """The API client of a cluster that runs all daemons. README.md explains which tests share this cluster."""
+    stash, failures = request.config.stash, request.session.testsfailed
+    if request.path not in stash[SHARING_FILES]:
+        worker_cluster.close()
+    yield worker_cluster.acquire().api
+    next_test = stash.get(NEXT_TEST, None)
+    is_wanted = next_test and _uses_api(next_test) and {request.path, next_test.path} <= stash[SHARING_FILES]
+    worker_cluster.release(keep=is_wanted and request.session.testsfailed == failures)
 
 
 @pytest.fixture(scope="module")
@@ -97,6 +101,27 @@ def size(request):
     A test that uses this fixture has two variants. ./check uses the first number, and ./check --long uses the second.
     """
     return lambda short, full: short if request.param == "daily" else full
+
+
+def _uses_api(item):
+    """Returns False also for a test whose file defines its own fixture `api`."""
+    return "worker_cluster" in item.fixturenames
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Sends the files that can share a cluster to one worker, so that they follow each other in the same order in every run."""
+    users = list(filter(_uses_api, items))
+    excluded = {item.path for item in users if item.get_closest_marker("own_cluster") or item.get_closest_marker("cold")}
+    config.stash[SHARING_FILES] = {item.path for item in users} - excluded
+    for item in users:
+        if item.path not in excluded:
+            item.add_marker(pytest.mark.xdist_group("shared_cluster"), append=False)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown(item, nextitem):
+    item.config.stash[NEXT_TEST] = nextitem
 
 
 @pytest.hookimpl(hookwrapper=True)

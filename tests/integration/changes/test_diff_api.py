@@ -17,6 +17,8 @@ from harness.console import operator_console
 from harness.control_plane import as_admin
 from test_project_commands import Workstation, ca_file
 
+pytestmark = pytest.mark.own_cluster
+
 HOSTILE = "\x1b[2J\x07\u009b31m\u202e```"
 # The planner evaluates the index's predicate, so a query on the table waits, but only on a read-only compute.
 SLOW_TABLE = """

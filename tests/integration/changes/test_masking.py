@@ -14,6 +14,8 @@ from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from masking_support import Copy, find_markers, rule, store_rules
 
+pytestmark = pytest.mark.own_cluster
+
 SECRET = "QZJXSECRT"
 KEPT, KEPT_PACKED, KEPT_STATISTIC, KEPT_LATER = "WVKYPLAIN", "WVKYPACKD", "WVKYSTATS", "WVKYLATER"
 

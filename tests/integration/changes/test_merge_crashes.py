@@ -15,6 +15,8 @@ from harness import failpoints
 from harness.cluster import BIN, pid_alive, wait_until
 from request_support import Pgbench, open_merge, wait_for_clean_up
 
+pytestmark = pytest.mark.own_cluster
+
 ROWS = 100
 LONG = pytest.mark.long
 

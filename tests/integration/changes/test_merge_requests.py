@@ -15,6 +15,8 @@ from harness.console import operator_console
 from harness.control_plane import Api, Branch, ControlPlaneCluster
 from request_support import Pgbench, Request, hidden_timelines, merge, open_merge, rows, run, wait_for_clean_up
 
+pytestmark = pytest.mark.own_cluster
+
 PRICES = "SELECT id, price FROM product ORDER BY id"
 
 

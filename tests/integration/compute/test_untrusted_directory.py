@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")
+pytestmark = [pytest.mark.own_cluster, pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")]
 CANARY = "canary-of-root\n"
 
 

@@ -15,6 +15,8 @@ import pytest
 from harness import failpoints
 from harness.cluster import freeze, pid_alive, wait_until
 
+pytestmark = pytest.mark.own_cluster
+
 
 @pytest.fixture
 def dev(api, main):

@@ -11,6 +11,8 @@ from harness.cluster import BIN, parse_lsn, wait_until
 from harness.console import Console, operator_console
 from harness.proxy_support import Refused
 
+pytestmark = pytest.mark.own_cluster
+
 
 @pytest.fixture(scope="module")
 def console(api):

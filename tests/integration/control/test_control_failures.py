@@ -15,7 +15,10 @@ from harness import failpoints
 from harness.control_plane import Branch, ControlPlaneCluster
 from harness.cluster import freeze, pid_alive, wait_until
 
-WHEN = pytest.mark.parametrize("when", ["before", "after"])
+pytestmark = pytest.mark.own_cluster
+
+# A death after a step is the harder case, because the step then runs twice.
+WHEN = pytest.mark.parametrize("when", [pytest.param("before", marks=pytest.mark.long), "after"])
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -10,6 +10,8 @@ from harness.cluster import PG_DISTRIB_DIR, ROOT, wait_until
 from harness.console import Console, operator_console
 from harness.control_plane import Api, ControlPlaneCluster, as_admin
 
+pytestmark = pytest.mark.own_cluster
+
 
 def connect(api, key, mode="auto", through_proxy=False):
     return mcp_client(f"http://127.0.0.1:{api.cluster.proxy_port if through_proxy else api.cluster.api_port}/mcp", key, mode)

@@ -173,6 +173,7 @@ def test_each_command_of_both_clients(node, name):
 
 
 @pytest.mark.long
+@pytest.mark.own_cluster
 def test_the_commands_of_neon_6(node, main, temp_dir):
     neon, dev = client(node, "neon"), main.child(name="six")
     neon(f"link --project-id {main.project_id} --branch main")

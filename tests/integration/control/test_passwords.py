@@ -11,6 +11,8 @@ from harness.control_plane import Branch
 from harness.cluster import pid_alive, wait_until
 from test_control_failures import interrupt
 
+pytestmark = pytest.mark.own_cluster
+
 OWNER = "neondb_owner"
 
 

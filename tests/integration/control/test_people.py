@@ -17,6 +17,8 @@ from harness.console import PASSWORD, Console, link_secret, operator_console
 from harness.control_plane import Api
 from harness.proxy_support import Refused
 
+pytestmark = pytest.mark.own_cluster
+
 ORG_ID = "org-helium-local-00000000"
 ORG = f"/organizations/{ORG_ID}"
 ROLES = ["viewer", "member", "admin", "operator"]

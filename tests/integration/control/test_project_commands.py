@@ -14,6 +14,8 @@ import pytest
 
 from harness.cluster import BIN, wait_until
 
+pytestmark = pytest.mark.own_cluster
+
 
 class Workstation:
     """Runs helium without access to the cluster's directory."""

@@ -15,6 +15,8 @@ from harness.cluster import wait_until
 from harness.console import operator_console
 from harness.control_plane import Api, Branch
 
+pytestmark = pytest.mark.own_cluster
+
 P = "/projects/{project_id}"
 B, E, D, H = (P + each for each in ("/branches/{branch_id}", "/endpoints/{endpoint_id}", "/diffs/{diff_id}", "/row_histories/{row_history_id}"))
 M = P + "/merge_requests/{merge_request_id}"

@@ -14,6 +14,8 @@ import pytest
 
 from harness.cluster import freeze, wait_until
 
+pytestmark = pytest.mark.own_cluster
+
 REQUESTS_PER_PROJECT = 32
 
 

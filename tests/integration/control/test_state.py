@@ -13,6 +13,8 @@ import pytest
 
 from harness.cluster import wait_until
 
+pytestmark = pytest.mark.own_cluster
+
 DERIVED_FILES = ["config.json", "keys/keyring", "keys/passwords.key", "keys/last_start", "proxy/ca.crt", "proxy/ca.key"]
 
 

@@ -7,6 +7,8 @@ import pytest
 
 from harness.control_plane import as_admin
 
+pytestmark = pytest.mark.own_cluster
+
 
 def check_refused(branch, user, reason="password authentication failed", **options):
     with pytest.raises(psycopg.OperationalError, match=reason):

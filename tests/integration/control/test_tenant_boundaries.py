@@ -16,7 +16,7 @@ import pytest
 from harness.control_plane import Api, Branch, as_admin
 from harness.cluster import wait_until
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 
 def project_key(api, branch):

@@ -14,6 +14,8 @@ from harness.agent_clients import verify_webhooks
 from harness.cluster import wait_until
 from harness.control_plane import as_admin
 
+pytestmark = pytest.mark.own_cluster
+
 
 class Receiver(http.server.ThreadingHTTPServer):
     """Records each request as (body, headers). It responds with `status` once `may_respond` is set."""

@@ -21,6 +21,8 @@ from harness import client_machine
 from harness.cluster import PG_BIN, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster, node_modules
 
+pytestmark = pytest.mark.own_cluster
+
 JDBC_DRIVER = pathlib.Path("/usr/share/java/postgresql.jar")
 QUERY = "SELECT current_user"
 COMMANDS = {

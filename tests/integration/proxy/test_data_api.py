@@ -13,6 +13,8 @@ import pytest
 from harness.cluster import ROOT
 from harness.control_plane import as_admin
 
+pytestmark = pytest.mark.own_cluster
+
 SCHEMA = """
 CREATE TABLE tag (id int PRIMARY KEY, name text);
 CREATE TABLE note (id serial PRIMARY KEY, owner text DEFAULT auth.user_id(), body text, data jsonb, tag_id int REFERENCES tag);

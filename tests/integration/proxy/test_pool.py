@@ -18,7 +18,7 @@ from harness.control_plane import as_admin, node_modules
 from harness.proxy_support import Client, Refused, metric
 from test_proxy import OWNER, ca, proxy_with, require_path, wait_for_idle_suspend
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 
 def pooled(branch, **options):

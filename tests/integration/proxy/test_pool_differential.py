@@ -13,7 +13,7 @@ import pytest
 from harness.proxy_support import Client, message, metric
 from test_proxy import OWNER, proxy_with
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 SYNC, FLUSH = message(b"S", b""), message(b"H", b"")
 NAMES = ["", "", "a", "b", "c", "n" * 63 + "1", "n" * 63 + "2"]  # PostgreSQL treats the last two as the same name

@@ -25,7 +25,7 @@ from harness.control_plane import as_admin, node_modules
 from harness.cluster import PG_BIN, ROOT, free_port_block, agent_http, http, pid_alive, wait_until
 from harness.proxy_support import Client, Refused, metric
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 OWNER = "neondb_owner"
 

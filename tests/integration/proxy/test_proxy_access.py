@@ -13,7 +13,7 @@ from harness.s3_fixtures import s3_options
 from test_control_failures import interrupt
 from test_proxy import OWNER, client_at_challenge
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 
 def early_clients(cluster, endpoint_id, role=OWNER, database="neondb", count=12):

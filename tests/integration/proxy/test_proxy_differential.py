@@ -18,10 +18,11 @@ from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.proxy_support import SSL_REQUEST, Client, Refused, message, tls_context
 from test_proxy import OWNER, proxy_with, set_suspend_timeout
 
+pytestmark = pytest.mark.own_cluster
+
 LONG_NAME = "n" * 63
 SYNC, FLUSH, COPY_DONE, TERMINATE = (message(kind, b"") for kind in (b"S", b"H", b"c", b"X"))
-VERSIONS = [(15, 40), (18, 40),
-            *(pytest.param(version, 600, marks=pytest.mark.long) for version in (14, 15, 16, 17, 18, 19))]
+VERSIONS = [(18, 40), *(pytest.param(version, 600, marks=pytest.mark.long) for version in (14, 15, 16, 17, 18, 19))]
 
 
 def query(sql):
@@ -38,8 +39,7 @@ class Session(Client):
     """Records what it receives, without the values that differ between any two sessions."""
 
     def __init__(self, branch, through_proxy):
-        own_port = branch.open_port()
-        super().__init__(branch.api.cluster.proxy_port if through_proxy else own_port)
+        super().__init__(branch.api.cluster.proxy_port if through_proxy else branch.own_port)
         if through_proxy:  # the host name selects the endpoint, so both get the same startup packet
             assert self.send(SSL_REQUEST).read(1) == b"S"
             self.socket = tls_context().wrap_socket(self.socket,
@@ -228,6 +228,7 @@ def test_the_proxy_responds_as_postgres_does_and_then_allows_suspend(make_cluste
     for sql in ["CREATE DATABASE closed", "REVOKE CONNECT ON DATABASE closed FROM PUBLIC",
                 "CREATE DATABASE full_db CONNECTION LIMIT 0"]:
         as_admin(branch, sql)
+    branch.own_port = branch.open_port()
 
     for first in range(0, rounds, 40):
         branch.sql("SELECT 1")

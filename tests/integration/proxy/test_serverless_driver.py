@@ -14,7 +14,7 @@ from harness.cluster import ROOT
 from harness.control_plane import as_admin
 from test_proxy import OWNER, ca, starts, wait_for_idle_suspend
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.long]
 
 PRISMA_SCHEMA = """
 generator client {

@@ -11,7 +11,7 @@ from harness.control_plane import as_admin
 from harness.proxy_support import Client, tls_context
 from test_proxy import OWNER, proxy_with, starts, wait_for_idle_suspend
 
-pytestmark = pytest.mark.sanitized_long
+pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 
 RAW = {"Neon-Raw-Text-Output": "true", "Neon-Array-Mode": "true"}
 
