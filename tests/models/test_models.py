@@ -39,12 +39,12 @@ def test_no_schedule_loses_or_changes_what_was_committed(tmp_path):
 
 
 @pytest.mark.parametrize("bug, terms, power_cuts", [
-    ("ADOPTED_TERM", 3, 1),
-    ("HISTORY_FIRST", 2, 1),
+    pytest.param("ADOPTED_TERM", 3, 1, marks=pytest.mark.long),
+    pytest.param("HISTORY_FIRST", 2, 1, marks=pytest.mark.long),
     ("VOTE_BEFORE_FLUSH", 2, 1),
-    ("COMMIT_OF_ANY_TERM", 2, 1),
-    ("VOTE_NOT_SAVED", 2, 1),
-    ("ACK_BEFORE_SYNC", 2, 1),
+    pytest.param("COMMIT_OF_ANY_TERM", 2, 1, marks=pytest.mark.long),
+    pytest.param("VOTE_NOT_SAVED", 2, 1, marks=pytest.mark.long),
+    pytest.param("ACK_BEFORE_SYNC", 2, 1, marks=pytest.mark.long),
 ])
 def test_a_broken_rule_is_found(tmp_path, bug, terms, power_cuts):
     errors, _ = search(tmp_path, "wal_commit.pml", f"BUG_{bug}", f"TERMS={terms}", f"POWER_CUTS={power_cuts}")
@@ -65,9 +65,9 @@ def test_a_change_of_members_loses_nothing(tmp_path):
 
 @pytest.mark.parametrize("model, bug, bounds", [
     ("membership.pml", "ONE_HALF", "GENERATIONS=4"),
-    ("membership.pml", "CHANGER_SKIPS_PREPARE", "GENERATIONS=4"),
-    ("membership.pml", "BUILT_ON_A_MINORITY", "GENERATIONS=4"),
-    ("membership_wal.pml", "NEWCOMER_COUNTS_EMPTY", "PROPOSERS=1"),
+    pytest.param("membership.pml", "CHANGER_SKIPS_PREPARE", "GENERATIONS=4", marks=pytest.mark.long),
+    pytest.param("membership.pml", "BUILT_ON_A_MINORITY", "GENERATIONS=4", marks=pytest.mark.long),
+    pytest.param("membership_wal.pml", "NEWCOMER_COUNTS_EMPTY", "PROPOSERS=1", marks=pytest.mark.long),
 ])
 def test_a_broken_rule_of_membership_is_found(tmp_path, model, bug, bounds):
     errors, _ = search(tmp_path, model, f"BUG_{bug}", bounds)
@@ -80,8 +80,13 @@ def test_no_start_takes_the_timeline_from_a_later_one(tmp_path):
     assert states > 10_000
 
 
-@pytest.mark.parametrize("bug", ["VOTE_OF_ANY_START", "ELECTED_OF_ANY_START", "APPEND_OF_ANY_START", "START_NOT_ABOVE_STORAGE",
-                                 "NEWCOMER_FORGETS_PROMISES"])
+@pytest.mark.parametrize("bug", [
+    "VOTE_OF_ANY_START",
+    pytest.param("ELECTED_OF_ANY_START", marks=pytest.mark.long),
+    pytest.param("APPEND_OF_ANY_START", marks=pytest.mark.long),
+    pytest.param("START_NOT_ABOVE_STORAGE", marks=pytest.mark.long),
+    pytest.param("NEWCOMER_FORGETS_PROMISES", marks=pytest.mark.long),
+])
 def test_a_broken_rule_of_starts_is_found(tmp_path, bug):
     errors, _ = search(tmp_path, "start_terms.pml", f"BUG_{bug}")
     assert errors == 1
@@ -96,12 +101,12 @@ def test_a_late_primary_or_order_changes_nothing(tmp_path, model):
 
 @pytest.mark.parametrize("model, bug", [
     ("fence.pml", "PROMISE_IS_ENOUGH"),
-    ("fence.pml", "ADOPTED_BY_A_MINORITY"),
-    ("fence.pml", "SAME_START_NUMBER"),
+    pytest.param("fence.pml", "ADOPTED_BY_A_MINORITY", marks=pytest.mark.long),
+    pytest.param("fence.pml", "SAME_START_NUMBER", marks=pytest.mark.long),
     ("assignments.pml", "NUMBER_IGNORED"),
-    ("assignments.pml", "EQUAL_NUMBER_OF_ANYBODY"),
-    ("assignments.pml", "OWNER_WRITES_NO_CLAIM"),
-    ("assignments.pml", "RESTART_DROPS_NUMBER"),
+    pytest.param("assignments.pml", "EQUAL_NUMBER_OF_ANYBODY", marks=pytest.mark.long),
+    pytest.param("assignments.pml", "OWNER_WRITES_NO_CLAIM", marks=pytest.mark.long),
+    pytest.param("assignments.pml", "RESTART_DROPS_NUMBER", marks=pytest.mark.long),
 ])
 def test_a_broken_rule_of_fences_and_assignments_is_found(tmp_path, model, bug):
     errors, _ = search(tmp_path, model, f"BUG_{bug}")

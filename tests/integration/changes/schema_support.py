@@ -15,7 +15,7 @@ from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
 from harness.directories import cluster_directory
 from harness.stock_server import StockServer
 
-VERSIONS = [pytest.param(version, marks=[] if version in (14, 18) else [pytest.mark.long]) for version in range(14, 20)
+VERSIONS = [pytest.param(version, marks=[] if version == 18 else [pytest.mark.long]) for version in range(14, 20)
             if (PG_DISTRIB_DIR / f"v{version}").exists()]
 _numbers = itertools.count()
 

@@ -229,11 +229,11 @@ def test_filters_select_tables_by_either_name(states):
     assert schema_only.rows == {} and schema_only.summary["schema_change_count"] > 0
 
 
-@pytest.mark.parametrize("bug, table", [
-    ("ignores_xmin", "twins"), ("trusts_new_xids", "twins"), ("ignores_rewrites", "rewritten"), ("ignores_column_types", "retyped"),
+@pytest.mark.parametrize("bug, table", [("ignores_xmin", "twins")] + [pytest.param(*each, marks=pytest.mark.long) for each in (
+    ("trusts_new_xids", "twins"), ("ignores_rewrites", "rewritten"), ("ignores_column_types", "retyped"),
     ("ignores_enum_labels", "relabeled"), ("ignores_missing_values", "filled_twice"), ("ignores_dropped_columns", "dropped_left"),
     ("fills_with_null", "filled"), ("ignores_moved_partitions", "parted"), ("reports_equal_rows", "touched"),
-    ("hides_unlogged_tables", "cache")])
+    ("hides_unlogged_tables", "cache"))])
 def test_a_bug_that_is_planted_in_the_program_is_found(states, bug, table):
     correct = diff(states.left, states.right, tables=[table])
     assert diff(states.left, states.right, env=PLANTED, tables=[table], planted_bug=bug).content() != correct.content()

@@ -145,7 +145,8 @@ def run_rounds(make_cluster, version, history_count, first_seed, branch_count, s
     assert counts["tables by blocks"] > 0 and counts["changed rows"] > 0
 
 
-@pytest.mark.parametrize("version", [each if each in (14, 18) else pytest.param(each, marks=pytest.mark.long) for each in VERSIONS])
+# The default check uses the oldest version here, and a recent one in the tests of schema changes.
+@pytest.mark.parametrize("version", [each if each == 14 else pytest.param(each, marks=pytest.mark.long) for each in VERSIONS])
 def test_random_histories_give_the_diff_of_the_full_comparison(make_cluster, version):
     run_rounds(make_cluster, version, math.ceil(100 / len(VERSIONS)), version, branch_count=3, static_count=4)
 
