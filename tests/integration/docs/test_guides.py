@@ -27,7 +27,8 @@ PAGES = [page for section in ("get-started", "guides", "operations") for page in
 SHELL_SETUP = DOCS / "guides" / "shell-setup.md"
 SEVERAL_MACHINES = DOCS / "operations" / "several-machines.md"  # cluster/test_guide.py runs it on several hosts
 KUBERNETES = DOCS / "operations" / "kubernetes.md"  # cluster/test_kubernetes.py runs it
-LONG = "<!-- test: long -->"
+LONG = "<!-- test: long "
+LONG_WITH_CLIENTS = "<!-- test: long with clients -->"
 
 ELEMENT = re.compile(r"^ *<!-- test: (?P<directive>\w+)\s(?P<argument>.*?)-->$"
                      r"|^(?P<indent> *)```(?P<language>\w*)\n(?P<code>.*?)^(?P=indent)```$", re.M | re.S)
@@ -136,7 +137,7 @@ for image in {images}; do ln -s "$image" {cache}; done
 
 
 def install_clients():
-    """Installs the drivers and frameworks of the long pages. Returns their node_modules."""
+    """Installs the drivers and frameworks that some long pages use. Returns their node_modules."""
     with open(ROOT / "scripts" / "deps") as script:
         fcntl.flock(script, fcntl.LOCK_EX)  # one worker at a time
         subprocess.run([script.name, "guides"], check=True)
@@ -174,13 +175,20 @@ def page_id(page):
     return f"{page.parent.name}/{page.stem}"
 
 
+def page_marks(text):
+    """A page that uses a cgroup runs on disk, because files in memory would count against its memory limits."""
+    if LONG in text:
+        return [pytest.mark.long]
+    return [pytest.mark.on_disk] if re.search("TEST_CGROUP|--isolation tenants", text) else []
+
+
 @pytest.mark.parametrize("page", PAGES, ids=page_id)
 def test_every_block_is_run_or_marked(page):
     parse(page.read_text())
 
 
 @pytest.mark.parametrize("page", [
-    pytest.param(page, id=page_id(page), marks=[pytest.mark.long] if LONG in page.read_text() else [])
+    pytest.param(page, id=page_id(page), marks=page_marks(page.read_text()))
     for page in PAGES if page not in (SHELL_SETUP, SEVERAL_MACHINES, KUBERNETES) and re.search("```(sh|sql)", page.read_text())])
 def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request, is_isolated=False):
     text = page.read_text()
@@ -195,7 +203,7 @@ def test_the_commands_of_a_page(page, s3_server, make_cluster, temp_dir, request
     cluster = make_cluster(start=False)
     cluster.expect_log(*STORAGE_UNAVAILABLE, *TAKE_OVER)
     cluster.dir.chmod(0o777)  # stock servers create their data directories here, as another user than root
-    modules = agent_modules if "standardwebhooks" in text else install_clients if LONG in text else node_modules
+    modules = agent_modules if "standardwebhooks" in text else install_clients if LONG_WITH_CLIENTS in text else node_modules
     (cluster.dir / "node_modules").symlink_to(modules())
     variables = {"TEST_S3_ENDPOINT": s3_server.endpoint, "TEST_S3_KEY_ID": s3_server.key_id, "TEST_S3_SECRET": s3_server.secret}
     if "TEST_PORT_OFFSET" in text:  # the page runs a second cluster, in the directory "drill"
