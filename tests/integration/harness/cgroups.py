@@ -1,4 +1,4 @@
-"""Gives a test a cgroup of its own, for the setting compute-cgroup."""
+"""Gives a test a cgroup of its own, for the setting compute-cgroup or for a container."""
 
 import contextlib
 import os
@@ -9,6 +9,7 @@ import uuid
 import pytest
 
 MOUNT = pathlib.Path("/sys/fs/cgroup")
+V1_CONTROLLERS = ("cpu", "cpuacct", "memory", "pids", "freezer")
 
 
 def directories(cgroup):
@@ -23,6 +24,28 @@ def unused_name():
     if not os.access(MOUNT / ("memory" if v1_group else "") / "cgroup.procs", os.W_OK):
         return None
     return os.path.join(v1_group[1] if v1_group else "/", f"helium-test-{uuid.uuid4().hex}")
+
+
+def create(cgroup):
+    """Creates a cgroup in the hierarchies that Helium and systemd use, and returns its directories."""
+    if (MOUNT / "cgroup.procs").exists():
+        (MOUNT / "cgroup.subtree_control").write_text("+cpu +memory +pids")
+    for hierarchy in ("", "systemd", "unified", *V1_CONTROLLERS):
+        if (MOUNT / hierarchy / "cgroup.procs").exists():
+            (MOUNT / hierarchy / cgroup.lstrip("/")).mkdir(parents=True, exist_ok=True)
+    return directories(cgroup)
+
+
+def directories_of_process(cgroup, pid):
+    """Returns the directories at or below a cgroup that contain this process."""
+    names = {line.split(":", 2)[2] for line in pathlib.Path(f"/proc/{pid}/cgroup").read_text().splitlines()}
+    return [path for name in names if name.startswith(cgroup) for path in directories(name)
+            if str(pid) in (path / "cgroup.procs").read_text().split()]
+
+
+def join_command(paths):
+    """Returns a prefix for a command line, which runs the command in the cgroups with these directories."""
+    return ["sh", "-ec", "".join(f"echo $$ >'{path}/cgroup.procs'; " for path in paths) + 'exec "$@"', "sh"]
 
 
 def remove(cgroup):

@@ -8,13 +8,13 @@ from harness.debian_machine import DebianMachine
 
 
 @pytest.fixture
-def make_machine(temp_dir):
+def make_machine(temp_dir, cgroup):
     if os.geteuid() != 0:
         pytest.skip("needs root")
     machines = []
 
     def make(suite, binds=()):
-        machines.append(DebianMachine(suite, temp_dir, binds))
+        machines.append(DebianMachine(suite, temp_dir, cgroup, binds))
         return machines[-1]
 
     yield make

@@ -67,6 +67,19 @@ def follow_the_tutorial(machine, begin, user="root"):
     print(f"HELIUM_SECONDS_TO_FIRST_QUERY={first_query - begin:.1f}")
 
 
+def assert_sandboxed(machine, url):
+    """Checks the user, the view of processes, the disk and the cgroup of the endpoint at `url`, which is a shell word."""
+    def inside(command):
+        return machine.run(f"""psql {url} -qAtc "CREATE TEMP TABLE o (line text); COPY o FROM PROGRAM '{command}'; TABLE o" """).split()
+
+    user, = inside("id -u")
+    assert int(user) > 2_000_000_000
+    programs = inside("ps -eo comm")
+    assert "postgres" in programs and "pageserver" not in programs
+    assert inside("findmnt -no MAJ:MIN -T .")[0].startswith("7:"), "the data directory is on a loop device"
+    assert re.search(r"/helium-[^/]+/ep-", machine.run(f"cat /proc/$(pgrep -o -u {user} postgres)/cgroup"))
+
+
 def upgrade_under_load(run, upgrade):
     """Runs the command `upgrade` while clients write, both in open sessions and with a new connection each time."""
     script = rf"""
@@ -115,7 +128,7 @@ def test_the_deb_on_debian_12(make_machine):
     assert "helium.service" in machine.run("cat /proc/$(pgrep -x pageserver)/cgroup")
     count = "psql \"$(helium branch connection-string main)\" -Atc 'SELECT count(*) FROM product'"
     assert machine.run(count) == "2\n"
-    assert machine.run("ps -o user:20= -p $(pgrep -P $(pgrep -x compute_ctl) postgres)").strip() == "helium-pg"
+    assert_sandboxed(machine, '"$(helium branch connection-string main)"')
     assert "sudo" in machine.run("cd /tmp && runuser -u nobody helium status", check=False).stderr
     assert "--keep-endpoints" in machine.run("man helium-restart") and "helium-project" in machine.run("man helium")
     assert "_helium" in machine.run("set +eu; . /usr/share/bash-completion/bash_completion; __load_completion helium; complete -p helium")
@@ -129,10 +142,15 @@ def test_the_deb_on_debian_12(make_machine):
     machine.run("apt-get install /srv/packages/helium_*.deb && helium start")
     assert machine.run(count) == "2\n", "removing the package keeps the data"
 
+    # The installation guide recommends this mode for a machine that cannot create sandboxes.
+    machine.run("helium stop && rm -r /var/lib/helium/cluster && helium init --isolation none && helium start && "
+                'psql "$(helium project create shop)" -c SELECT')
+    assert machine.run("ps -o user:20= -p $(pgrep -P $(pgrep -x compute_ctl) postgres)").strip() == "helium-pg"
+
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the emulator is for x86-64")
 def test_the_deb_isolates_tenants_by_default(make_machine):
-    """Sandboxes need more than a container has, so this machine runs Debian's kernel, with systemd and cgroup v2."""
+    """A container has the host's kernel and cgroup version, so this machine runs Debian's kernel, with systemd and cgroup v2."""
     machine = make_machine("bookworm", [(PACKAGES, "/srv/packages")])
     machine.run("apt-get install /srv/packages/helium_*.deb && apt-get install --no-install-recommends linux-image-cloud-amd64 curl jq")
     common = """
@@ -176,6 +194,7 @@ def test_the_deb_is_upgraded_under_load(make_machine):
     assert machine.run("helium --version") == f"helium {VERSION}\n"
     assert machine.run(f"systemctl is-active helium && readlink /proc/{service}/exe") == "active\n/usr/lib/helium/helium\n"
     assert "replaced" not in machine.run("helium doctor")
+    assert_sandboxed(machine, '"$(helium branch connection-string main)"')
 
 
 def test_the_tarball_on_debian_13(make_machine):
