@@ -3,6 +3,7 @@
 Usage: man_pages.py PROGRAM DIRECTORY. scripts/package runs it. The pages use the macros of man(7).
 """
 
+import functools
 import pathlib
 import re
 import subprocess
@@ -39,9 +40,14 @@ def roff(text):
     return r"\&" + re.sub(r"\*\*(.*?)\*\*|`(.*?)`", lambda found: rf"\fB{found[1] or found[2]}\fR", text)
 
 
+@functools.cache
+def output_of(*command):
+    return subprocess.check_output(command, text=True)
+
+
 def help_of(program, words):
     """Returns a command's description, its usage line and its whole help text."""
-    text = subprocess.check_output([program, *words, "--help"], text=True)
+    text = output_of(program, *words, "--help")
     description, usage = re.match(r"(.*?)\nUsage: (.*?)\n", text, re.S).groups()
     return " ".join(description.split()), " ".join(["helium", *words]) + usage[usage.index(" [OPTIONS]"):].upper(), text
 
@@ -62,7 +68,7 @@ def command_lines(program, words):
 def write_page(program, directory, words, body):
     name = "-".join(["helium", *words])
     description, usage, _ = help_of(program, words)
-    version = subprocess.check_output([program, "--version"], text=True).strip()
+    version = output_of(program, "--version").strip()
     summary = re.split(r"[.:](?: |$)", description)[0]
     head = [f'.TH {name.upper()} 1 "" "{version}" "Helium Manual"', ".SH NAME", rf"{name} \- {roff(summary)}",
             ".SH SYNOPSIS", roff(usage), ".SH DESCRIPTION"]
