@@ -3,7 +3,6 @@ is the only control node. Each test leaves all nodes up."""
 
 import concurrent.futures
 import json
-import os
 import threading
 
 import psycopg
@@ -62,6 +61,7 @@ def project_on(cluster, name):
     return branch
 
 
+@pytest.mark.sanitized
 def test_the_product_works_with_an_endpoint_on_another_node(cluster):
     api, main = cluster.api, project_on(cluster, "c")
     assert (directory_on(main, "c") / "postgres.log").exists() and not directory_on(main, "a").exists()
@@ -95,6 +95,7 @@ def test_the_product_works_with_an_endpoint_on_another_node(cluster):
     assert not directory_on(main, "b").exists()
 
 
+@pytest.mark.sanitized_long
 def test_an_endpoint_fails_over_and_its_old_node_stops_serving(cluster):
     main, old = project_on(cluster, "b"), cluster.hosts["b"]
     sleeping = project_on(cluster, "b")
@@ -113,6 +114,7 @@ def test_an_endpoint_fails_over_and_its_old_node_stops_serving(cluster):
     wait_until(lambda: not directory_on(main, "b").exists() and not directory_on(sleeping, "b").exists(), 120, "the clean-up")
 
 
+@pytest.mark.sanitized_long
 def test_a_node_wakes_its_endpoint_without_the_control_plane(cluster):
     main = project_on(cluster, "c")
     cluster.api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": 1}})
@@ -128,6 +130,7 @@ def test_a_node_wakes_its_endpoint_without_the_control_plane(cluster):
     assert (listed(main)["node"], main.sql("SELECT sum(x) FROM t")) == ("c", 5)
 
 
+@pytest.mark.sanitized_long
 def test_pooled_clients_survive_a_drain_and_a_standby_follows_its_primary(cluster):
     main, stop = project_on(cluster, "c"), threading.Event()
 
@@ -241,8 +244,6 @@ def test_a_node_that_is_cut_off_stops_an_endpoint_with_a_tcp_port(cluster):
 def test_a_node_keeps_its_saved_caches_within_the_budget(cluster):
     main = project_on(cluster, "c")
     saved = directory_on(main, "c") / "kept_cache"
-    saved.mkdir(exist_ok=True)  # The endpoints of the tests do not save their caches.
-    (saved / "blocks").write_bytes(os.urandom(8192))
     cluster.api("POST", main.endpoint + "/suspend")
     assert saved.exists()
     cluster.helium("config", "set", "saved-cache-budget", "1kB")

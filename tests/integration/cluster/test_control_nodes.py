@@ -124,6 +124,7 @@ def test_followers_forward_and_take_over_from_the_first_node(cluster):
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
 
 
+@pytest.mark.long
 def test_an_old_leader_cannot_write_and_a_minority_refuses_changes(cluster):
     # A stopped helium_control still lends its epoch to the commands on its machine, so only etcd can refuse them.
     old = cluster.hosts[wait_for_leader(cluster)]
@@ -176,6 +177,7 @@ def test_a_leader_that_is_cut_off_is_replaced_and_returns_as_a_follower(cluster,
 
 
 @pytest.mark.long
+@pytest.mark.cold
 def test_keys_change_and_all_nodes_restart(cluster):
     with using(cluster, "c"):
         cluster.helium("auth", "rotate")

@@ -11,6 +11,7 @@ from harness.nodes import virtual_hosts
 
 
 @pytest.mark.parametrize("network", [pytest.param("ipv4", marks=pytest.mark.long), "ipv6"], indirect=True)
+@pytest.mark.cold
 def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machine):
     cluster = one_machine
     cluster.expect_log(*STORAGE_UNAVAILABLE)

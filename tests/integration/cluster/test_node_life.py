@@ -226,6 +226,7 @@ def test_commands_work_on_both_kinds_of_node_or_say_where_to_run(cluster):
     cluster.wait_until_healthy()
 
 
+@pytest.mark.sanitized_long
 def test_the_agent_restarts_a_killed_daemon_but_not_a_stopped_one(cluster):
     b = cluster.hosts["b"]
     cluster.helium("safekeeper", "stop", "4", on=b)
@@ -325,7 +326,7 @@ def test_keys_are_replaced_while_commits_continue(cluster):
         assert status_at_safekeeper(cluster, secret_key_of(c), old_token) == 401
         assert status_at_safekeeper(cluster, secret_key_of(c), token_of(c, "safekeeper-5")) == 404
         session.execute("INSERT INTO t VALUES (1)")
-    cluster.api("POST", cluster.main.endpoint + "/restart")
+    cluster.helium("endpoint", "restart", cluster.main.endpoint_id, "--cold")
     cluster.main.sql("INSERT INTO t VALUES (1)")
 
     replica = cluster.helium("auth", "token", "--replica", "standby", "--tenant-id", cluster.main.project_id).strip()
@@ -351,6 +352,7 @@ def test_keys_do_not_change_while_a_node_is_down(cluster):
     cluster.main.sql("INSERT INTO t VALUES (1)")
 
 
+@pytest.mark.sanitized_long
 def test_a_removed_node_opens_nothing_and_cannot_return(cluster, d):
     step = 0
     while "d" not in cluster.nodes():  # interrupt the join ever later, until the cluster has committed it

@@ -84,6 +84,7 @@ def websocket_at(branch, name, pooled=False):
     return client.send_cleartext_login(branch.password, user="neondb_owner", database="neondb").ready()
 
 
+@pytest.mark.sanitized_long
 def test_each_kind_of_client_works_through_another_node(cluster, main, tmp_path):
     (tmp_path / "ca.crt").write_text(cluster.helium("ca"))
     verified = uri_at(main, "p").replace("sslmode=require", f"sslmode=verify-full&sslrootcert={tmp_path}/ca.crt")
@@ -114,6 +115,7 @@ def test_a_wrong_password_wakes_nothing_and_the_right_one_does(cluster, main):
 
 
 @pytest.mark.parametrize("pooled", [False, True])
+@pytest.mark.sanitized_long
 def test_a_cancel_request_works_through_any_proxy(main, pooled):
     client = websocket_at(main, "p", pooled)
     for name in "pqa":
@@ -235,6 +237,7 @@ def test_a_standby_reaches_its_own_primary_and_no_other_through_the_relay(cluste
     cluster.api("DELETE", standby.endpoint)
 
 
+@pytest.mark.sanitized_long
 def test_the_relay_refuses_unauthenticated_clients(cluster, main):
     request = json.dumps({"kind": "postgres", "dir": main.endpoint_id, "port": 5432}).encode()
     frame = struct.pack("!I", len(request)) + request

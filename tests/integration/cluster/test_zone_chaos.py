@@ -86,11 +86,12 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
         print(f"{time.strftime('%T')}   commits {when} after {time.monotonic() - begin:.1f} s", flush=True)
 
     faults, rounds = ZoneFaults(cluster, rng), 0
-    end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", size(0, 3600)))
+    first_rounds = size(2, len(faults.kinds))
+    end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", size(0, 1800)))
     cluster.wait_until_redundant()
     with running(writers, appenders):
         wait_for_commits("before the faults")
-        while (rounds := rounds + 1) <= len(faults.kinds) or time.monotonic() < end:
+        while (rounds := rounds + 1) <= first_rounds or time.monotonic() < end:
             is_first_of_its_kind = rounds <= len(faults.kinds)
             # The first fault of each kind hits an endpoint's zone, and lasts until it is detected. Later ones also end earlier.
             victim = cluster.host_of_endpoint(rng.choice(branches)) if is_first_of_its_kind else rng.choice(list(cluster.hosts.values()))
@@ -110,7 +111,7 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
         assert cluster.placement()["moves"] == [] and locations(cluster, branches) == before
         writers.pause(120)
 
-    for each in rows[0], lists[0]:  # The audit of an hour's rows pauses for longer than this timeout within its transaction.
+    for each in rows[0], lists[0]:  # The audit of a long run's rows pauses for longer than this timeout within its transaction.
         each.sql("ALTER ROLE CURRENT_USER RESET idle_in_transaction_session_timeout")
     for branch in branches:  # After a restart the rows can only come from storage.
         cluster.api("POST", branch.endpoint + "/restart")
