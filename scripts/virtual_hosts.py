@@ -16,7 +16,8 @@ HOME = pathlib.Path("/srv/helium")  # a host's disk, and the working directory o
 PROGRAMS = pathlib.Path("/srv/programs")  # where a host sees Helium's programs
 CLONE_NEWNET = 0x40000000
 
-# The first process of a host. Bash reaps the orphans that it inherits, and ends when its input is closed.
+# The first process of a host. Bash reaps the orphans that it inherits, and ends when its input is closed. It first kills
+# and reaps the host's other processes, because their processor time would not be counted if the kernel did that.
 BOOT_SCRIPT = f"""
 set -e
 hostname "$1"
@@ -30,7 +31,8 @@ mount --bind "$2/tmp" /tmp
 mount -t tmpfs tmpfs /dev/shm
 ip link set lo up
 echo ready
-read -r _
+read -r _ || true
+while [ $$ = 1 ] && kill -KILL -1 2>/dev/null; do sleep 0.01; done
 """
 
 
@@ -109,7 +111,7 @@ class Host:
         """Ends all processes, as a power failure does. The link goes first, so peers are not told that connections have
         closed. Unlike a power failure, it keeps the writes that were not synced."""
         _ip(self.network.pid, f"link delete port{self.number}")
-        _stop_holder(self._holder)  # the kernel kills the other processes when the first one ends
+        _stop_holder(self._holder)
         self.pid = None
 
     def lose_disk(self):
