@@ -77,7 +77,7 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
     for client, proxy in zip(writers.writers + appenders.clients, rows + lists):
         client.endpoints = [proxy]  # Each zone has its own clients, which stay with it when it is cut off.
     for workload in writers, appenders:
-        workload.control.delay_s = 0.02
+        workload.control.delay_s = size(0.1, 0.02)
 
     def wait_for_commits(when):
         begin = time.monotonic()
