@@ -62,6 +62,10 @@ function(add_component name)
     set_target_properties(${name}_test PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
     use_precompiled_header(${name}_test tests)
     target_compile_options(${name}_test PRIVATE -O0)
+    # mold keeps the first copy of each template. That must be the optimized copy in a library, and not the test's own.
+    foreach(library ${name} ${ARG_DEPS})
+      target_link_options(${name}_test PRIVATE $<TARGET_FILE:${library}>)
+    endforeach()
     add_test(NAME ${name}_test COMMAND ${name}_test)
   endif()
 

@@ -7,9 +7,8 @@ import pathlib
 import pytest
 
 # These tests start first, so that no worker finishes long after the others.
-LONGEST_FIRST = ("redo_of_a_stock_cluster", "while_zones_fail", "rounds_of_faults", "storm_of_branch_operations", "cluster_lifecycle",
-                 "competing_primaries", "list_append", "full_disk", "create_and_drop",
-                 "no_difference_over_pgbench", "killed_under_pgbench", "standby_follows", "journey_through_the_console")
+LONGEST_FIRST = ("test_console.py", "while_zones_fail", "integration/faults/", "cluster_lifecycle", "full_disk", "standby_follows",
+                 "test_site.py", "test_linters.py", "test_models.py")
 
 
 def pytest_addoption(parser):

@@ -20,7 +20,7 @@ jobs:
       image: debian:12
       # Tests mount small file systems, and ThreadSanitizer needs to turn off address randomization. --init reaps the
       # daemons that tests kill.
-      options: --privileged --init --shm-size 2g
+      options: --privileged --init --tmpfs /dev/shm:exec,size=8g
     env:
       CCACHE_DIR: /var/cache/ccache
     steps:

@@ -8,7 +8,7 @@ import re
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # Directories that are generated, or that hold recorded data instead of source text.
 IGNORED_DIRS = re.compile(r"build(-.*)?|\.git|\.helium|__pycache__|\.pytest_cache|node_modules")
-DATA_DIRS = ("tests/compat/", "tests/data/")
+DATA_DIRS = ("tests/compat/", "tests/corpus/", "tests/data/")
 
 
 @functools.cache

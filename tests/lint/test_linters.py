@@ -1,5 +1,6 @@
-"""Runs the standard linters over the source tree. `./check lint` runs only the tests of this directory."""
+"""Runs the standard linters over the source tree. `./check lint/` runs only the tests of this directory."""
 
+import hashlib
 import os
 import shutil
 import subprocess
@@ -17,8 +18,20 @@ def run(*command, advice=""):
         pytest.fail(f"{result.stdout[:4000]}\n{advice}", pytrace=False)
 
 
+def run_on_changed(command, config, paths, advice=""):
+    """Runs a linter on those files that it has not yet accepted with the same content, options and version."""
+    settings = [command, texts()[config], subprocess.check_output([*command, "--version"])]
+    checksums = {path: hashlib.sha256(repr([settings, path, texts()[path]]).encode()).hexdigest() for path in paths}
+    record = ROOT / "build" / f"accepted{config}"
+    accepted = set(record.read_text().split()) if record.exists() else set()
+    if changed := [path for path in paths if checksums[path] not in accepted]:
+        run(*command, *changed, advice=advice)
+    record.parent.mkdir(exist_ok=True)
+    record.write_text("\n".join(checksums.values()))
+
+
 def test_cpp_is_formatted():
-    run("clang-format-19", "--dry-run", "--Werror", "--ferror-limit=1", *cpp_files(), advice="Run scripts/format.")
+    run_on_changed(["clang-format-19", "--dry-run", "--Werror", "--ferror-limit=1"], ".clang-format", cpp_files(), "Run scripts/format.")
 
 
 def test_shell_scripts_pass_shellcheck():
@@ -26,7 +39,7 @@ def test_shell_scripts_pass_shellcheck():
 
 
 def test_python_passes_flake8():
-    run("/usr/bin/python3", "-m", "flake8", *scripts(".py", "python3"))
+    run_on_changed(["/usr/bin/python3", "-m", "flake8"], ".flake8", scripts(".py", "python3"))
 
 
 def test_workflows_pass_actionlint():

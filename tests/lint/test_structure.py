@@ -65,3 +65,10 @@ def test_every_member_mutex_says_what_it_guards():
             if not is_explained and not re.search(rf"GUARDED_BY\([^()]*\b{name}\)", text):
                 undocumented.append(f"{path}:{line_of(text, found.start(2))}: {name}")
     assert undocumented == []
+
+
+def test_expensive_templates_are_compiled_once():
+    """Use parse_json() and ProgramOptions."""
+    assert [path for path, text in cpp_files().items() if re.search(r"json::parse\([^)]", text)] == ["src/common/base/text/json.cc"]
+    assert [path for path, text in cpp_files().items()
+            if "<CLI/" in text and not path.startswith("src/cli/")] == ["src/common/base/text/program_options.cc"]

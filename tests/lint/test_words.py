@@ -75,11 +75,12 @@ def blank(pattern, text):
 
 def find_retired(text, retired):
     """Returns (line, word, replacement) for each retired word in `text`."""
-    text = blank("|".join(FIXED_NAMES), text)
-    replacements = {word: replacement for word in set(WORD.findall(text))
+    any_retired = re.compile("|".join(retired), re.I)
+    replacements = {word: replacement for word in filter(any_retired.fullmatch, set(WORD.findall(text)))
                     for pattern, replacement in retired.items() if re.fullmatch(pattern, word.lower())}
     if not replacements:
         return []
+    text = blank("|".join(FIXED_NAMES), text)
     return [(line_of(text, found.start()), found[0], replacements[found[0]])
             for found in WORD.finditer(text) if found[0] in replacements]
 

@@ -23,7 +23,7 @@ def run_default_tests():
 
 def run_quick_tests():
     build("release", ["programs", *unit_tests.programs("release")])
-    unit_tests.run("release")
+    unit_tests.run("release", excluded=unit_tests.SEARCHES)
     python_tests.run(python_tests.select("quick and not long"))
 
 
@@ -65,7 +65,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="./check", description="Builds and runs the tests. See docs/internals/hacking.md.")
     parser.add_argument("names", nargs="*", metavar="NAME", help="run only the tests whose name contains NAME")
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--quick", action="store_true", help="run only the linters, the unit tests and the tour")
+    mode.add_argument("--quick", action="store_true", help="run only the linters, the fast unit tests and the tour")
     mode.add_argument("--long", action="store_true", help="run only the long tests; all of them take many hours")
     mode.add_argument("--group", action="append", choices=long_groups.GROUPS, metavar="GROUP", help="run this group of the long tests")
     mode.add_argument("--list-groups", action="store_true", help="print the groups of the long tests")

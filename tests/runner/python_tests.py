@@ -76,8 +76,9 @@ def _run_pytest(tests, workers, preset="release", env=None):
     with tempfile.TemporaryDirectory() as directory:
         xml_file, selection = pathlib.Path(directory, "report.xml"), pathlib.Path(directory, "selection")
         selection.write_text("\n".join(tests))
+        # Linux divides the processor among sessions, and each daemon has one. Without setsid, all workers would share one part.
         command = [*wrapper_of(preset), *PYTEST, f"--junitxml={xml_file}", f"--only-listed-in={selection}", "--tb=short", "--dist=loadgroup",
-                   f"--tx={min(workers, len(tests))}*popen//python={' '.join(ADOPT_ORPHANS)} {PYTHON}",
+                   f"--tx={min(workers, len(tests))}*popen//python=setsid {' '.join(ADOPT_ORPHANS)} {PYTHON}",
                    *sorted({"tests/" + test.partition("::")[0] for test in tests})]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", cwd=ROOT,
                               env=env) as pytest:

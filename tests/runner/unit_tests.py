@@ -21,6 +21,11 @@ LONG_CASES = "*.Long*"
 LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test", "agent_test"}
 PARTS = 4
 
+# Searches and bulk work that take several seconds each. ./check --quick leaves them out.
+SEARCHES = ["*Model.*", "WalSim.*Schedules*", "*/PlantedBugs.*", "StoreCrash.*", "StoreRandom.*", "StockClusterTest.*",
+            "MembershipChange.CompetingChangers*", "TimelineResidency.*AtAnyStep*", "BlockState.EveryInterleaving*",
+            "PageService.AReplyOverTheFrameLimit*"]
+
 SANITIZER_ENV = {
     "asan": {
         "ASAN_OPTIONS": "detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=0",
@@ -139,7 +144,7 @@ def _run_cases(preset, program, cases, timeout):
         return results
 
 
-def run(preset, names=(), long=False):
+def run(preset, names=(), long=False, excluded=()):
     selected = programs(preset, names, long)
     if not selected:
         return
@@ -147,7 +152,8 @@ def run(preset, names=(), long=False):
     with report.step(f"unit tests, {preset}"), concurrent.futures.ThreadPoolExecutor(2 * CORES) as pool:  # Many tests wait.
         runs = {}
         for program in sorted(selected, key=lambda program: program not in LONGEST_PROGRAMS):
-            cases = [case for case in _cases_in(preset, program) if _is_selected(preset, program, case, names, long)]
+            cases = [case for case in _cases_in(preset, program) if _is_selected(preset, program, case, names, long)
+                     and not _matches(case, excluded)]
             parts = min(len(cases), PARTS if program in LONGEST_PROGRAMS else 1)
             for part in range(parts):
                 runs[pool.submit(_run_cases, preset, program, cases[part::parts], LONG_TIMEOUT_S if long else TIMEOUT_S)] = program

@@ -2,7 +2,8 @@ add_component(vfs DEPS base io pg EXCLUDE preload testing
               FUZZED shared/path_map.cc warm_start/cache_manifest.cc warm_start/hot_blocks.cc)
 
 # The library that LD_PRELOAD loads into PostgreSQL. It depends only on libc, and exports only the calls that it replaces.
-add_library(helium_vfs SHARED preload/read_only.cc
+add_library(helium_vfs SHARED)
+add_sources(helium_vfs preload/read_only.cc
   preload/real.cc preload/process.cc preload/resolved_path.cc preload/blocks.cc preload/files.cc preload/wal.cc
   preload/auxiliary.cc preload/postgres/system_settings.cc preload/full_disk.cc preload/fd_location.cc preload/hooks.cc preload/extension_hooks.cc
   preload/block_writes.cc preload/postgres/backend_tasks.cc preload/postgres/shutdown.cc shared/block_slots.cc shared/futex.cc
@@ -11,7 +12,8 @@ add_library(helium_vfs SHARED preload/read_only.cc
   preload/postgres/new_files.cc preload/postgres/new_sequences.cc
   preload/postgres/trusted_extensions.cc preload/postgres/file_access.cc preload/postgres/catalog_writes.cc
   shared/arena.cc shared/path_map.cc shared/tablespace_files.cc shared/wal_reserve.cc
-  preload/portable_sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc)
+  preload/portable_sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc
+  APART preload/real.cc preload/hooks.cc preload/extension_hooks.cc preload/wal.cc preload/auxiliary.cc)
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti
   -fno-threadsafe-statics -U_FORTIFY_SOURCE -ftls-model=initial-exec -fno-sanitize=all ${HELIUM_PROCESSOR_OPTIONS})
@@ -32,7 +34,7 @@ set_target_properties(vfs_dir_agent PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_
 add_executable(vfs_preload_program testing/preload_program_main.cc testing/access_methods.cc)
 target_include_directories(vfs_preload_program PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_link_options(vfs_preload_program PRIVATE -rdynamic -fno-sanitize=all)
-target_compile_options(vfs_preload_program PRIVATE -O2 -fno-sanitize=all)
+target_compile_options(vfs_preload_program PRIVATE -O2 -U_FORTIFY_SOURCE -fno-sanitize=all)
 set_target_properties(vfs_preload_program PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 target_link_libraries(vfs_test PRIVATE vfs_testing)
 add_dependencies(vfs_test helium_vfs vfs_preload_program)

@@ -13,7 +13,7 @@ TEST(RowJob, AShortValueHasNoDigest) {
   EXPECT_FALSE(describe_row_field(1, "a", std::string(kRowValueBytesMax, 'x')).contains("digest"));
 }
 
-TEST(RowJob, LongValuesThatDifferOnlyAtTheEndHaveDifferentDigests) {
+TEST(RowJob, LargeValuesThatDifferOnlyAtTheEndHaveDifferentDigests) {
   const std::string start = std::string(kRowValueBytesMax - 1, 'x') + "\xc3\xa4";
   const nlohmann::json one = describe_row_field(1, "a", start + "1"), two = describe_row_field(1, "a", start + "2");
   EXPECT_EQ(one.at("value").get<std::string>(), std::string(kRowValueBytesMax - 1, 'x'));

@@ -9,6 +9,7 @@ import pytest
 
 from harness.cluster import ROOT
 from harness.debian_machine import CACHE, one_worker_at_a_time
+from runner.builds import component_of
 
 HOURS = 3600
 # qemu-user replaces vfork() with fork(), and has neither robust mutexes nor subreapers. One test needs each of them.
@@ -58,11 +59,20 @@ def test_quickstart_and_the_quick_check_on_debian_13(make_machine):
     assert machine.run("cd /srv/helium && ./check --quick", HOURS).endswith(" passed, 0 failed\n")
 
 
+def part_of(source):
+    service = source.relative_to(ROOT / "src").parts[0]
+    return "storage" if service in ("broker", "pageserver", "safekeeper") else "control" if service in ("cli", "control", "diff") else "compute"
+
+
 @pytest.mark.long
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the cross compiler runs on x86-64")
-def test_the_unit_tests_pass_on_arm64(temp_dir):
+@pytest.mark.parametrize("part", ["storage", "compute", "control"])
+def test_the_unit_tests_pass_on_arm64(temp_dir, part):
+    """It is also the only test that builds with g++ and without precompiled headers, so it finds a missing #include."""
+    directories = [path.parent for path in ROOT.glob("src/**/CMakeLists.txt") if part_of(path) == part]
     with one_worker_at_a_time():
-        subprocess.run([ROOT / "scripts" / "arm64", "build"], check=True)
+        subprocess.run([ROOT / "scripts" / "arm64", "build", "base_test", "tools/all",
+                        *(f"{directory.relative_to(ROOT)}/all" for directory in directories)], check=True)
     build = ROOT / "build-arm64"
     assert "crc32cx" in subprocess.check_output(["aarch64-linux-gnu-objdump", "-d", build / "tests" / "base_test"], text=True)
 
@@ -71,7 +81,7 @@ def test_the_unit_tests_pass_on_arm64(temp_dir):
                                 cwd=temp_dir, capture_output=True, text=True, errors="replace", timeout=2 * HOURS)
         return "" if result.returncode == 0 else f"{program.name}:\n{result.stdout[-3000:]}{result.stderr[-1000:]}\n"
 
-    programs = sorted((build / "tests").glob("*_test"))
-    assert len(programs) > 20
+    programs = {build / "tests" / f"{component_of(source)}_test" for source in ROOT.glob("src/**/*_test.cc") if part_of(source) == part}
+    assert programs
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
         assert "".join(pool.map(failures_of, programs)) == ""

@@ -14,6 +14,7 @@ pytestmark = [pytest.mark.cold, pytest.mark.sanitized_long]
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_branches_at_the_current_and_an_earlier_lsn_see_the_rows_at_that_lsn(cluster):
     """Branches are created under pgbench load, and the row counts of pgbench_history identify their moments."""
     main = cluster.endpoint()
@@ -59,6 +60,7 @@ def test_a_new_branch_has_all_acknowledged_commits_even_under_load(cluster, size
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_writes_are_isolated_in_both_directions(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t (id int PRIMARY KEY, x text)")
@@ -172,6 +174,7 @@ def test_branching_when_the_compute_is_gone(cluster):
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_branching_time_does_not_depend_on_size(cluster):
     """Compares the time to branch two databases whose sizes differ a thousandfold. bench/ has the absolute figures."""
     main = cluster.endpoint()
@@ -190,6 +193,7 @@ def test_branching_time_does_not_depend_on_size(cluster):
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_branches_run_side_by_side(cluster):
     main = cluster.endpoint()
     main.pgbench_init(1)

@@ -50,9 +50,22 @@ class EngineModel : public ::testing::Test {
     }
     std::printf("seed %lu: %lu operations\n", seed, baseline.operations);
   }
+
+  static void cut_a_varied_schedule(uint64_t stride) {
+    constexpr int kSteps = 50;
+    // Find the first seed whose schedule has enough jobs, GC cutoffs, deletions, promotions and takeovers.
+    for (uint64_t seed = 1; seed < 1000; ++seed) {
+      const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .no_random_failures = true});
+      if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 &&
+          outcome.takeovers > 3)
+        return cut_everywhere(seed, kSteps, stride);
+    }
+    FAIL() << "no seed produced a schedule with every kind of operation that this test needs";
+  }
 };
 
-TEST_F(EngineModel, SchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 10 : 1000, 120); }
+TEST_F(EngineModel, SchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 10 : 200, 120); }
+TEST_F(EngineModel, LongSeriesOfShortSchedulesPreservesAllRetainedData) { run_seeds(1000, 120); }
 TEST_F(EngineModel, LongSchedulesPreserveAllRetainedData) { run_seeds(kSanitized ? 200 : 10'000, 600); }
 
 // Regression: the first upload of a timeline was interrupted and the disk was lost. The layers that had been uploaded
@@ -67,19 +80,10 @@ TEST_F(EngineModel, AScheduleThatWasNondeterministicRepeats) {
   for (int again = 0; again < 5; ++again) EXPECT_TRUE(run_schedule({.seed = 89640}) == first);
 }
 
-TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) {
-  constexpr int kSteps = 50;
-  // Find the first seed whose schedule has enough jobs, GC cutoffs, deletions, promotions and takeovers.
-  for (uint64_t seed = 1; seed < 1000; ++seed) {
-    const Outcome outcome = run_schedule({.seed = seed, .steps = kSteps, .no_random_failures = true});
-    if (outcome.jobs >= 15 && outcome.cutoffs >= 3 && outcome.deletions > 0 && outcome.promotions > 0 &&
-        outcome.takeovers > 3)
-      return cut_everywhere(seed, kSteps, kSanitized ? 97 : 1);
-  }
-  FAIL() << "no seed produced a schedule with every kind of operation that this test needs";
-}
+TEST_F(EngineModel, APowerCutBeforeAnyOperationLosesNothing) { cut_a_varied_schedule(kSanitized ? 97 : 5); }
 
 TEST_F(EngineModel, LongPowerCutsBeforeAnyOperationLoseNothing) {
+  cut_a_varied_schedule(1);
   for (uint64_t seed = 1; seed <= (kSanitized ? 1 : 20); ++seed) cut_everywhere(seed, 120, 1);
 }
 

@@ -1,0 +1,26 @@
+"""Checks that ./check finds every test, and builds no more than a test needs."""
+
+import re
+
+from runner import fuzzers, long_groups, python_tests, unit_tests
+from sources import cpp_files
+
+
+def test_every_unit_test_is_found_without_a_build():
+    declared = sum(len(re.findall(r"^ *(?:TYPED_)?TEST(?:_F|_P)?\(", text, re.M)) for text in cpp_files().values())
+    assert len(unit_tests.select("release") + unit_tests.select("release", long=True)) == declared
+
+
+def test_a_name_builds_only_its_own_program():
+    assert unit_tests.programs("release", ["PageService.ALaterProtocolVersionIsNamed"]) == ["wire_test"]
+    case = unit_tests.select("release", ["DamagedWal."])[0].partition(":")[2]
+    assert unit_tests.programs("release", [f"redo_test:Redo/{case}/4"]) == ["redo_test"]
+    assert python_tests.targets(["lint/test_runner.py::test_x"]) == []
+
+
+def test_every_group_of_long_tests_has_tests():
+    assert set(map(long_groups.group_of, python_tests.select("long"))) == set(long_groups.PATTERNS)
+
+
+def test_every_corpus_belongs_to_a_fuzzer():
+    assert sorted(path.name for path in fuzzers.CORPUS.iterdir() if path.is_dir()) == sorted(fuzzers.select())
