@@ -46,6 +46,11 @@ function(add_sources target)
   endforeach()
 endfunction()
 
+if(CMAKE_CXX_FLAGS MATCHES "sanitize=address,undefined")  # ccache 4.7 knows only the old name of this option.
+  configure_file(cmake/unchecked_headers.txt unchecked_headers.txt COPYONLY)
+  add_compile_options(-fsanitize-blacklist=unchecked_headers.txt)
+endif()
+
 # The option for code whose speed does not matter. It halves the compile time.
 if(NOT HELIUM_OPTIMIZE_ALL)
   set(HELIUM_UNOPTIMIZED -O0)

@@ -8,7 +8,7 @@
 # - DEPS lists the only components that the library may use. NAME_link links the whole archive against DEPS alone, so an
 #   undeclared dependency fails the build.
 # - LIBS lists system libraries.
-# - EXCLUDE lists files and subdirectories whose sources, except for tests, the caller adds to a target itself.
+# - EXCLUDE lists subdirectories whose sources, except for tests, belong to another target.
 # - NO_UNITY lists sources to compile separately. HELIUM_UNITY combines the others, so their names in anonymous
 #   namespaces must be distinct within a component.
 # - FUZZED limits coverage instrumentation to the sources that fuzzers reach. Otherwise a component with a fuzzer is
@@ -27,8 +27,8 @@ function(add_component name)
   set(tests ${sources})
   set(fuzzers ${sources})
   list(FILTER sources EXCLUDE REGEX "(_test|_fuzz|_bench|main)\\.cc$")
-  foreach(path ${ARG_EXCLUDE})
-    list(FILTER sources EXCLUDE REGEX "^${path}(/|$)")
+  foreach(dir ${ARG_EXCLUDE})
+    list(FILTER sources EXCLUDE REGEX "^${dir}/")
   endforeach()
   list(FILTER tests INCLUDE REGEX "_test\\.cc$")
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
@@ -77,7 +77,7 @@ function(add_component name)
       target_link_libraries(${target} PRIVATE ${name} failpoints_disabled source_dir)
       use_precompiled_header(${target})
       target_compile_options(${target} PRIVATE -O0 -fsanitize=fuzzer)
-      target_link_options(${target} PRIVATE -fsanitize=fuzzer)
+      target_link_options(${target} PRIVATE -fsanitize=fuzzer $<TARGET_FILE:${name}>)  # as for the tests
       set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/fuzz)
     endforeach()
   endif()

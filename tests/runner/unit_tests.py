@@ -21,11 +21,6 @@ LONG_CASES = "*.Long*"
 LONGEST_PROGRAMS = {"safekeeper_test", "sim_test", "vfs_test", "layer_test", "redo_test", "pageserver_test", "agent_test"}
 PARTS = 4
 
-# Searches and bulk work that take several seconds each. ./check --quick leaves them out.
-SEARCHES = ["*Model.*", "WalSim.*Schedules*", "*/PlantedBugs.*", "StoreCrash.*", "StoreRandom.*", "StockClusterTest.*",
-            "MembershipChange.CompetingChangers*", "TimelineResidency.*AtAnyStep*", "BlockState.EveryInterleaving*",
-            "PageService.AReplyOverTheFrameLimit*"]
-
 SANITIZER_ENV = {
     "asan": {
         "ASAN_OPTIONS": "detect_leaks=1:strict_string_checks=1:detect_stack_use_after_return=0",
@@ -34,20 +29,17 @@ SANITIZER_ENV = {
     "tsan": {"TSAN_OPTIONS": f"halt_on_error=1:second_deadlock_stack=1:suppressions={ROOT}/scripts/tsan.supp"},
 }
 
-# Single-threaded searches and bulk work that are many times slower under a sanitizer. They run daily in the release
-# build, and under ASan only with --long.
-LONG_UNDER_ASAN = {
-    "controller_test": ["FailoverModel.LosesNoCommit*"],
-    "layer_test": ["StoreCrash.APowerCut*"],
-    # the variant without them, as computes run, stays daily
-    "pageserver_test": ["StockClusterTest.*WithFullPageWrites*",
-                        "PageService.ATwoPhaseFileLarger*"],
-    "placement_test": ["PlacementModel.KeepsTheRules*"],
-    "redo_test": ["Redo/DamagedWal.*/4"],  # indexes of version 15; those of 18 stay daily
-    "safekeeper_test": ["MembershipChange.CompetingChangers*", "TimelineResidency.ACrashAtAnyStep*"],
-    "vfs_test": ["ArenaModel.LateAccessToRemovedFile*", "BlockState.EveryInterleaving*"],
-    "wire_test": ["PageService.AReplyOverTheFrameLimit*"],
-}
+# Searches and bulk work. The default check runs them in the release build, and ./check --quick leaves them out. They are many
+# times slower under ASan, so there they are long tests.
+SEARCHES = [
+    "*Model.*", "WalSim.*Schedules*", "StoreCrash.APowerCut*", "StoreRandom.*", "StockClusterTest.*", "AncestorGroup.ReadsOfRandom*",
+    "MembershipChange.CompetingChangers*", "TimelineResidency.*AtAnyStep*", "BlockState.EveryInterleaving*", "Surveyor.AgreesWith*",
+    "PageService.AReplyOverTheFrameLimit*", "PageService.ATwoPhaseFileLarger*", "EachCall/KilledProcess.*/unlink",
+    "Redo/DamagedWal.*/4",  # the indexes of version 15; those of 18 remain
+]
+
+# No sanitized daemon or fuzzer needs these components, so only the long tests build them for ASan.
+LONG_UNDER_ASAN = {"cli_test", "restore_test", "sim_test", "diff_schema_test", "diff_rows_test", "diff_merge_test"}
 
 # These components use no threads in their code or tests, so they are not built for ThreadSanitizer.
 ONE_THREAD = {"pg_test", "redo_test", "sim_test", "web_token_test", "wire_test"}
@@ -92,7 +84,7 @@ def _is_selected(preset, program, case, names, long):
         return long and preset == "release"
     if preset == "tsan" and (program in ONE_THREAD or _matches(case, NOT_UNDER_TSAN.get(program, "").split(":"))):
         return False
-    return long == (preset == "asan" and _matches(case, LONG_UNDER_ASAN.get(program, [])))
+    return long == (preset == "asan" and (program in LONG_UNDER_ASAN or _matches(case, SEARCHES)))
 
 
 def select(preset, names=(), long=False):
@@ -103,8 +95,8 @@ def select(preset, names=(), long=False):
 
 
 def programs(preset, names=(), long=False):
-    if long and preset == "asan":  # Its patterns can name parameters, which only the programs know.
-        return [program for program in programs("release", names) if program in LONG_UNDER_ASAN]
+    if long and preset == "asan":  # SEARCHES can name parameters, which only the programs know.
+        return programs("release", names)
     return sorted({name.partition(":")[0] for name in select(preset, names, long)})
 
 

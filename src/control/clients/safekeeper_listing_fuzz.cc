@@ -7,7 +7,7 @@
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using nlohmann::json;
-  const json value = try_parse_json({reinterpret_cast<const char*>(data), size});
+  const json value = helium::try_parse_json({reinterpret_cast<const char*>(data), size});
   if (value.is_discarded() || size > 1000) return 0;  // The limit bounds the depth of the value.
   const json entry{{"tenant_id", std::string(32, '1')}, {"timeline_id", std::string(32, '2')}, {"state", "active"}};
   // The fuzzer would need long to find the names of the fields, so the input is tried as their values.

@@ -4,7 +4,7 @@ pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 add_component(layer ALWAYS_OPTIMIZED DEPS base io pg object_store LIBS PkgConfig::LZ4 PkgConfig::ZSTD fmt::fmt EXCLUDE testing
               FUZZED format/data_block.cc format/index_page.cc format/key_filter.cc files/layer_file.cc format/layer_header.cc files/layer_reader.cc format/layout.cc format/timeline_index.cc format/heat_map.cc)
 
-# The model runs a thousand schedules, so it is built separately from the tests, which are not optimized.
+# The model runs hundreds of schedules, so it is built separately from the tests, which are not optimized.
 add_library(layer_model STATIC EXCLUDE_FROM_ALL testing/schedule.cc)
 target_link_libraries(layer_model PUBLIC layer)
 target_compile_options(layer_model PRIVATE $<IF:$<BOOL:${HELIUM_UNIT_ONLY}>,-O0,-O1>)

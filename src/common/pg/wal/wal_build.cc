@@ -191,7 +191,7 @@ std::vector<Bytes> build_sparse_segments(Lsn x, ByteView wal, uint64_t system_id
   for (const WalPiece& piece : build_sparse_pieces(x, wal, system_identifier, pg_version)) {
     const uint64_t index = wal_segment_number(piece.lsn) - first;
     while (segments.size() <= index) segments.emplace_back(kWalSegmentSize);
-    std::ranges::copy(piece.bytes, segments[index].begin() + wal_segment_offset(piece.lsn));
+    std::copy(piece.bytes.begin(), piece.bytes.end(), segments[index].begin() + wal_segment_offset(piece.lsn));
   }
   return segments;
 }

@@ -5,6 +5,7 @@
 #include <zstd.h>
 
 #include <fstream>
+#include <sstream>
 #include <iterator>
 #include <string>
 
@@ -17,7 +18,9 @@ namespace helium::redo::testing {
 // example "workload_15"), fixture_indexes.sql ("indexes_15") and fixture_maps.sql ("maps_18").
 inline Bytes recorded_wal(const std::string& name) {
   std::ifstream file(source_path("tests/data/redo/" + name + ".wal.zst"), std::ios::binary);
-  const std::string packed((std::istreambuf_iterator<char>(file)), {});
+  std::ostringstream content;
+  content << file.rdbuf();
+  const std::string packed = content.str();
   const auto size = ZSTD_getFrameContentSize(packed.data(), packed.size());
   if (size == ZSTD_CONTENTSIZE_ERROR || size == ZSTD_CONTENTSIZE_UNKNOWN) return {};
   Bytes wal(size);
