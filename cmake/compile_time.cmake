@@ -51,9 +51,13 @@ if(CMAKE_CXX_FLAGS MATCHES "sanitize=address,undefined")  # ccache 4.7 knows onl
   add_compile_options(-fsanitize-blacklist=unchecked_headers.txt)
 endif()
 
-# The option for code whose speed does not matter. It halves the compile time.
+# Packages compile everything with -O2. Other builds save half of the compile time on code whose speed does not matter,
+# and a third on code that spends its time in system calls.
 if(NOT HELIUM_OPTIMIZE_ALL)
   set(HELIUM_UNOPTIMIZED -O0)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL Clang AND NOT CMAKE_BUILD_TYPE STREQUAL Debug)
+    set(HELIUM_LESS_INLINING -O1 -mllvm=-inline-threshold=30 -mllvm=-inlinehint-threshold=60)
+  endif()
 endif()
 
 include(cmake/precompiled/precompiled.cmake)

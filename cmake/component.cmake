@@ -1,5 +1,5 @@
 # add_component(layer DEPS base io [LIBS PkgA::a] [EXCLUDE sub] [NO_UNITY b.cc] [FUZZED c.cc]
-#               [UNOPTIMIZED | ALWAYS_OPTIMIZED])
+#               [UNOPTIMIZED | HOT | ALWAYS_OPTIMIZED])
 #
 # Builds one directory under src/, with its subdirectories, as one library. Sources are globbed: X.cc belongs to the
 # library, X_test.cc belongs to NAME_test, and X_fuzz.cc becomes the fuzzer NAME_X_fuzz (HELIUM_FUZZ). *main.cc is left
@@ -15,9 +15,10 @@
 #   instrumented as a whole, which slows its tests under ASan.
 # - UNOPTIMIZED marks a component that handles no queries, commits or pages. Only packages optimize it. The storage
 #   daemons, the agent and the proxy must not use one, because the linker could choose its slow copy of a template.
-# - ALWAYS_OPTIMIZED marks a component that loops over bytes or pages. Sanitizer builds optimize only these.
+# - HOT marks a component that computes for every WAL record or page. It gets -O2, and the others HELIUM_LESS_INLINING.
+# - ALWAYS_OPTIMIZED marks a hot component that loops over bytes or pages. Sanitizer builds optimize only these.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;ALWAYS_OPTIMIZED" "" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED")
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
   file(GLOB nested RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */CMakeLists.txt)
   foreach(file ${nested})
@@ -47,6 +48,8 @@ function(add_component name)
   use_precompiled_header(${name})
   if(ARG_UNOPTIMIZED OR (HELIUM_UNIT_ONLY AND NOT ARG_ALWAYS_OPTIMIZED))
     target_compile_options(${name} PRIVATE ${HELIUM_UNOPTIMIZED})
+  elseif(NOT ARG_HOT AND NOT ARG_ALWAYS_OPTIMIZED)
+    target_compile_options(${name} PRIVATE ${HELIUM_LESS_INLINING})
   endif()
 
   if(NOT HELIUM_UNIT_ONLY)
@@ -94,6 +97,8 @@ function(add_daemon program source)
   target_compile_definitions(${program}_main PRIVATE HELIUM_VERSION="${PROJECT_VERSION}")
   if(ARG_UNOPTIMIZED OR HELIUM_UNIT_ONLY)
     target_compile_options(${program}_main PRIVATE ${HELIUM_UNOPTIMIZED})
+  else()
+    target_compile_options(${program}_main PRIVATE ${HELIUM_LESS_INLINING})
   endif()
   foreach(variant bin installed)
     add_executable(${program}_${variant})

@@ -5,6 +5,8 @@ add_component(base ALWAYS_OPTIMIZED LIBS fmt::fmt spdlog::spdlog nlohmann_json::
 add_precompiled_code(base)
 if(HELIUM_UNIT_ONLY)
   set_property(SOURCE text/program_options.cc PROPERTY COMPILE_OPTIONS -O0)
+else()
+  set_property(SOURCE text/program_options.cc PROPERTY COMPILE_OPTIONS ${HELIUM_LESS_INLINING})
 endif()
 target_link_libraries(base PRIVATE CLI11::CLI11)
 use_precompiled_header(base)

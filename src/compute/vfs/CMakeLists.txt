@@ -1,4 +1,4 @@
-add_component(vfs DEPS base io pg EXCLUDE preload testing
+add_component(vfs HOT DEPS base io pg EXCLUDE preload testing
               FUZZED shared/path_map.cc warm_start/cache_manifest.cc warm_start/hot_blocks.cc)
 
 # The library that LD_PRELOAD loads into PostgreSQL. It depends only on libc, and exports only the calls that it replaces.
