@@ -41,13 +41,11 @@ jobs:
       - uses: actions/checkout@v4
       - name: Allow git to read the checkout, which another user owns
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache@v4
         with:
-          path: |
-            /var/cache/ccache
-            /var/cache/helium
-          key: check-${{ github.sha }}
-          restore-keys: check-
+          path: /var/cache/ccache
+          key: long-${{ matrix.name }}-${{ github.sha }}
+          restore-keys: long-${{ matrix.name }}-
       - uses: mamba-org/setup-micromamba@v2  # Some tests take programs from conda-forge.
       - run: scripts/deps build check && scripts/build release programs
       - run: ./check --group ${{ matrix.name }}

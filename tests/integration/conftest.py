@@ -6,20 +6,19 @@ import re
 
 import pytest
 
+from harness import directories
 from harness.api_clusters import WorkerCluster
 from harness.cgroups import cgroup  # noqa: F401
 from harness.cluster import PG_DISTRIB_DIR, Cluster
-from harness.directories import cluster_directory
 from harness.s3_fixtures import make_s3_cluster, s3_server  # noqa: F401
 
 SHARING_FILES, NEXT_TEST = pytest.StashKey(), pytest.StashKey()
 
 
 @pytest.fixture
-def temp_dir(request):
-    """A directory for one cluster. Long tests may need much space, and files in memory count towards a cgroup's limit."""
-    on_disk = any(map(request.node.get_closest_marker, ("on_disk", "long"))) or "cgroup" in request.fixturenames
-    with cluster_directory(on_disk) as path:
+def temp_dir():
+    """A directory for one cluster."""
+    with directories.cluster_directory() as path:
         yield path
 
 
@@ -144,7 +143,9 @@ def _print_logs(cluster):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    """Applies the mark `cold`. It is not a fixture, because the cluster of a whole file starts before a test's fixtures."""
+    """Applies the marks `on_disk` and `cold`. It is not a fixture, because the cluster of a whole file starts before a test's fixtures."""
+    # Long tests may need much space, and files in memory count towards a cgroup's limit.
+    directories.test_needs_a_disk = any(map(item.get_closest_marker, ("on_disk", "long"))) or "cgroup" in item.fixturenames
     mark = item.get_closest_marker("cold")
     if mark and mark.args != (False,):
         os.environ["HELIUM_COLD"] = "1"

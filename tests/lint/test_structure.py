@@ -72,3 +72,8 @@ def test_expensive_templates_are_compiled_once():
     assert [path for path, text in cpp_files().items() if re.search(r"json::parse\([^)]", text)] == ["src/common/base/text/json.cc"]
     assert [path for path, text in cpp_files().items()
             if "<CLI/" in text and not path.startswith("src/cli/")] == ["src/common/base/text/program_options.cc"]
+
+
+def test_no_code_depends_on_the_level_of_optimization():
+    """The precompiled header defines this macro even in units that are not optimized. Tests can use kSanitized."""
+    assert [path for path, text in cpp_files().items() if "__OPTIMIZE__" in text] == []

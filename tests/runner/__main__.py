@@ -108,6 +108,7 @@ def main():
     options = parse_options()
     # A shell's background job ignores SIGINT, and so would the commands that tests interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         if options.list_groups:
             print(*long_groups.GROUPS, sep="\n")
@@ -121,6 +122,8 @@ def main():
         run(options)
     except BuildError as error:
         report.add(str(error), False)
+    except KeyboardInterrupt:
+        report.add("the check was interrupted", False)
     return report.finish()
 
 

@@ -51,7 +51,7 @@ def _search(fuzzer, seconds, saves_corpus):
         merge = _execute(fuzzer, "-set_cover_merge=1", "-use_counters=0", *limit, minimized, *inputs)
         if not merge[1]:
             return merge
-        for old in corpus.glob("[0-9a-f]" * 40):  # An input with another name reproduces a bug, and stays.
+        for old in corpus.glob("[0-9a-f]" * 40):  # An input with another name was added by hand, and stays.
             old.unlink()
         for new in pathlib.Path(minimized).iterdir():
             shutil.copy(new, corpus)

@@ -34,6 +34,7 @@ PATTERNS = {
     "arm64-storage": r"on_arm64\[storage",
     "arm64-compute": r"on_arm64\[compute",
     "arm64-control": r"on_arm64\[control",
+    "emulated-kernels": r"test_cgroup_versions|the_deb_isolates_tenants",
     "packages": r"integration/install/",
     "faults": r"",
 }

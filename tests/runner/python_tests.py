@@ -81,12 +81,19 @@ def _run_pytest(tests, workers, preset="release", env=None):
                    f"--tx={min(workers, len(tests))}*popen//python=setsid {' '.join(ADOPT_ORPHANS)} {PYTHON}",
                    *sorted({"tests/" + test.partition("::")[0] for test in tests})]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", cwd=ROOT,
-                              env=env) as pytest:
-            output = _print_progress(pytest)
+                              env=env, start_new_session=True) as pytest:
+            try:
+                output = _print_progress(pytest)
+            except KeyboardInterrupt:
+                print("stopping the clusters of the running tests ...", flush=True)
+                subprocess.run(["pkill", "-INT", "--parent", str(pytest.pid)])  # The terminal does not reach the workers.
+                pytest.communicate()
+                raise
         cases = list(xml.etree.ElementTree.parse(xml_file).iter("testcase")) if xml_file.exists() else []
         for case in cases:
             _report_case(case, "" if preset == "release" else f" [{preset}]")
-        if pytest.returncode not in (0, 1) or len(cases) < len(tests):
+        has_failure = any(part.tag in ("failure", "error") for case in cases for part in case)
+        if pytest.returncode != int(has_failure) or len(cases) < len(tests):
             report.add(f"pytest ended with status {pytest.returncode} after {len(cases)} of {len(tests)} tests", False, output)
 
 

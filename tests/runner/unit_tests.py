@@ -126,6 +126,8 @@ def _run_cases(preset, program, cases, timeout):
         for suite in json.loads(json_file.read_text())["testsuites"] if json_file.exists() else []:
             for case in suite["testsuite"]:
                 if case.get("result") in ("SUPPRESSED", "SKIPPED") or case.get("status") == "NOTRUN":
+                    if preset == "release":  # Many tests skip sanitizers on purpose.
+                        print(f"   skipped {program}:{case['classname']}.{case['name']}")
                     continue
                 messages = "\n".join(failure["failure"] for failure in case.get("failures", []))
                 results.append((f"{case['classname']}.{case['name']}", not messages, messages, float(case.get("processor_seconds", 0)),

@@ -338,6 +338,7 @@ class Run:
 
 
 def main():
+    os.environ["HELIUM_COLD"] = "1"  # After a restart, pages must come from storage.
     system_postgres = pathlib.Path(__file__).resolve().parents[2] / "scripts" / "system_postgres"
     system_bin = subprocess.check_output([system_postgres], text=True).strip()
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)

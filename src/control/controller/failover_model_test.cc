@@ -23,6 +23,7 @@
 
 #include "control/node/lease.h"
 #include "control/placement/plan_computes.h"
+#include "common/base/testing/sanitized.h"
 
 namespace helium::controller {
 namespace {
@@ -411,14 +412,10 @@ class FailoverModel {
   Commits acknowledged_;
 };
 
-// The sanitizer builds compile tests without optimization. HELIUM_MODEL_SCHEDULES sets another number.
+// HELIUM_MODEL_SCHEDULES sets another number.
 uint64_t failover_schedules() {
   if (const char* count = std::getenv("HELIUM_MODEL_SCHEDULES")) return std::strtoull(count, nullptr, 10);
-#ifdef __OPTIMIZE__
-  return 10'000;
-#else
-  return 200;
-#endif
+  return kSanitized ? 200 : 10'000;
 }
 
 TEST(FailoverModel, LosesNoCommitAdmitsNobodyByOldRulesAndSettles) {

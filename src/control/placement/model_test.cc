@@ -17,6 +17,7 @@
 #include <string>
 
 #include "control/placement/plan.h"
+#include "common/base/testing/sanitized.h"
 
 namespace helium::placement {
 namespace {
@@ -675,14 +676,10 @@ class Schedule {
   std::array<Observed, kNodesMax + 1> observed_pageservers_{};
 };
 
-// The sanitizer builds compile tests without optimization. HELIUM_MODEL_SCHEDULES sets another number.
+// HELIUM_MODEL_SCHEDULES sets another number.
 uint64_t placement_schedules() {
   if (const char* count = std::getenv("HELIUM_MODEL_SCHEDULES")) return std::strtoull(count, nullptr, 10);
-#ifdef __OPTIMIZE__
-  return 10'000;
-#else
-  return 200;
-#endif
+  return kSanitized ? 200 : 10'000;
 }
 
 TEST(PlacementModel, KeepsTheRulesRestoresRedundancyAndStopsMoving) {

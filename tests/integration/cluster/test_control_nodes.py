@@ -124,7 +124,6 @@ def test_followers_forward_and_take_over_from_the_first_node(cluster):
     assert cluster.main.sql("SELECT sum(x) FROM t") == 3
 
 
-@pytest.mark.long
 def test_an_old_leader_cannot_write_and_a_minority_refuses_changes(cluster):
     # A stopped helium_control still lends its epoch to the commands on its machine, so only etcd can refuse them.
     old = cluster.hosts[wait_for_leader(cluster)]

@@ -9,7 +9,7 @@ import pytest
 from harness.cluster import wait_until
 from test_cache import make_small_cache_endpoint, wide_table  # noqa: F401
 
-pytestmark = pytest.mark.cold
+pytestmark = [pytest.mark.cold, pytest.mark.on_disk]
 
 PAGES = 600
 SUM = sum(range(10 * PAGES + 1))

@@ -16,7 +16,7 @@ from ledger import Ledger, create_tables
 from nemesis import Nemesis
 from system import PROGRESS_TIMEOUT_S, System, fault_seed, wait_for_progress
 
-pytestmark = pytest.mark.cold
+pytestmark = [pytest.mark.cold, pytest.mark.on_disk]
 
 ROWS_BEFORE, ROWS_AFTER = 30, 30
 

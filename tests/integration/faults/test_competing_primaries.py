@@ -94,11 +94,11 @@ def test_a_replaced_compute_acknowledges_nothing_more(workload):
 
 
 @pytest.mark.long
-def test_computes_that_start_at_the_same_time_never_both_acknowledge(workload, size):
+def test_computes_that_start_at_the_same_time_never_both_acknowledge(workload):
     rng = random.Random(fault_seed())
     system = workload.system
     names = [endpoint.name for endpoint in system.endpoints]
-    for round_number in range(size(3, 6)):
+    for round_number in range(6):
         for name in rng.sample(names, 2):
             if system.pid_of(name) is None:
                 system.begin_start(name)

@@ -8,6 +8,7 @@ import tempfile
 
 MEMORY = "/dev/shm"
 MEMORY_BYTES_MIN = 6 << 30
+test_needs_a_disk = False  # conftest.py sets it from the marks of each test.
 
 
 def _has_room_in_memory():
@@ -18,8 +19,10 @@ def _has_room_in_memory():
 def cluster_directory(on_disk=False):
     """Yields a new directory that every user can read, because computes drop root privileges. Removes it afterwards.
 
-    It is in memory if there is room. That saves the time of fsync, which a test that only kills processes cannot notice."""
-    path = pathlib.Path(tempfile.mkdtemp(prefix="helium-test-", dir=MEMORY if not on_disk and _has_room_in_memory() else None))
+    It is in memory if there is room. That saves the time of fsync, which a test that only kills processes cannot notice.
+    Reads with RWF_NOWAIT always fail in memory, so tests of page reads have the mark `on_disk`."""
+    in_memory = not (on_disk or test_needs_a_disk) and _has_room_in_memory()
+    path = pathlib.Path(tempfile.mkdtemp(prefix="helium-test-", dir=MEMORY if in_memory else None))
     path.chmod(0o755)
     try:
         yield path

@@ -157,6 +157,8 @@ def test_a_branch_point_is_rounded_down_to_a_transaction_end(cluster):
     assert cluster.endpoint("middle").sql("SELECT DISTINCT x FROM t") == [(1,)]
 
 
+@pytest.mark.on_disk
+@pytest.mark.sanitized
 def test_branching_when_the_compute_is_gone(cluster):
     """Only the safekeepers know the end of the WAL, and one of them lags."""
     main = cluster.endpoint()

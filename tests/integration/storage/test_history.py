@@ -11,7 +11,7 @@ import pytest
 
 from harness.cluster import parse_lsn, wait_until
 
-pytestmark = pytest.mark.cold
+pytestmark = [pytest.mark.cold, pytest.mark.on_disk]
 
 ROWS = "SELECT i AS k, 0 AS v, md5(i::text) AS x FROM generate_series(1, {}) i"
 

@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster import http
 
-pytestmark = pytest.mark.cold
+pytestmark = [pytest.mark.cold, pytest.mark.on_disk]
 
 
 def verify(endpoint):
