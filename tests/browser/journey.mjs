@@ -1,9 +1,9 @@
-// A user's journey through the console. With FULL_SIZE, the 1,000 branches are real and the million rows are exported.
+// A user's journey through the console. Without FULL_SIZE, it takes only the main steps.
 import assert from 'node:assert/strict';
 import { Visitor, api, launch, psql, run, runSteps, signInLink, waitUntil } from './harness.mjs';
 
 const HOSTILE = '<img src=x onerror=alert(1)>';
-const isFullSize = Boolean(process.env.FULL_SIZE);
+const MAIN_STEPS = ['create a project', 'run SQL', 'edit a row', 'branch, drop a table and restore'];
 
 const browser = await launch();
 const admin = await Visitor.open(browser, await signInLink());
@@ -98,13 +98,13 @@ const steps = {
       return page.getByText('First 2,000 rows').isVisible();
     });
     assert.ok((await elementCount()) < 2500);
-    if (isFullSize) assert.equal((await exportCsv()).split('\n').length, 1_000_002);
+    assert.equal((await exportCsv()).split('\n').length, 1_000_002);
 
     // Only the last statement gets a cursor, so the browser receives all of these rows.
-    await admin.sql(`SELECT generate_series(1, ${isFullSize ? 1_000_000 : 110_000}); SELECT 'end'`);
+    await admin.sql("SELECT generate_series(1, 1000000); SELECT 'end'");
     await admin.cell('end').waitFor();
     await admin.click('Result 1');
-    await admin.see(/First 100,000 of (110|1,000),000 rows/);
+    await admin.see(/First 100,000 of 1,000,000 rows/);
     assert.ok((await elementCount()) < 2500);
     const debug = await page.context().newCDPSession(page);
     await debug.send('HeapProfiler.collectGarbage');
@@ -224,17 +224,7 @@ const steps = {
 
   async 'a thousand branches'() {
     const names = Array.from({ length: 1000 }, (_, index) => `preview-${index}`);
-    if (isFullSize) {
-      for (const name of names) await api('POST', `${project}/branches`, { branch: { name } });
-    } else {
-      // Creating them takes minutes, so the daily test adds them to the response.
-      await page.route('**/branches?include_deleted=true', async (route) => {
-        const { branches } = await api('GET', `${project}/branches`);
-        const main = branches.find((branch) => branch.default);
-        const added = names.map((name) => ({ ...main, id: `br-${name}`, name, parent_id: main.id, default: false }));
-        await route.fulfill({ json: { branches: [...branches, ...added] } });
-      });
-    }
+    for (const name of names) await api('POST', `${project}/branches`, { branch: { name } });
     await admin.goTo('Branches');
     await page.reload();
     await admin.see('1,003');
@@ -245,7 +235,6 @@ const steps = {
     assert.ok((await elementCount()) < 1500);
     await admin.fill('Find a branch', 'preview-500');
     await admin.role('option', /^preview-500/).waitFor();
-    await page.unrouteAll({ behavior: 'wait' });
   },
 
   async 'an invited viewer cannot write'() {
@@ -296,4 +285,5 @@ const steps = {
   },
 };
 
-await runSteps(browser, steps);
+const mainSteps = Object.fromEntries(MAIN_STEPS.map((name) => [name, steps[name]]));
+await runSteps(browser, process.env.FULL_SIZE ? steps : mainSteps);

@@ -15,6 +15,12 @@ def run_docs(root, *arguments):
     return subprocess.run([root / "scripts" / "docs", *arguments], env=environment, text=True, capture_output=True)
 
 
+def test_the_pages_have_no_dead_links():
+    result = run_docs(ROOT, "check")
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.long
 def test_the_site_builds_and_has_no_dead_links(tmp_path):
     result = run_docs(ROOT, "build", tmp_path)
     assert result.returncode == 0, result.stdout + result.stderr
