@@ -62,6 +62,7 @@ def assert_rules_hold(workload, kinds):
     return terms, ends
 
 
+@pytest.mark.long
 def test_a_replaced_compute_acknowledges_nothing_more(workload):
     rng = random.Random(fault_seed())
     system, network = workload.system, workload.system.network

@@ -31,6 +31,7 @@ def moment(endpoint):
     return now
 
 
+@pytest.mark.long
 def test_history_is_removed_unless_it_is_still_needed(cluster):
     main = cluster.endpoint(settings={"autovacuum": "off"})
     main.sql("CREATE DATABASE source")

@@ -18,6 +18,7 @@ def metric(cluster, name):
 
 
 @pytest.mark.parametrize("backend, scale, budget_mb", [("s3", 1, 1), pytest.param("directory", 30, 8, marks=pytest.mark.long)])
+@pytest.mark.long
 def test_the_pageservers_disk_is_lost_under_load(request, backend, scale, budget_mb):
     make = request.getfixturevalue("make_s3_cluster" if backend == "s3" else "make_cluster")
     cluster = make(init_options=["--disk-budget", f"{budget_mb}MB", "--memory-budget", f"{4 * budget_mb}MB"])

@@ -71,6 +71,7 @@ def test_every_block_after_vacuum_freeze_truncation_and_row_locks(cluster):
     check_visibility(endpoint, "t")
 
 
+@pytest.mark.long
 def test_every_block_of_every_index_type(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE TABLE t (id int, tags int[], p point, r int4range, words tsvector)")

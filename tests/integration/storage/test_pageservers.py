@@ -24,6 +24,7 @@ def two(make_cluster_of):
     return make_cluster_of(TwoPageservers)
 
 
+@pytest.mark.long
 def test_a_tenant_moves_under_load_wherever_the_command_is_killed(two, size):
     main = cold_endpoint(two)
     two.branch("kid")

@@ -34,6 +34,7 @@ __attribute__((constructor)) static void jump(void) {
 STATE = "SELECT last_value || '|' || (SELECT count(*) FROM pg_prepared_xacts) FROM number"
 
 
+@pytest.mark.long
 def test_a_point_in_time_shows_no_later_changes(cluster):
     settings = {"autovacuum": "off", "max_prepared_transactions": 2}
     main = cluster.endpoint(settings=settings)

@@ -98,6 +98,7 @@ class TwoPageserverCluster(ControlPlaneCluster):
 
 
 @pytest.mark.parametrize("kind", ["s3", pytest.param("directory", marks=pytest.mark.long)])
+@pytest.mark.long
 def test_projects_are_deleted_moved_and_restored_independently(s3_server, make_cluster_of, temp_dir, kind):
     store = s3_options(s3_server, temp_dir) if kind == "s3" else ["--object-store", str(temp_dir / "store")]
     cluster = make_cluster_of(TwoPageserverCluster, init_options=store)

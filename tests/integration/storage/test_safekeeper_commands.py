@@ -93,6 +93,7 @@ def test_dump_explains_control_file_and_segments(cluster, running):
     assert parse_lsn(first) == parse_lsn(second["first_record"])
 
 
+@pytest.mark.long
 def test_verify_finds_the_first_bad_record_where_postgresql_does(cluster):
     endpoint = load(cluster, rows=250000)
     endpoint.stop()

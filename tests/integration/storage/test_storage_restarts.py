@@ -32,6 +32,7 @@ def test_every_daemon_is_killed_under_pgbench(cluster):
     endpoint.amcheck()
 
 
+@pytest.mark.long
 def test_pageserver_and_safekeepers_killed_together(cluster, size):
     """Simulates a power loss of everything except the compute, and then of everything."""
     cluster.expect_log(*STORAGE_UNAVAILABLE)
@@ -164,6 +165,7 @@ def test_connections_stay_when_the_pageserver_is_down_for_a_while(cluster):
         assert connection.execute("SELECT count(*) FROM pgbench_accounts").fetchone()[0] == 100000
 
 
+@pytest.mark.long
 def test_after_a_death_of_the_pageserver_a_branch_waits_for_its_parent(cluster):
     """The branch's data is on disk, but the parent's data up to the branch point is not. The branch must not ingest WAL
     until the parent has caught up."""

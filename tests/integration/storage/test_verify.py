@@ -52,6 +52,7 @@ def metric(cluster, line):
     return float(re.search(rf"^{re.escape(line)} (\S+)$", text, re.M).group(1))
 
 
+@pytest.mark.long
 def test_verify_detects_one_changed_byte_in_the_computes_file_or_in_an_image(make_cluster):
     cluster = make_cluster()
     endpoint = cluster.endpoint(settings=CHECKED)
