@@ -84,7 +84,6 @@ def test_writes_are_isolated_in_both_directions(cluster):
             endpoint.start()
 
 
-@pytest.mark.long
 def test_dropped_and_truncated_tables_remain_on_other_branches(cluster):
     """A branch keeps the data that its parent drops, truncates or vacuums, and vice versa."""
     main = cluster.endpoint()
@@ -111,7 +110,6 @@ def test_dropped_and_truncated_tables_remain_on_other_branches(cluster):
     assert keeps.sql("SELECT x FROM dropped") == [(7,)]
 
 
-@pytest.mark.long
 def test_a_branch_of_a_branch_of_a_branch(cluster):
     names = ["main", "child", "grandchild", "great_grandchild"]
     endpoints = [cluster.endpoint()]
@@ -267,7 +265,6 @@ def test_both_lsn_options_work_and_invalid_lsns_are_refused(cluster):
     assert cluster.endpoint("ahead").value("SELECT count(*) FROM t") == 500
 
 
-@pytest.mark.long
 def test_a_damaged_branch_is_rebuilt_from_its_wal(cluster):
     cluster.expect_log("layer upload failed", "layer compaction failed", "layer file is missing")
     main = cluster.endpoint()
