@@ -139,6 +139,7 @@ def test_a_diff_lists_the_changes_in_pages(api, shop):
     assert not list(api.cluster.repo.glob(f"jobs/*/{diff['id']}*"))
 
 
+@pytest.mark.long
 def test_the_command_prints_each_form_from_another_machine(api, shop, tmp_path):
     remote = Workstation(tmp_path)
     remote("context", "add", "prod", f"https://api.helium.localhost:{api.cluster.api_port}", "--ca-file", ca_file(api), stdin=api.key)
@@ -161,6 +162,7 @@ def test_the_command_prints_each_form_from_another_machine(api, shop, tmp_path):
     assert diff("dev", "dev", "--exit-code").endswith("No differences.")
 
 
+@pytest.mark.long
 def test_the_sql_turns_the_first_state_into_the_second(api, shop):
     copy = shop.child(name="copy")
     script = helium(shop, "diff", "main", "dev", "--sql").stdout
@@ -171,6 +173,7 @@ def test_the_sql_turns_the_first_state_into_the_second(api, shop):
     assert (after["tables"], after["schema_changes"]) == ([], [])
 
 
+@pytest.mark.long
 def test_states_can_be_times_lsns_and_snapshots(api):
     main = api.project(store_passwords=False)
     main.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -277,6 +280,7 @@ def test_ctrl_c_cancels_a_diff_whose_program_has_no_privileges(api, slow):
     wait_until(lambda: not job_computes(cluster) and not diff_programs(cluster), what="the end of the job")
 
 
+@pytest.mark.long
 def test_a_crash_of_the_control_plane_fails_running_jobs_and_keeps_results(api, shop, slow):
     cluster, finished = api.cluster, run_diff(shop.dev, tables=["log"])
     request = {"branch_id": slow.id, "table": "slow", "key": {"id": "1"}}

@@ -216,6 +216,7 @@ def test_only_the_changed_blocks_are_read(states):
     unread.stop("immediate", destroy=True)
 
 
+@pytest.mark.long
 def test_filters_select_tables_by_either_name(states):
     def names(*tables):
         return set(diff(states.left, states.right, tables=tables).rows)
@@ -331,6 +332,7 @@ def test_a_transaction_id_gives_its_commit(states):
         assert refused.value.code == status
 
 
+@pytest.mark.long
 def test_garbage_collection_and_promotion_never_hide_a_change():
     with cluster_with_planted_bugs() as cluster:
         main = cluster.endpoint(settings=SETTINGS)

@@ -25,6 +25,7 @@ def pgbench(database, *options):
     return [PG_DISTRIB_DIR / f"v{database.server.version}" / "bin" / "pgbench", *options, database.dsn]
 
 
+@pytest.mark.long
 def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_all(fork):
     f = fork("CREATE TABLE audit (id serial PRIMARY KEY)")
     for database in (f.target, f.source):

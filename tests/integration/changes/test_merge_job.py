@@ -76,6 +76,7 @@ def test_a_default_choice_can_be_limited_to_the_reviewed_conflicts(fork, tmp_pat
     assert [each["resolution"] for each in f.report()] == ["source", None]
 
 
+@pytest.mark.long
 def test_conflicts_in_several_batches_are_all_resolved(fork):
     f = fork("CREATE TABLE t (id int PRIMARY KEY, x int, y int); INSERT INTO t SELECT generate_series(1, 10000), 0, 0")
     f.change("UPDATE t SET x = 1, y = 1", "UPDATE t SET x = 2")

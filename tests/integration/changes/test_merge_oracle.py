@@ -4,6 +4,8 @@ import collections
 import os
 import random
 
+import pytest
+
 from merge_support import fork, merge_server, resolve, run_job  # noqa: F401
 
 SCHEMA = """
@@ -71,6 +73,7 @@ def merge_table(table, base, source, target, choose):
             {key for key, (_, is_conflict) in merged.items() if is_conflict})
 
 
+@pytest.mark.long
 def test_random_merges_equal_a_merge_of_full_contents(fork, size):
     first_seed = int(os.environ.get("HELIUM_TEST_SEED", 0))
     f = fork(SCHEMA)

@@ -40,6 +40,7 @@ def protect(branch):
     branch.api("PATCH", branch.path, {"branch": {"protected": True}})
 
 
+@pytest.mark.long
 def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
     dev = shop.child(name="dev", expires_at="2100-01-01T00:00:00Z")
     dev.sql("ALTER TABLE product ADD COLUMN color text; UPDATE product SET price = 11, color = 'red' WHERE id = 1")
@@ -151,6 +152,7 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     wait_for_clean_up(shop, snapshots=0)
 
 
+@pytest.mark.long
 def test_undo_while_pgbench_writes(shop):
     with Pgbench(shop).initialize():
         before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")

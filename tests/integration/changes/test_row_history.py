@@ -67,6 +67,7 @@ def test_a_deleted_row_is_found(main):
     main.api.expect_error(404, "GET", found["path"])
 
 
+@pytest.mark.long
 def test_a_wrong_table_or_key_is_explained(main):
     branch = main.child()
     branch.sql("INSERT INTO t VALUES (1)")
