@@ -48,6 +48,7 @@ def refused_messages(cluster):
 
 
 @pytest.mark.cold
+@pytest.mark.long
 def test_sequences_continue_after_a_clean_stop(cluster):
     endpoint = cluster.endpoint()
     endpoint.sql("CREATE SEQUENCE s")
@@ -144,6 +145,7 @@ def test_a_logical_slot_gives_each_change_once_across_kills(cluster, size):
     assert slots(endpoint) == [], "a dropped slot came back"
 
 
+@pytest.mark.long
 def test_a_transaction_that_spans_the_slots_restart_point_is_decoded_whole(cluster):
     """restart_lsn moves to a saved snapshot. Without that file, decoding would skip the transactions open there."""
     endpoint = cluster.endpoint(settings=LOGICAL)
@@ -236,6 +238,7 @@ def test_a_logical_slot_prevents_lowering_wal_level(cluster):
     assert slots(endpoint) == ["s"]
 
 
+@pytest.mark.long
 def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
@@ -286,6 +289,7 @@ def test_a_forged_message_changes_nothing_and_is_counted(cluster):
     assert slots(endpoint) == ["mine"]
 
 
+@pytest.mark.long
 def test_a_branch_has_none_of_its_parents_slots(cluster):
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")
@@ -306,6 +310,7 @@ def test_a_branch_has_none_of_its_parents_slots(cluster):
 
 
 @pytest.mark.parametrize("version", [14, pytest.param(18, marks=pytest.mark.long), pytest.param(19, marks=pytest.mark.long)])
+@pytest.mark.long
 def test_slots_and_statistics_of_other_versions(make_cluster, version):
     from harness.cluster import PG_DISTRIB_DIR
 

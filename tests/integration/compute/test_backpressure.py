@@ -40,6 +40,7 @@ def wait_until_held(endpoint, lag):
     wait_until(is_held, 60, f"backpressure by the {lag} lag")
 
 
+@pytest.mark.long
 def test_writers_wait_for_the_object_store_but_not_for_a_dead_pageserver_nor_at_a_stop(cluster, writing):
     cluster.expect_log("does not have this pageserver's ownership claim", "layer upload failed", "could not offload WAL")
     claims, moved_path = cluster.repo / "object_store" / "claims", cluster.repo / "away"

@@ -73,6 +73,7 @@ def stock_server(endpoint, data, verify=True):
 
 @pytest.mark.cold
 @pytest.mark.parametrize("source", ["primary", pytest.param("standby", marks=pytest.mark.long)])
+@pytest.mark.long
 def test_files_are_removed_and_truncated_while_they_are_sent(cluster, temp_dir, source):
     primary = cluster.endpoint(settings=SETTINGS | KEEP_WAL | {"full_page_writes": "on"})
     statements = {
@@ -125,6 +126,7 @@ def test_a_database_is_dropped_while_it_is_sent(cluster, temp_dir, source):
 
 
 @pytest.mark.cold
+@pytest.mark.long
 def test_the_pageserver_drops_a_table_before_postgresql_removes_its_file(cluster, temp_dir):
     endpoint = cluster.endpoint(settings=SETTINGS | KEEP_WAL)
     path = fill(endpoint, "dropped")

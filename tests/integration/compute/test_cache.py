@@ -105,6 +105,7 @@ def test_an_index_grows_to_three_times_the_cache_beside_a_long_dump(make_small_c
 
 @pytest.mark.cold
 @each_version_with_default(18)
+@pytest.mark.long
 def test_the_last_checkpoint_writes_three_times_the_cache(make_small_cache_endpoint, version):
     endpoint = make_small_cache_endpoint(version, shared_buffers="32MB", bgwriter_lru_maxpages=0)
     with endpoint.connect() as session, open(endpoint.dir / "cache" / "blocks", "rb") as blocks:
@@ -167,6 +168,7 @@ def test_builds_copies_and_unlogged_tables_while_every_block_is_evicted(make_sma
     verify_pages(endpoint)
 
 
+@pytest.mark.long
 def test_vacuum_finds_what_splits_have_moved_behind_it(make_small_cache_endpoint):
     """VACUUM waits at a pinned leaf while later leaves split into free pages that it has passed.
 

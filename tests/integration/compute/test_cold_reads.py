@@ -40,6 +40,7 @@ def test_scans_fetch_blocks_in_batches(make_small_cache_endpoint, version):
         assert endpoint.value(f"SELECT sum(i) FROM {table}") == SUM
 
 
+@pytest.mark.long
 def test_status_lists_waiting_backends_while_the_pageserver_is_down(make_small_cache_endpoint, size):
     endpoint = make_small_cache_endpoint()
     cluster = endpoint.cluster

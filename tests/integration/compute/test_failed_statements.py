@@ -164,6 +164,7 @@ def test_a_rollback_returns_and_releases_its_locks_without_a_quorum(cluster):
             assert pool.submit(reader.execute, count).result(30).fetchone() == (10,)
 
 
+@pytest.mark.long
 def test_orphans_of_an_open_transaction_do_not_disturb_a_branch(cluster):
     main = cluster.endpoint(settings=SETTINGS)
     with main.connect(autocommit=False) as loader, main.connect() as creator:

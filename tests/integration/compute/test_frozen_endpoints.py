@@ -103,6 +103,7 @@ def test_a_frozen_endpoint_looks_suspended_and_wakes_with_the_same_processes(api
     assert (main.sql("SHOW work_mem"), main.sql("TABLE unlogged")) == ("7MB", 1) and main.agent_pid() != pid
 
 
+@pytest.mark.long
 def test_a_start_stops_the_oldest_frozen_endpoint_and_a_thaw_needs_capacity(api, main, cgroup):
     newer = api.project()
     newer.sql("SELECT 1")

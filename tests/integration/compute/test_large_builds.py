@@ -36,6 +36,7 @@ def index_lookup_results(endpoint, method, step):
 
 @each_version_only_15_by_default
 @pytest.mark.parametrize("method", ["gin", pytest.param("spgist", marks=pytest.mark.long)])
+@pytest.mark.long
 def test_a_build_of_three_times_the_cache(make_small_cache_endpoint, version, method):
     endpoint = make_small_cache_endpoint(version, maintenance_work_mem="1MB")
     rows = INDEXES[method][2]

@@ -125,6 +125,7 @@ def test_a_publisher_that_loses_its_disk_keeps_its_subscriber(cluster):
     assert publisher.value("SELECT count(*) FROM pg_replication_slots WHERE active") == 1
 
 
+@pytest.mark.long
 def test_prepared_transactions_are_applied_once_across_kills(cluster, size):
     publisher, subscriber = make_pair(cluster, "two_phase = true")
     wait_until(lambda: subscriber.value("SELECT subtwophasestate = 'e' FROM pg_subscription"), 60, "two-phase mode")

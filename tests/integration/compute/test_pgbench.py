@@ -13,6 +13,7 @@ def test_pgbench_with_sums_and_amcheck(cluster):
     endpoint.amcheck()
 
 
+@pytest.mark.long
 def test_refetched_pages_give_the_same_database(cluster, size):
     """With small shared buffers and a new compute, every page is read from the pageserver."""
     endpoint = cluster.endpoint(settings={"shared_buffers": "1MB"})
@@ -27,6 +28,7 @@ def test_refetched_pages_give_the_same_database(cluster, size):
 
 
 @pytest.mark.cold
+@pytest.mark.long
 def test_all_kinds_of_sql_objects_survive_a_restart(cluster):
     """Covers objects whose files differ: TOAST, sequences, unlogged tables, materialized views and databases."""
     endpoint = cluster.endpoint()

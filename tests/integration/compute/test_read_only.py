@@ -180,6 +180,7 @@ def test_a_standby_follows_over_changes_of_primary_and_storage(cluster):
     wait_until(lambda: standby.status()["standby"]["safekeeper"] == 4, what="the last safekeeper")
 
 
+@pytest.mark.long
 def test_leases_retain_history_and_lag_is_reported(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 1 AS n")
@@ -220,6 +221,7 @@ def test_leases_retain_history_and_lag_is_reported(cluster):
     assert "only while it runs" in cluster.expect_error("endpoint", "start", "then")
 
 
+@pytest.mark.long
 def test_commands_distinguish_read_only_endpoints_from_primaries(cluster):
     main = cluster.endpoint()
     main.sql("CREATE TABLE t AS SELECT 1 AS n")

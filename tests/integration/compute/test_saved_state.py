@@ -27,6 +27,7 @@ def finish_jobs(endpoint):
 
 
 @each_version_only_15_by_default
+@pytest.mark.long
 def test_a_queue_does_not_grow_over_stops(cluster_of_version):
     cluster = cluster_of_version
     endpoint = cluster.endpoint(settings=QUIET_SETTINGS)

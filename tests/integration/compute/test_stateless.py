@@ -147,6 +147,7 @@ def test_a_fast_stop_loses_nothing_even_without_local_files(cluster):
 
 
 @pytest.mark.cold
+@pytest.mark.long
 def test_many_starts_in_a_row(cluster, size):
     """Each start writes a checkpoint after the last record, and the rows of every run survive."""
     endpoint = cluster.endpoint()

@@ -156,6 +156,7 @@ def test_alter_table_set_tablespace_there_and_back(cluster, temp_dir):
     assert not any((endpoint.dir / "pgdata" / "pg_tblspc").iterdir())
 
 
+@pytest.mark.long
 def test_databases_in_tablespaces(cluster, temp_dir):
     """Tests CREATE DATABASE with both strategies, ALTER DATABASE SET TABLESPACE, and DROP DATABASE across
     tablespaces."""
@@ -212,6 +213,7 @@ def test_databases_in_tablespaces(cluster, temp_dir):
 
 
 @pytest.mark.cold
+@pytest.mark.long
 def test_a_base_backup_has_the_tablespaces(cluster, temp_dir):
     fast = make_location(temp_dir, "fast")
     endpoint = cluster.endpoint()

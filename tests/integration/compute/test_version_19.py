@@ -67,6 +67,7 @@ def test_multixact_offsets_pass_32_bits(make_cluster):
 
 
 @pytest.mark.parametrize("checksums", ["--no-data-checksums", pytest.param("--data-checksums", marks=pytest.mark.long)])
+@pytest.mark.long
 def test_scans_set_the_visibility_map_and_slots_need_no_wal_level(make_cluster_with, checksums):  # noqa: F811
     cluster = make_cluster_with(19, checksums, init_options=["--check-redo"])
     endpoint = cluster.endpoint(settings={"wal_consistency_checking": "heap,heap2", "autovacuum": "off"})

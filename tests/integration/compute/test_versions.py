@@ -191,6 +191,7 @@ def test_load(make_cluster_with, version):
     pytest.param(19, [], "on", marks=pytest.mark.long),
     pytest.param(19, ["--no-data-checksums"], "off", marks=pytest.mark.long),
 ])
+@pytest.mark.long
 def test_pages_have_right_checksums(make_cluster_with, version, options, expected):
     if version not in INSTALLED:
         pytest.skip(f"PostgreSQL {version} is not installed")

@@ -119,6 +119,7 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
+@pytest.mark.long
 def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, temp_dir):
     cluster = make_cluster()
     cluster.branch("kid")
@@ -160,6 +161,7 @@ def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, temp_dir):
     assert endpoint.value("SELECT to_regclass('n')") is None
 
 
+@pytest.mark.long
 def test_prewarm_restores_the_hot_blocks(make_cluster, monkeypatch):
     cluster = make_cluster()
     monkeypatch.setenv("HELIUM_STATE_SECONDS", "1")
