@@ -88,6 +88,7 @@ def recovery_point(cluster):
     return 0 if lag is None else asked_at - lag
 
 
+@pytest.mark.long
 def test_the_cluster_directory_is_deleted_under_load(s3_server, make_cluster_of, temp_dir, size):
     seed = int(os.environ.get("HELIUM_FAULT_SEED", random.randrange(2**32)))
     print(f"HELIUM_FAULT_SEED={seed}")
@@ -211,6 +212,7 @@ def test_everything_is_back_after_a_clean_stop_and_a_refused_restore_changes_not
     wait_until(is_purged, 60, "the purge")
 
 
+@pytest.mark.long
 def test_a_restore_that_is_killed_at_any_step_can_be_repeated(make_cluster, temp_dir, size):
     store = temp_dir / "store"
     cluster = make_cluster(init_options=["--object-store", str(store)])

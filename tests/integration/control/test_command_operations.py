@@ -131,6 +131,7 @@ def test_the_daemon_leaves_an_operation_to_the_command_that_runs_it(api, main):
     assert daemon_logged(cluster, "resuming", operation["id"])
 
 
+@pytest.mark.long
 def test_the_next_command_finishes_a_killed_restore_or_deletion(cluster, size):
     """Whenever the command is killed, the change has either not begun, or is complete after the next command."""
     def finish_after_kill(step, *arguments):

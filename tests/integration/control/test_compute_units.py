@@ -80,6 +80,7 @@ def test_a_query_that_needs_too_much_memory_fails_alone_until_the_endpoint_grows
     assert "shared memory" in api.cluster.expect_error("endpoint", "start", branch.endpoint_id)
 
 
+@pytest.mark.long
 def test_a_full_machine_starts_an_endpoint_only_after_another_has_stopped(api, cgroup):
     cluster, small = api.cluster, api.project()
     small.sql("CREATE TABLE t AS SELECT 1 AS x")

@@ -238,6 +238,7 @@ def test_the_agent_dies(api, dev):
     assert not dev.dir.exists()
 
 
+@pytest.mark.long
 def test_the_pageserver_dies(api, main, dev):
     cluster = api.cluster
     api("POST", f"{dev.endpoint}/suspend")

@@ -5,6 +5,8 @@ import json
 import re
 import shutil
 
+import pytest
+
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.cluster import http, wait_until
 
@@ -27,6 +29,7 @@ def wait_for_gauge(cluster, name, label, value):
     wait_until(has_value, 90, f"{name} to be {value}", interval=0.2)
 
 
+@pytest.mark.long
 def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint()
@@ -71,6 +74,7 @@ def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     wait_for_gauge(cluster, "branch_wal_copies", cluster.main_id, 3)
 
 
+@pytest.mark.long
 def test_a_stopped_pageserver_and_a_stalled_ingest_are_reported(cluster):
     cluster.expect_log(*STORAGE_UNAVAILABLE)
     main = cluster.endpoint(settings={"autovacuum": "off"})

@@ -30,6 +30,7 @@ def copy_again_and_again(endpoint, copies, version, change_every):
 
 @pytest.mark.parametrize("version, copies", [
     (INSTALLED[0], 20), pytest.param(15, 260, marks=pytest.mark.long), pytest.param(INSTALLED[0], 260, marks=pytest.mark.long)])
+@pytest.mark.long
 def test_a_database_is_readable_after_any_number_of_file_copies(cluster_of_version, version, copies):
     cluster = cluster_of_version
     main = cluster.endpoint(settings={"autovacuum": "off", "allow_in_place_tablespaces": "on"})

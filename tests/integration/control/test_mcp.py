@@ -42,6 +42,7 @@ def rows(output):
     return output["results"][-1]["rows"]
 
 
+@pytest.mark.long
 def test_an_agent_changes_a_copy_and_a_person_merges_it(api, shop, agent_key):
     with connect(api, agent_key) as tool:
         assert (tool.connection["version"], tool.connection["server"]["name"]) == ("2026-07-28", "helium")

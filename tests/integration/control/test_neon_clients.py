@@ -108,6 +108,7 @@ def test_the_library_anonymizes_a_branch(node, main):
     assert 5 <= value(seen["connection_uri"], "TABLE t") <= 9
 
 
+@pytest.mark.long
 def test_the_calls_of_branchbench(api):
     """In BranchBench a commit is an LSN, from which it branches and to which it resets."""
     size = {"autoscaling_limit_min_cu": 2.0, "autoscaling_limit_max_cu": 2.0, "suspend_timeout_seconds": -1}

@@ -80,6 +80,7 @@ def test_a_context_is_verified_and_private(api, remote):
     remote("context", "use", "prod")
 
 
+@pytest.mark.long
 def test_branches_are_managed_by_name(remote):
     sql(remote.uri, "CREATE TABLE t AS SELECT 1 n")
     before = sql(remote.uri, "SELECT now()::text")
@@ -113,6 +114,7 @@ def test_branches_are_managed_by_name(remote):
     assert "dev" in remote("completion", "bash", "--after", "helium branch delete").split()
 
 
+@pytest.mark.long
 def test_roles_and_databases_are_managed_by_name(remote):
     first = remote("role", "create", "the app")
     password = remote("role", "reset-password", "the app")

@@ -21,6 +21,7 @@ def wait_for_timelines(main, count):
     assert len(main.timelines()) == count
 
 
+@pytest.mark.long
 def test_the_backup_can_be_deleted_and_is_freed_when_no_child_needs_it(api):
     cluster, main = api.cluster, api.project(pg_version=15)
     main.sql("CREATE TABLE t AS SELECT 1 AS x")
