@@ -7,7 +7,8 @@ import pathlib
 import pytest
 
 # These tests start first, so that no worker finishes long after the others.
-LONGEST_FIRST = ("test_console.py", "while_zones_fail", "integration/faults/", "cluster_lifecycle", "full_disk", "standby_follows",
+LONGEST_FIRST = ("test_console.py", "test_control_nodes.py", "test_existing_etcd.py", "test_node_lease.py",
+                 "integration/faults/", "cluster_lifecycle", "full_disk", "standby_follows",
                  "test_site.py", "test_linters.py", "test_models.py")
 
 

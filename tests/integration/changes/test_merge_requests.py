@@ -152,7 +152,6 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     wait_for_clean_up(shop, snapshots=0)
 
 
-@pytest.mark.long
 def test_undo_while_pgbench_writes(shop):
     with Pgbench(shop).initialize():
         before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")

@@ -128,7 +128,6 @@ def end_fault(cluster, host, fault):
     {"crash": lambda: cluster.reboot(host), "pause": host.resume, "partition": cluster.network.heal}[fault]()
 
 
-@pytest.mark.long
 def test_one_machine_spreads_over_three_zones_and_survives_the_loss_of_one(one_machine):
     cluster = one_machine
     sleeping, busy = cluster.api.project(), cluster.api.project()

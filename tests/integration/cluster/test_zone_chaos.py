@@ -62,7 +62,8 @@ def locations(cluster, branches):
             [cluster.host_of_endpoint(each).name for each in branches])
 
 
-def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
+@pytest.mark.long
+def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir):
     seed = fault_seed()
     rng = random.Random(seed)
     branches = [cluster.api.project(), cluster.api.project()]
@@ -77,7 +78,7 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
     for client, proxy in zip(writers.writers + appenders.clients, rows + lists):
         client.endpoints = [proxy]  # Each zone has its own clients, which stay with it when it is cut off.
     for workload in writers, appenders:
-        workload.control.delay_s = size(0.1, 0.02)
+        workload.control.delay_s = 0.02
 
     def wait_for_commits(when):
         begin = time.monotonic()
@@ -86,12 +87,11 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
         print(f"{time.strftime('%T')}   commits {when} after {time.monotonic() - begin:.1f} s", flush=True)
 
     faults, rounds = ZoneFaults(cluster, rng), 0
-    first_rounds = size(2, len(faults.kinds))
-    end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", size(0, 1800)))
+    end = time.monotonic() + int(os.environ.get("HELIUM_FAULT_SECONDS", 1800))
     cluster.wait_until_redundant()
     with running(writers, appenders):
         wait_for_commits("before the faults")
-        while (rounds := rounds + 1) <= first_rounds or time.monotonic() < end:
+        while (rounds := rounds + 1) <= len(faults.kinds) or time.monotonic() < end:
             is_first_of_its_kind = rounds <= len(faults.kinds)
             # The first fault of each kind hits an endpoint's zone, and lasts until it is detected. Later ones also end earlier.
             victim = cluster.host_of_endpoint(rng.choice(branches)) if is_first_of_its_kind else rng.choice(list(cluster.hosts.values()))
@@ -107,7 +107,7 @@ def test_no_commit_is_lost_while_zones_fail(cluster, temp_dir, size):
         for client in writers.writers:
             wait_for_progress(lambda: client.acknowledged, 5, "commits through each proxy", writers.state)
         before = locations(cluster, branches)
-        time.sleep(size(6, 60))  # This is longer than the detection of a failure.
+        time.sleep(60)  # This is longer than the detection of a failure.
         assert cluster.placement()["moves"] == [] and locations(cluster, branches) == before
         writers.pause(120)
 

@@ -16,7 +16,7 @@ class ZoneFaults:
     def __init__(self, cluster, rng):
         self.cluster, self.network, self.rng = cluster, cluster.network, rng
         self.kinds = [self.crash, self.pause, self.partition, self.one_way_partition, self.broken_link, self.clock_jump]
-        self.remaining = [*rng.sample(self.kinds[1:], len(self.kinds) - 1), self.crash]  # Even the shortest run has a crash.
+        self.remaining = []
 
     def next(self, host):
         """Returns the next fault, for this host. Each kind occurs once before any kind is repeated."""

@@ -168,7 +168,6 @@ def test_builds_copies_and_unlogged_tables_while_every_block_is_evicted(make_sma
     verify_pages(endpoint)
 
 
-@pytest.mark.long
 def test_vacuum_finds_what_splits_have_moved_behind_it(make_small_cache_endpoint):
     """VACUUM waits at a pinned leaf while later leaves split into free pages that it has passed.
 

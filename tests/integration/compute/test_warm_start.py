@@ -119,7 +119,6 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-@pytest.mark.long
 def test_a_cache_that_may_be_stale_is_not_adopted(make_cluster, temp_dir):
     cluster = make_cluster()
     cluster.branch("kid")

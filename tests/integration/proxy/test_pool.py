@@ -125,6 +125,7 @@ def test_thousands_of_clients_share_fifty_backends(api, main, size):
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_the_pool_leaves_connections_for_others_and_shares_its_own_between_databases(api, main):
     branch = main.child()
     api("PATCH", branch.endpoint, {"endpoint": {"settings": {"pg_settings": {"max_connections": "12"}}}})

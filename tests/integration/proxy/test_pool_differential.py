@@ -106,6 +106,7 @@ def exchange(client, pipeline, draw):
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_pooled_pipelines_get_the_responses_of_a_direct_connection(api, main, size):
     sides = {f"direct{size(0, 1)}": main.endpoint_id, f"pooled{size(0, 1)}": main.endpoint_id + "-pooler"}
     for database in sides:

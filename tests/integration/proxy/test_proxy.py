@@ -194,6 +194,7 @@ def test_many_clients_cause_one_start_and_queue_at_max_connections(api, main, si
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_a_writer_that_races_with_suspend_always_learns_the_outcome(api, main, size):
     """A row is there if and only if it was acknowledged, and no connection fails."""
     table, acknowledged, number = f"log_{size(0, 1)}", [], 0

@@ -61,6 +61,7 @@ def test_a_client_waits_for_a_branch_that_is_being_created_or_reset(s3_server, m
 
 
 @pytest.mark.long
+@pytest.mark.sanitized
 def test_a_client_waits_for_a_project_or_an_endpoint_while_control_restarts(api, main):
     routes, clients = api.cluster.repo / "run/routes", []
 
