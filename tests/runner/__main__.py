@@ -44,8 +44,11 @@ def run_named_tests(names, only_long):
         report.add(f"no {'long ' * only_long}test has '{unknown[0]}' in its name. ./check --list and ./check --long --list print the names.",
                    False)
         return
+    if short_names := [name for name in names if name not in long_names]:
+        if left_out := find(short_names, long=True):
+            print(f"{len(left_out)} long tests also match. Add --long to run those.")
     tests = []
-    for long, selected in ((False, [name for name in names if name not in long_names]), (True, long_names)):
+    for long, selected in ((False, short_names), (True, long_names)):
         if selected:
             unit_tests.run("release", selected, long)
             tests += python_tests.select("long" if long else "not long", selected)
@@ -57,7 +60,7 @@ def run_under_sanitizer(preset, names):
     unit_tests.run(preset, names)
     if names:
         unit_tests.run(preset, names, long=True)
-    if tests := python_tests.select("not long" if names else "sanitized and not long", names):
+    if tests := python_tests.select("sanitized or not long" if names else "sanitized and not long", names):
         python_tests.run_on_sanitized_daemons(preset, tests)
 
 
