@@ -400,6 +400,14 @@ bool wait_until_stopped(const fs::path& pid_file, Timeout timeout, const std::st
   return true;
 }
 
+uintmax_t log_offset_of_running_daemon(const DaemonFiles& files) {
+  struct stat log{};
+  struct stat pid_file{};  // It was written just before the daemon's program began.
+  if (::lstat(files.log_file.c_str(), &log) != 0 || ::lstat(files.pid_file.c_str(), &pid_file) != 0) return 0;
+  const auto written = [](const struct stat& file) { return std::pair(file.st_mtim.tv_sec, file.st_mtim.tv_nsec); };
+  return written(log) < written(pid_file) ? static_cast<uintmax_t>(log.st_size) : 0;
+}
+
 std::string log_tail(const fs::path& log_file, uintmax_t from, size_t lines) {
   constexpr size_t kBytesMax = 64 * 1024;
   const Result<Fd> log = open_untrusted_file(log_file, O_RDONLY);

@@ -73,6 +73,10 @@ bool signal_daemon(const std::filesystem::path& pid_file, int signal);
 // is given, prints a message after one second of waiting.
 bool wait_until_stopped(const std::filesystem::path& pid_file, Timeout timeout, const std::string& name = "");
 
+// Returns the `from` for log_tail() of a daemon that another process has started. It is the end of the log if the
+// daemon has written nothing yet. Otherwise it is 0, because the daemon may already have written why it fails.
+uintmax_t log_offset_of_running_daemon(const DaemonFiles& files);
+
 // Returns the last lines of a log, starting no earlier than byte `from`, or "" if there is no log. JSON lines are not
 // reformatted.
 std::string log_tail(const std::filesystem::path& log_file, uintmax_t from, size_t lines);

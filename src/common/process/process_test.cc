@@ -178,6 +178,18 @@ TEST_F(ProcessTest, AShortProgramIsRunWithItsInput) {
   EXPECT_FALSE(run_program({"/no/such/program"}, ""));
 }
 
+// Goal: a command that waits for a start by another process reports why that start fails, even if the daemon has
+// already written the reason. It does not report the failure of an earlier start.
+TEST_F(ProcessTest, TheLogOfARunningDaemonHasItsOwnErrorButNotAnEarlierOne) {
+  write(files_.log_file, "an earlier error\n");
+  fs::last_write_time(files_.log_file, fs::last_write_time(files_.log_file) - std::chrono::seconds(1));
+  ASSERT_TRUE(spawn_daemon({"/bin/sleep", "60"}, files_));
+  EXPECT_EQ(log_tail(files_.log_file, log_offset_of_running_daemon(files_), 1), "");
+
+  std::ofstream(files_.log_file, std::ios::app) << "its own error\n";
+  EXPECT_EQ(log_tail(files_.log_file, log_offset_of_running_daemon(files_), 1), "  its own error\n");
+}
+
 TEST_F(ProcessTest, AZombieCountsAsExited) {
   const Result<pid_t> pid = spawn_daemon({"/bin/true"}, files_);
   ASSERT_TRUE(pid);

@@ -76,9 +76,8 @@ Status remove_roles_copy(const fs::path& dir) {
 }
 
 LaunchedCompute running_agent(const state::Cluster& cluster, const std::string& name, pid_t pid) {
-  std::error_code error;
-  const uintmax_t log_bytes = fs::file_size(cluster.endpoint_files(name).log_file, error);
-  return {.pid = pid, .log_offset = error ? 0 : log_bytes, .cancel_pipe = {}, .ready_pipe = {}};
+  const uintmax_t log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
+  return {.pid = pid, .log_offset = log_offset, .cancel_pipe = {}, .ready_pipe = {}};
 }
 
 Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoint& endpoint,

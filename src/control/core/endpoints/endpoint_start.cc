@@ -223,9 +223,8 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranc
       if (pid) {
         print_line("endpoint {} is already running, pid: {}", name, *pid);
         compute.pid = *pid;
-        std::error_code error;
         if (is_local(cluster.config, endpoint))
-          compute.log_offset = fs::file_size(cluster.endpoint_files(name).log_file, error);
+          compute.log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
       } else {
         if (condition) HELIUM_TRY(condition(endpoint));
         if (!is_temporary(endpoint)) HELIUM_TRY(check_settings_fit_size(cluster.config, endpoint));

@@ -183,7 +183,7 @@ void record_takeover(const state::Cluster& cluster, const Endpoint& primary, con
 // `cancel_pipe` is closed before it has won its election. The pipe closes at the latest when the calling process exits.
 struct LaunchedCompute {
   pid_t pid = 0;
-  uintmax_t log_offset = 0;  // The size of the agent's log before this launch.
+  uintmax_t log_offset = 0;  // An error of the start shows the agent's log from this byte on.
   Fd cancel_pipe;
   Fd ready_pipe;
 };
