@@ -264,8 +264,8 @@ void close_idle_connections(Worker& worker, const std::string& endpoint) {
   });
 }
 
-PoolMember::PoolMember(Worker& home, const Client& client)
-    : pool_(Pool::of(home, client)), group_(pool_->group_of(client)), id_(++pool_->last_id) {
+PoolMember::PoolMember(Worker& home, const Client& client, Stream& stream)
+    : pool_(Pool::of(home, client)), group_(pool_->group_of(client)), id_(++pool_->last_id), stream_(stream) {
   pool_->members[id_] = this;
 }
 
@@ -279,7 +279,11 @@ PoolMember::~PoolMember() {
 }
 
 Task<ClientResult<void>> PoolMember::wait_for_connection(Clock::time_point deadline) {
-  while (!server_ && !refusal_ && Clock::now() < deadline) co_await served_.wait(deadline);
+  while (!server_ && !refusal_ && Clock::now() < deadline) {
+    const Clock::time_point next_check = std::min(deadline, Clock::now() + kClientCheckInterval);
+    co_await served_.wait(next_check);
+    if (!server_ && stream_.has_peer_closed()) refusal_ = client_has_left().error();
+  }
   if (server_) co_return ClientResult<void>();
   pool_->lending.on_request_withdrawn(group_->id, id_);
   pool_->dispatch();

@@ -25,13 +25,15 @@ struct PoolGroup;
 // from the connection that it used last, so its advisory locks are released.
 class PoolMember {
  public:
-  PoolMember(Worker& home, const Client& client);
+  // `stream` is the client's connection. It must outlive the member, and may belong to another worker.
+  PoolMember(Worker& home, const Client& client, Stream& stream);
   ~PoolMember();
   PoolMember(const PoolMember&) = delete;
 
   // Waits for a connection, waking the endpoint if necessary. The connection has the session state of this client or
   // of none, and the settings `overrides`. The endpoint does not suspend until give_back().
   // Errors: kTooManyConnections at the deadline, the argument of interrupt(), and those of log_in().
+  // A client that closes its connection leaves the queue with client_has_left().
   Task<ClientResult<void>> borrow(const Settings& overrides, Clock::time_point deadline);
   void interrupt(Refusal reason);  // makes a borrow() that is in progress fail
   const std::shared_ptr<ServerConnection>& server() const { return server_; }  // null unless a connection is lent
@@ -49,6 +51,7 @@ class PoolMember {
   const std::shared_ptr<Pool> pool_;
   const std::shared_ptr<PoolGroup> group_;
   const uint64_t id_;
+  Stream& stream_;
   uint64_t connection_id_ = 0;
   std::shared_ptr<ServerConnection> server_;
   std::optional<AgentLink::BusyGuard> busy_;

@@ -41,7 +41,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
         connection_(std::move(connection)),
         client_(connection_->stream),
         endpoint_(client.greeting.target.id),
-        member_(home, client) {}
+        member_(home, client, client_) {}
   ~PooledSession() override { shared_.cancel_keys.remove(cancel_key_); }
 
   // Logs the client in, and starts the task that serves it.

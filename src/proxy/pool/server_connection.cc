@@ -6,6 +6,10 @@
 
 namespace helium::proxy {
 
+std::unexpected<Refusal> client_has_left() {
+  return refuse(kConnectionFailure, "canceling statement because the client has closed its connection");
+}
+
 // Collects the responses to one request.
 class ServerConnection::Response : public ServerReceiver {
  public:
@@ -108,7 +112,9 @@ void ServerConnection::close() {
 }
 
 Task<ClientResult<void>> ServerConnection::request(std::string_view messages, const OnMessage& on_message,
-                                                   Clock::time_point deadline) {
+                                                   Clock::time_point deadline, Stream* client) {
+  const auto has_client_left = [client] { return client != nullptr && client->has_peer_closed(); };
+  if (has_client_left()) co_return client_has_left();
   const auto response = std::make_shared<Response>(*this, on_message);
   if (is_closed_) {
     response->on_end();
@@ -117,20 +123,23 @@ Task<ClientResult<void>> ServerConnection::request(std::string_view messages, co
   receiver = response;
   stream().set_deadline(deadline);
   co_await stream().write(messages);
-  while (!response->is_done) co_await response->done.wait(kNever);
+  while (!response->is_done) {
+    co_await response->done.wait(Clock::now() + kClientCheckInterval);
+    if (!response->is_done && has_client_left()) close();
+  }
   stream().set_deadline(kNever);
   if (response->is_ready) co_return response->outcome;
   co_await cancel();
   if (Clock::now() >= deadline) co_return refuse(kQueryCanceled, "canceling statement due to the proxy's timeout");
-  co_return response->outcome;
+  co_return has_client_left() ? client_has_left() : response->outcome;
 }
 
-Task<ClientResult<void>> ServerConnection::query(std::string_view sql, Clock::time_point deadline) {
+Task<ClientResult<void>> ServerConnection::query(std::string_view sql, Clock::time_point deadline, Stream* client) {
   if (sql.empty()) co_return ClientResult<void>();
   std::string message;
   append_message(message, 'Q', {sql, kZeroByte});
   const OnMessage ignore_results;
-  co_return co_await request(message, ignore_results, deadline);
+  co_return co_await request(message, ignore_results, deadline, client);
 }
 
 Task<> ServerConnection::cancel() {

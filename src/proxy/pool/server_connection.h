@@ -12,6 +12,12 @@
 
 namespace helium::proxy {
 
+// How often the pool checks that a client is still connected while it waits for a connection or for a response.
+inline constexpr std::chrono::milliseconds kClientCheckInterval{500};
+// The error of a request that the pool has canceled because its client closed the connection. Unlike a cancel
+// request, it ends a pooled session, so that the rest of a pipelined transaction does not run without its beginning.
+std::unexpected<Refusal> client_has_left();
+
 // Gets what the server sends while a client has the connection.
 class ServerReceiver {
  public:
@@ -39,9 +45,12 @@ class ServerConnection {
   // Sends messages of which the last causes a ReadyForQuery, and passes the responses to `on_message`, if that is set.
   // Errors: PostgreSQL's error, whose `response` is the ErrorResponse. After any other error the connection is closed:
   // kQueryCanceled at the deadline, kProgramLimitExceeded for a larger message, and kConnectionFailure.
-  Task<ClientResult<void>> request(std::string_view messages, const OnMessage& on_message, Clock::time_point deadline);
-  Task<ClientResult<void>> query(std::string_view sql, Clock::time_point deadline);  // does nothing if `sql` is empty
-  bool is_in_transaction() const { return is_in_transaction_; }                      // after request() or query()
+  // If `client` is set and its peer closes it, the request is canceled or not sent, and fails with client_has_left().
+  Task<ClientResult<void>> request(std::string_view messages, const OnMessage& on_message, Clock::time_point deadline,
+                                   Stream* client = nullptr);
+  // Like request(). It does nothing if `sql` is empty.
+  Task<ClientResult<void>> query(std::string_view sql, Clock::time_point deadline, Stream* client = nullptr);
+  bool is_in_transaction() const { return is_in_transaction_; }  // after request() or query()
 
   // Cancels the running statement, and returns when PostgreSQL has handled that. The signal may reach the backend
   // later, so the connection is not reused.

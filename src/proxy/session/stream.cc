@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <bit>
@@ -71,6 +72,11 @@ void Stream::set_deadline(Clock::time_point deadline, Ends ends) {
 void Stream::on_disconnect(std::function<void()> callback) {
   socket_.async_wait(Readiness::wait_error,
                      [callback = std::move(callback)](const boost::system::error_code&) { callback(); });
+}
+
+bool Stream::has_peer_closed() {
+  pollfd request{descriptor(), POLLRDHUP, 0};
+  return ::poll(&request, 1, 0) > 0;
 }
 
 void Stream::move_to(asio::io_context& io) { socket_ = asio::posix::stream_descriptor(io, socket_.release()); }

@@ -43,6 +43,9 @@ class Stream {
   void shut_down();  // shuts the connection down; pending reads and writes return
   // Calls `callback` when the connection is closed in both directions, even if there is unread data.
   void on_disconnect(std::function<void()> callback);
+  // Returns true if the peer has closed the connection or its sending direction, even if there is unread data.
+  // Unlike the other methods, any thread may call it.
+  bool has_peer_closed();
 
   // Hands the stream to the worker that runs `io`. No read, write or deadline may be pending.
   void move_to(asio::io_context& io);

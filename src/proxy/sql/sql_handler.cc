@@ -73,7 +73,8 @@ Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client
     return {};
   };
   Task<ClientResult<void>> run =
-      client.has_token ? token.run(transaction) : run_transaction(exchange.worker, client, transaction);
+      client.has_token ? token.run(transaction)
+                       : run_transaction(exchange.worker, client, exchange.connection->stream, transaction);
   HELIUM_CO_TRY(co_await std::move(run));
   if (request.is_batch) json += "]}";
   co_return json;

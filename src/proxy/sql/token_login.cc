@@ -99,7 +99,7 @@ Task<ClientResult<std::string>> TokenLogin::read_claims_key() {
   SqlTransaction wake;
   wake.statements.emplace_back().text = "SELECT";
   wake.on_result = [](size_t, char, std::string_view) { return ClientResult<void>(); };
-  HELIUM_CO_TRY(co_await run_transaction(exchange_.worker, client_, wake));
+  HELIUM_CO_TRY(co_await run_transaction(exchange_.worker, client_, exchange_.connection->stream, wake));
   key = co_await endpoints.claims_key(client_.greeting.target.id, client_.route);
   if (key) co_return std::move(*key);
   co_return refuse(kCannotConnectNow, "the endpoint has no key for the claims of tokens", "Restart the endpoint.");
@@ -119,7 +119,7 @@ Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
   transaction.on_result = [&](size_t index, char type, std::string_view payload) -> ClientResult<void> {
     return index < added ? ClientResult<void>() : on_result(index - added, type, payload);
   };
-  co_return co_await run_transaction(exchange_.worker, client_, transaction);
+  co_return co_await run_transaction(exchange_.worker, client_, exchange_.connection->stream, transaction);
 }
 
 }  // namespace helium::proxy

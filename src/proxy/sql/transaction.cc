@@ -21,9 +21,9 @@ Bytes encode_statement(const SqlStatement& statement) {
   return out.begin('S').end().take();
 }
 
-Task<ClientResult<void>> run_statements(ServerConnection& server, const SqlTransaction& transaction,
+Task<ClientResult<void>> run_statements(ServerConnection& server, Stream& client, const SqlTransaction& transaction,
                                         Clock::time_point deadline) {
-  HELIUM_CO_TRY(co_await server.query(transaction.begin, deadline));
+  HELIUM_CO_TRY(co_await server.query(transaction.begin, deadline, &client));
   size_t index = 0;
   const ServerConnection::OnMessage on_message = [&](char type, std::string_view payload) -> ClientResult<void> {
     if (type == 'G' || type == 'H')
@@ -33,23 +33,24 @@ Task<ClientResult<void>> run_statements(ServerConnection& server, const SqlTrans
   };
   for (; index < transaction.statements.size(); ++index) {
     const Bytes messages = encode_statement(transaction.statements[index]);
-    HELIUM_CO_TRY(co_await server.request(as_text(messages), on_message, deadline));
+    HELIUM_CO_TRY(co_await server.request(as_text(messages), on_message, deadline, &client));
   }
   const std::string_view commit = transaction.begin.empty() ? "" : "COMMIT";
-  co_return co_await server.query(commit, deadline);
+  co_return co_await server.query(commit, deadline, &client);
 }
 
-Task<> run_at_home(Worker& home, const Client& client, const SqlTransaction& transaction, ClientResult<void>& outcome) {
+Task<> run_at_home(Worker& home, const Client& client, Stream& stream, const SqlTransaction& transaction,
+                   ClientResult<void>& outcome) {
   const Clock::time_point deadline = Clock::now() + std::chrono::seconds(home.shared.limits.sql_seconds);
   const Settings no_overrides;
-  PoolMember member(home, client);
+  PoolMember member(home, client, stream);
   outcome = co_await member.borrow(no_overrides, deadline);
   if (!outcome) co_return;
   ServerConnection& server = *member.server();
   server.state.must_deallocate = true;
   // Each login at a point in time checks the role's current privileges (routing/point_in_time.h).
   if (client.greeting.target.is_point_in_time()) server.state.is_reusable = false;
-  outcome = co_await run_statements(server, transaction, deadline);
+  outcome = co_await run_statements(server, stream, transaction, deadline);
   if (server.is_in_transaction()) {
     const std::string_view rollback = "ROLLBACK";
     const ClientResult<void> rolled_back = co_await server.query(rollback, deadline);
@@ -60,10 +61,11 @@ Task<> run_at_home(Worker& home, const Client& client, const SqlTransaction& tra
 
 }  // namespace
 
-Task<ClientResult<void>> run_transaction(Worker& worker, const Client& client, const SqlTransaction& transaction) {
+Task<ClientResult<void>> run_transaction(Worker& worker, const Client& client, Stream& stream,
+                                         const SqlTransaction& transaction) {
   Worker& home = home_of(worker, client.greeting.target.id);
   ClientResult<void> outcome;
-  Task<> task = run_at_home(home, client, transaction, outcome);
+  Task<> task = run_at_home(home, client, stream, transaction, outcome);
   if (&home == &worker)
     co_await std::move(task);
   else

@@ -29,8 +29,10 @@ struct SqlTransaction {
 
 // Runs the transaction, waking the endpoint if necessary. `client` needs its greeting, route, role_oid, verifier and
 // key, as PasswordCheck fills them in. Call it on the thread of `worker`.
-// Errors: those of `on_result`, of PoolMember::borrow() and of ServerConnection::request(), which include PostgreSQL's
-// own. COPY from or to the client fails with kFeatureNotSupported.
-Task<ClientResult<void>> run_transaction(Worker& worker, const Client& client, const SqlTransaction& transaction);
+// `stream` is the client's connection. If the client closes it, the running statement is canceled, and no other is
+// sent. Errors: those of `on_result`, of PoolMember::borrow() and of ServerConnection::request(), which include
+// PostgreSQL's own. COPY from or to the client fails with kFeatureNotSupported.
+Task<ClientResult<void>> run_transaction(Worker& worker, const Client& client, Stream& stream,
+                                         const SqlTransaction& transaction);
 
 }  // namespace helium::proxy

@@ -1,6 +1,7 @@
 """Tests /sql with plain HTTP requests (docs/protocols/serverless.md). test_serverless_driver.py uses the real driver."""
 
 import concurrent.futures
+import contextlib
 import http.client
 import json
 
@@ -9,6 +10,7 @@ import pytest
 from harness.cluster import wait_until
 from harness.control_plane import as_admin
 from harness.proxy_support import Client, tls_context
+from test_pool import pool_metric, raw_pooled
 from test_proxy import OWNER, proxy_with, starts, wait_for_idle_suspend
 
 pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
@@ -16,15 +18,20 @@ pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
 RAW = {"Neon-Raw-Text-Output": "true", "Neon-Array-Mode": "true"}
 
 
-def post(branch, body, headers=None, uri=None):
+@contextlib.contextmanager
+def sent(branch, body, headers=None, uri=None):
+    """Sends a request, and closes its connection at the end of the block."""
     connection = http.client.HTTPSConnection("127.0.0.1", branch.api.cluster.proxy_port, context=tls_context(), timeout=180)
-    try:
+    with contextlib.closing(connection):
         connection.request("POST", "/sql", body if isinstance(body, str) else json.dumps(body),
                            {"Neon-Connection-String": branch.uri if uri is None else uri} | (headers or {}))
+        yield connection
+
+
+def post(branch, body, headers=None, uri=None):
+    with sent(branch, body, headers, uri) as connection:
         response = connection.getresponse()
         return response.status, json.loads(response.read())
-    finally:
-        connection.close()
 
 
 def rows(branch, query, *params, **options):
@@ -139,6 +146,25 @@ def test_a_statement_that_runs_too_long_is_canceled(api, main):
     with proxy_with(api.cluster, sql_seconds=1):
         wait_until(lambda: error_of(main, {"query": "SELECT pg_sleep(600)"})["code"] == "57014")
         wait_until(lambda: not main.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+
+
+def test_work_ends_when_its_client_closes_the_connection(api, main):
+    def sleepers():
+        return main.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+
+    main.sql("CREATE TABLE payment (n int)")
+    with proxy_with(api.cluster, pool_size=1, sql_seconds=600, pool_wait_seconds=600, threads=3):
+        pooled_client = raw_pooled(main)
+        with sent(main, batch("INSERT INTO payment VALUES (1)", "SELECT pg_sleep(600)")):
+            wait_until(sleepers)
+            with sent(main, {"query": "INSERT INTO payment VALUES (2)"}), contextlib.closing(pooled_client.socket):
+                for number in range(3, 100):
+                    pooled_client.query(f"INSERT INTO payment VALUES ({number})")
+                wait_until(lambda: pool_metric(main, "waiting_clients") == 2)
+            wait_until(lambda: pool_metric(main, "waiting_clients") == 0)
+            assert sleepers() == 1
+        wait_until(lambda: not sleepers())
+        assert rows(main, "TABLE payment") == []
 
 
 def test_a_websocket_session_can_be_pooled(api, main):
