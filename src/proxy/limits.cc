@@ -129,11 +129,14 @@ size_t PasswordThrottle::entry_count() {
   return counts_.size() + authenticated_.size();
 }
 
-MemoryBudget::Share::~Share() {
-  if (counted_ == 0) return;
+void MemoryBudget::Share::shrink(size_t bytes) {
+  size_ -= bytes;
+  const size_t freed = std::min(bytes, counted_);
+  if (freed == 0) return;
+  counted_ -= freed;
   const MutexLock lock(budget_.mutex_);
-  budget_.used_ -= counted_;
-  if ((budget_.used_by_owner_[owner_] -= counted_) == 0) budget_.used_by_owner_.erase(owner_);
+  budget_.used_ -= freed;
+  if ((budget_.used_by_owner_[owner_] -= freed) == 0) budget_.used_by_owner_.erase(owner_);
 }
 
 bool MemoryBudget::Share::grow(size_t bytes) {

@@ -1,5 +1,5 @@
-// Limits for unauthenticated clients: the number of their connections and of their password guesses. There is also a
-// limit for the memory of HTTP requests. The classes do no I/O and are safe from any thread.
+// Limits for unauthenticated clients: the number of their connections and of their password guesses. There are also
+// limits for the memory that clients can occupy. The classes do no I/O and are safe from any thread.
 // An IPv6 /64 network counts as one address, because a client normally controls all of it.
 
 #pragma once
@@ -27,6 +27,7 @@ struct Limits {
   uint32_t pool_wait_seconds = 120;  // how long a pooled client waits for a server connection
   uint32_t sql_seconds = 60;         // how long a request to /sql may wait and run
   uint32_t http_megabytes = 256;     // memory for the bodies of all HTTP requests and responses
+  uint32_t statement_megabytes = 1024;        // memory for the prepared statements of all pooled clients
   std::vector<wire::IpRange> load_balancers;  // peers whose connections begin with a PROXY header
   std::vector<wire::IpRange> local_networks;  // clients that may use PostgreSQL's protocol without TLS
 };
@@ -91,8 +92,9 @@ class RoleLookupLimiter {
   std::map<std::string, size_t> counts_ GUARDED_BY(mutex_);
 };
 
-// Limits the memory of HTTP bodies. One owner, such as an endpoint, can use at most a quarter of the budget. The first
-// kFreeBytes of each share are not counted, so large requests never cause a small one to be refused.
+// Limits one kind of memory, such as that of HTTP bodies. One owner, which is a project or the console, can use at most
+// a quarter of the budget. The first kFreeBytes of each share are not counted, so large shares never cause a small one
+// to be refused. A share must not be used by two threads at once.
 class MemoryBudget {
  public:
   static constexpr size_t kFreeBytes = 128 << 10;
@@ -101,9 +103,11 @@ class MemoryBudget {
   class Share {
    public:
     Share(MemoryBudget& budget, std::string owner) : budget_(budget), owner_(std::move(owner)) {}
-    ~Share();
+    ~Share() { shrink(size_); }
     Share(const Share&) = delete;
     bool grow(size_t bytes);  // returns false, and changes nothing, if that would exceed a limit
+    void shrink(size_t bytes);
+    size_t size() const { return size_; }
 
    private:
     MemoryBudget& budget_;

@@ -126,5 +126,17 @@ TEST(MemoryBudget, OneOwnerCannotUseItUpAndSmallSharesAreFree) {
   }
 }
 
+TEST(MemoryBudget, TheSharesOfOneOwnerAddUpAndCanShrink) {
+  MemoryBudget budget(400);
+  MemoryBudget::Share first(budget, "a"), second(budget, "a");
+  ASSERT_TRUE(first.grow(MemoryBudget::kFreeBytes + 70));
+  EXPECT_FALSE(second.grow(MemoryBudget::kFreeBytes + 31));
+  first.shrink(1);
+  EXPECT_TRUE(second.grow(MemoryBudget::kFreeBytes + 31));
+  first.shrink(MemoryBudget::kFreeBytes);
+  EXPECT_TRUE(second.grow(69));
+  EXPECT_FALSE(second.grow(1));
+}
+
 }  // namespace
 }  // namespace helium::proxy

@@ -87,7 +87,10 @@ int main(int argc, char** argv) {
                     "How long a pooled client waits for a server connection");
   add_number_option("sql-seconds", options.limits.sql_seconds, "How long a request to /sql may wait and run");
   add_number_option("http-megabytes", options.limits.http_megabytes,
-                    "Memory for the bodies of HTTP requests and responses. One endpoint can use a quarter of it");
+                    "Memory for the bodies of HTTP requests and responses. One project can use a quarter of it");
+  add_number_option("statement-megabytes", options.limits.statement_megabytes,
+                    "Memory for the prepared statements of pooled clients. One project can use a quarter of it, and "
+                    "one endpoint an eighth");
   add_number_option("drain-seconds", options.drain_seconds,
                     "How long sessions may continue after a new proxy has taken over");
   app.parse_or_exit(argc, argv);

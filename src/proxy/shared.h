@@ -27,6 +27,7 @@ struct Shared {
   PasswordThrottle password_throttle{limits.guesses_per_minute};
   KeyCache key_cache;
   MemoryBudget http_memory{size_t{limits.http_megabytes} << 20};
+  MemoryBudget statement_memory{size_t{limits.statement_megabytes} << 20};
   CancelKeys cancel_keys;
   Metrics metrics;
   std::atomic<bool> is_draining = false;  // a new proxy has taken over

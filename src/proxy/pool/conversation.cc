@@ -200,10 +200,11 @@ Conversation::Wait Conversation::translate_parse(const Incoming& message, std::s
 
   const std::optional<PreparedStatement> statement = store_.add(query, types);
   if (!statement) {
-    return fail_request(message,
-                        {kProgramLimitExceeded, "the pooled clients of this endpoint have too many prepared statements",
-                         "Close the statements that are no longer needed."},
-                        out);
+    return fail_request(
+        message,
+        {kProgramLimitExceeded, "the pool has no memory left for the prepared statements of this endpoint",
+         "Close the statements that are no longer needed."},
+        out);
   }
   // A client's Parse always reaches PostgreSQL, so that the client gets any error and the current description.
   if (statements_.try_emplace(name, *statement).second) {

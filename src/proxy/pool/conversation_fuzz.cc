@@ -10,7 +10,8 @@
 using namespace helium::proxy;
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  StatementStore store(4000);
+  MemoryBudget budget(0);
+  StatementStore store(4000, budget, "project");
   {
     ServerState servers[2];
     Conversation conversation(store, {}, {});

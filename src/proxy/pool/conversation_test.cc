@@ -53,7 +53,8 @@ class ConversationTest : public testing::Test {
   }
 
   const std::string parse_ = encoded('P', "a\0SELECT\0\0\0"s), bind_ = encoded('B', "\0a\0\0\0\0\0\0\0"s);
-  StatementStore store_{1000};
+  MemoryBudget budget_{0};
+  StatementStore store_{1000, budget_, "project"};
   ServerState server_;
   Conversation conversation_{store_, {}, {}};
   ClientResult<Needs> needs_;

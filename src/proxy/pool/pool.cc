@@ -20,7 +20,6 @@ constexpr std::chrono::seconds kPoolTick{1};
 constexpr std::chrono::seconds kIdleConnectionTimeout{60};
 // Connections are replaced after this time, so that changes to CONNECT privileges and default settings take effect.
 constexpr std::chrono::minutes kConnectionLifetime{10};
-constexpr size_t kStatementStoreBytes = 256 << 20;
 constexpr size_t kInitialPoolSize = 4;  // until the first connection has reported max_connections
 
 // Returns how many connections a pool may have. The others remain for superusers, the agent and direct clients.
@@ -60,6 +59,9 @@ class Pool : public std::enable_shared_from_this<Pool> {
   Pool(Worker& worker, const Client& client)
       : worker(worker),
         usage(worker.shared.metrics.usage(client.greeting.target.id, client.route)),
+        // One endpoint gets half of its project's share, so that a development branch cannot take all of it.
+        statements((size_t{worker.shared.limits.statement_megabytes} << 20) / 8, worker.shared.statement_memory,
+                   client.route.project),
         lending(std::min<size_t>(kInitialPoolSize, worker.shared.limits.pool_size)) {}
 
   static Self of(Worker& worker, const Client& client) {
@@ -132,7 +134,7 @@ class Pool : public std::enable_shared_from_this<Pool> {
 
   Worker& worker;
   const std::shared_ptr<Usage> usage;
-  StatementStore statements{kStatementStoreBytes};
+  StatementStore statements;
   Lending lending;
   std::unordered_map<Id, PoolMember*> members;
   Id last_id = 0;  // of a group or a member

@@ -48,12 +48,12 @@ std::optional<PreparedStatement> StatementStore::add(std::string_view query, std
   const auto found = definitions_.find(name);
   const size_t definition_bytes = found == definitions_.end() ? kOverheadBytes + query.size() + types.size() : 0;
   const size_t shape_bytes = kOverheadBytes + types.size() + 4 * static_cast<size_t>(std::ranges::count(query, '$'));
-  if (bytes_ + definition_bytes + shape_bytes > bytes_max_) return std::nullopt;
-  bytes_ += definition_bytes + shape_bytes;
+  const size_t added_bytes = definition_bytes + shape_bytes;
+  if (bytes() + added_bytes > bytes_max_ || !memory_.grow(added_bytes)) return std::nullopt;
 
   PreparedStatement statement;
   statement.shape.reset(new StatementShape, [this, shape_bytes](const StatementShape* shape) {
-    bytes_ -= shape_bytes;
+    memory_.shrink(shape_bytes);
     delete shape;
   });
   if (found != definitions_.end()) {
@@ -62,7 +62,7 @@ std::optional<PreparedStatement> StatementStore::add(std::string_view query, std
   }
   statement.definition.reset(new StatementDefinition{name, std::string(query), std::string(types)},
                              [this, definition_bytes](const StatementDefinition* definition) {
-                               bytes_ -= definition_bytes;
+                               memory_.shrink(definition_bytes);
                                definitions_.erase(definition->server_name);
                                delete definition;
                              });

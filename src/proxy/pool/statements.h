@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "common/base/sha256.h"
+#include "proxy/limits.h"
 
 namespace helium::proxy {
 
@@ -42,14 +43,16 @@ struct PreparedStatement {
 // Holds the statements of all clients of one pool, and limits their memory. It must outlive them.
 class StatementStore {
  public:
-  explicit StatementStore(size_t bytes_max) : bytes_max_(bytes_max) {}
-  // Returns a statement whose shape is not known yet, or nullopt at the limit.
+  // The statements may take `bytes_max`, and they also count against the share of `project` in `budget`.
+  StatementStore(size_t bytes_max, MemoryBudget& budget, std::string project)
+      : bytes_max_(bytes_max), memory_(budget, std::move(project)) {}
+  // Returns a statement whose shape is not known yet, or nullopt at one of the limits.
   std::optional<PreparedStatement> add(std::string_view query, std::string_view types);
-  size_t bytes() const { return bytes_; }
+  size_t bytes() const { return memory_.size(); }
 
  private:
   const size_t bytes_max_;
-  size_t bytes_ = 0;
+  MemoryBudget::Share memory_;
   std::map<std::string, std::weak_ptr<const StatementDefinition>> definitions_;  // by server_name
 };
 

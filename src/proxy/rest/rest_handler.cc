@@ -36,7 +36,7 @@ class RestCall {
       co_return std::unexpected(to_rest_error(admitted.error(), has_token_));
     }
     connection.end_authentication();
-    HttpResult<std::string> body = co_await exchange_.read_body(client_.greeting.target.id);
+    HttpResult<std::string> body = co_await exchange_.read_body(client_.route.project);
     if (!body) co_return body.error();
     connection.usage().ingress_bytes.Increment(static_cast<double>(body->size()));
 

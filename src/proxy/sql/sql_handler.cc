@@ -92,7 +92,7 @@ Task<HttpResponse> respond_to_post(Exchange& exchange) {
   }
   connection.end_authentication();
 
-  const HttpResult<std::string> body = co_await exchange.read_body(client.greeting.target.id);
+  const HttpResult<std::string> body = co_await exchange.read_body(client.route.project);
   if (!body) co_return body.error();
   connection.usage().ingress_bytes.Increment(static_cast<double>(body->size()));
   ClientResult<std::string> json = co_await execute(exchange, client, token, *body);

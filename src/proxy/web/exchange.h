@@ -23,7 +23,7 @@ class Exchange {
 
   // Reads `request`. Errors: 400, 408, 413 and 431.
   Task<HttpResult<void>> read_head();
-  // Reads the body, whose memory counts against the share of `owner` (an endpoint id or another name) in the proxy's
+  // Reads the body, whose memory counts against the share of `owner` (a project id or another name) in the proxy's
   // budget until the exchange ends. Errors: 400, 408, 413 and 429.
   Task<HttpResult<std::string>> read_body(const std::string& owner);
   // Counts more memory against the same share, and returns false if it is used up. Call it after read_body(), from any

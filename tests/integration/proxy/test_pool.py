@@ -102,6 +102,25 @@ def test_clients_wait_in_line_and_can_cancel_only_their_own_request(api, main):
             assert value(waiter, "TABLE t") == 1
 
 
+def test_the_endpoints_of_a_project_share_its_memory_for_prepared_statements(api, main):
+    def statements_that_fit(connection):
+        """Prepares statements of 300 kB until one is refused."""
+        for number in range(20):
+            result = connection.pgconn.prepare(b"s%d" % number, b"SELECT %d --" % number + b"x" * 300_000)
+            if result.status != psycopg.pq.ExecStatus.COMMAND_OK:
+                assert result.error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"54000"
+                return number
+
+    branches = main, main.child(), main.child(), api.project()
+    with proxy_with(api.cluster, statement_megabytes=8), contextlib.ExitStack() as stack:
+        first, _, third, _ = connections = [stack.enter_context(pooled(branch)) for branch in branches]
+        assert [statements_that_fit(each) for each in connections] == [3, 3, 2, 3]
+        assert value(third, "TABLE t") == 1
+        for connection in first, third:
+            connection.execute("DEALLOCATE ALL")
+        assert statements_that_fit(third) == 3
+
+
 def try_to_connect(branch):
     with contextlib.suppress(psycopg.OperationalError):
         return pooled(branch)
