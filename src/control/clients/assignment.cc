@@ -17,12 +17,9 @@ Result<uint64_t> next_assignment(uint64_t stored, const TenantClaim& claim) {
 }
 
 Status attach_tenant(state::Cluster& cluster, TenantId id, uint64_t pageserver) {
-  // kNotFound counts as no claim.
-  const auto response = call_pageserver(cluster.config, pageserver, "GET", tenant_path(id) + "/claim");
-  if (!response && response.error().code != ErrorCode::kNotFound) return fail(response.error());
+  HELIUM_ASSIGN(const auto response, call_pageserver(cluster.config, pageserver, "GET", tenant_path(id) + "/claim"));
   TenantClaim claim;
-  if (response && response->is_object())
-    claim = {number_field(*response, "assignment"), response->value("is_owner", false)};
+  if (response.is_object()) claim = {number_field(response, "assignment"), response.value("is_owner", false)};
   uint64_t assignment = 0;
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
     state::TenantConfig* tenant = config.find_tenant(id);

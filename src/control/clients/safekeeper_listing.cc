@@ -28,7 +28,7 @@ SafekeeperListing::Entry decode_listed_timeline(const nlohmann::json& listed) {
 }  // namespace
 
 bool SafekeeperListing::update(const state::ClusterConfig& config, uint64_t safekeeper_id) {
-  const auto response = get_json_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=2&cursor=" + cursor);
+  const auto response = get_json_from_safekeeper(config, safekeeper_id, "/v1/timeline?brief=true&cursor=" + cursor);
   return response && apply(*response);
 }
 

@@ -8,11 +8,7 @@ ForkCopier::ForkCopier(const PageReader& reader, std::span<const PageReader::Rel
                        RecordWriter& out)
     : reader_(reader), source_lsn_(source_lsn), out_(out) {
   for (const PageReader::RelFork& source : sources) {
-    if (!source.size.copied_from) continue;
-    // `copies` counts how many copies of copies led to the source. The field is optional, and 0 means
-    // unknown. Assume a long chain in that case, so that this copy shortens it.
-    const uint32_t copies = source.size.copied_from->copies;
-    copies_ = std::max(copies_, copies == 0 ? kCopiesBetweenShortening : copies + 1);
+    if (source.size.copied_from) copies_ = std::max(copies_, source.size.copied_from->copies + 1);
   }
 }
 
@@ -69,7 +65,7 @@ Result<bool> ForkCopier::add_changed_blocks(const pg::RelTag& fork, const Copied
   const auto fits = [&] { return changed.size() <= images_left_ && visited <= kImagesMax; };
   const auto visit = [&](const layer::Key& key, const layer::Version& version) {
     ++visited;
-    if (version.lsn > from.floor_lsn()) changed.insert(key.blkno());
+    if (version.lsn > from.copied_lsn) changed.insert(key.blkno());
     return fits();
   };
   HELIUM_TRY(reader_.store().reader().scan_latest(layer::KeyRange::rel_blocks(fork, 0, inherited), at, visit));

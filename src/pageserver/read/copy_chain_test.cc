@@ -138,11 +138,13 @@ TEST_F(CopyChain, AForkThatGrewTooMuchToBeStoredAgainStaysASource) {
     EXPECT_EQ(fill_of(rel(0), blkno, timeline_->last_record_lsn()), fill);
 }
 
-TEST_F(CopyChain, ADeepChainWithoutCountsIsReadAndThenShortened) {
+// A chain stays long if the attempts to shorten it fail.
+TEST_F(CopyChain, ADeepChainIsReadAndThenShortened) {
   Lsn source_lsn = ingest(full_page(rel(0), 1, 7));
   for (uint32_t copy = 0; copy < 1000; ++copy) {
     const layer::Put drop{layer::Key::rel_size(rel(0)), layer::ValueKind::kTombstone, true, {}};
-    const Bytes size = encode(RelSizeValue{2, false, RelSizeValue::CopiedFrom{1663, place_.dbnode++, source_lsn, 2}});
+    const RelSizeValue::CopiedFrom from{1663, place_.dbnode++, source_lsn, 2, source_lsn, copy + 1};
+    const Bytes size = encode(RelSizeValue{2, false, from});
     const layer::Put put{layer::Key::rel_size(rel(0)), layer::ValueKind::kData, true, size};
     ASSERT_TRUE(timeline_->store()->writer().write(source_lsn + 1, std::array{drop, put}).has_value());
     source_lsn = ingest(commit(1001));

@@ -34,7 +34,7 @@ bool existed_at(const PageReader& reader, redo::MapPage page, Lsn first, Lsn now
     if (!size || !*size || !(*size)->copied_from) return false;
     // This copy links directly to an earlier source (copy_chain.h), so the databases in between are unknown. Assume
     // that the page existed.
-    if ((*size)->copied_from->floor_lsn() != (*size)->copied_from->lsn) return true;
+    if ((*size)->copied_from->copied_lsn != (*size)->copied_from->lsn) return true;
     if (page.blkno >= (*size)->copied_from->nblocks) return false;
     page.rel.spcnode = (*size)->copied_from->spcnode;
     page.rel.dbnode = (*size)->copied_from->dbnode;

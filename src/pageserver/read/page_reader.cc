@@ -151,7 +151,7 @@ Status PageReader::read_rel_pages(const pg::RelTag& rel, const RelSizeValue& siz
 PageReader::HistoryFloor PageReader::floor_of_copy(const pg::RelTag& rel, const RelSizeValue::CopiedFrom& from,
                                                    uint32_t blkno, ReadOptions options) const {
   if (blkno >= from.nblocks) return {};
-  return {from.floor_lsn(), [=, this] { return read_source_page(rel, from, blkno, options); }, true};
+  return {from.copied_lsn, [=, this] { return read_source_page(rel, from, blkno, options); }, true};
 }
 
 Result<SharedBytes> PageReader::read_source_page(const pg::RelTag& rel, RelSizeValue::CopiedFrom from, uint32_t blkno,

@@ -8,9 +8,8 @@ namespace helium::pageserver {
 namespace {
 
 constexpr uint8_t kHasZeroRanges = 1;
-constexpr uint8_t kIsCopy = 2;
+constexpr uint8_t kIsCopy = 2 | 8;
 constexpr uint8_t kHasCreatedOrTruncatedLsn = 4;
-constexpr uint8_t kCountsCopies = 8;
 constexpr Timestamp kPostgresEpoch = std::chrono::sys_days(std::chrono::year(2000) / 1 / 1);
 constexpr uint16_t kMetadataVersion = 1;
 
@@ -47,12 +46,10 @@ Result<IngestState> get_ingest_state(ByteReader& in, int pg_version) {
 }  // namespace
 
 Bytes encode(const RelSizeValue& value) {
-  const bool counts_copies = value.copied_from && value.copied_from->copied_lsn.is_valid();
   ByteWriter out;
   out.u32(value.nblocks);
   out.u8((value.has_zero_ranges ? kHasZeroRanges : 0) | (value.copied_from ? kIsCopy : 0) |
-         (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0) |
-         (counts_copies ? kCountsCopies : 0));
+         (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0));
   if (value.copied_from) {
     out.u32(value.copied_from->spcnode);
     out.u32(value.copied_from->dbnode);
@@ -60,7 +57,7 @@ Bytes encode(const RelSizeValue& value) {
     out.u32(value.copied_from->nblocks);
   }
   if (value.created_or_truncated_lsn.is_valid()) out.lsn(value.created_or_truncated_lsn);
-  if (counts_copies) {
+  if (value.copied_from) {
     out.lsn(value.copied_from->copied_lsn);
     out.u32(value.copied_from->copies);
   }
@@ -77,7 +74,7 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
   value.nblocks = in.u32();
   const uint8_t flags = in.u8();
   value.has_zero_ranges = flags & kHasZeroRanges;
-  if (flags & kIsCopy) {
+  if ((flags & kIsCopy) == kIsCopy) {
     RelSizeValue::CopiedFrom from;
     from.spcnode = in.u32();
     from.dbnode = in.u32();
@@ -86,12 +83,11 @@ Result<RelSizeValue> decode_rel_size(ByteView bytes) {
     value.copied_from = from;
   }
   if (flags & kHasCreatedOrTruncatedLsn) value.created_or_truncated_lsn = in.lsn();
-  int known_flags =
-      kHasZeroRanges | kIsCopy | (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0);
-  if (value.copied_from && (flags & kCountsCopies)) {
+  const int known_flags = kHasZeroRanges | (value.copied_from ? kIsCopy : 0) |
+                          (value.created_or_truncated_lsn.is_valid() ? kHasCreatedOrTruncatedLsn : 0);
+  if (value.copied_from) {
     value.copied_from->copied_lsn = in.lsn();
     value.copied_from->copies = in.u32();
-    if (value.copied_from->copied_lsn.is_valid()) known_flags |= kCountsCopies;
   }
   if (!in.done() || (flags & ~known_flags) != 0) return malformed("relation size");
   return value;

@@ -29,18 +29,13 @@ struct RelSizeValue {
     uint32_t dbnode = 0;
     Lsn lsn;
     uint32_t nblocks = 0;
-    // `copied_lsn` and `copies` are optional in the encoding. Both are zero if they are absent.
-
     // When the copy was made. It normally equals `lsn`. It is later if the source was itself a copy and this fork links
-    // directly to an earlier source, to keep reads short (copy_chain.h).
+    // directly to an earlier source, to keep reads short (copy_chain.h). Versions under this fork's block keys up to
+    // this LSN belong to an earlier fork with the same name, and must be ignored.
     Lsn copied_lsn{};
     // Counts copies of copies: 1 for a copy of an original database, 2 for a copy of that copy, and so on. The count
     // restarts at 1 when ingest tries to link directly to an earlier source (copy_chain.h).
     uint32_t copies = 0;
-
-    // Returns the LSN at which the copy was made. Versions under this fork's block keys up to that LSN belong to an
-    // earlier fork with the same name, and must be ignored.
-    Lsn floor_lsn() const { return copied_lsn.is_valid() ? copied_lsn : lsn; }
     friend bool operator==(const CopiedFrom&, const CopiedFrom&) = default;
   };
   uint32_t nblocks = 0;

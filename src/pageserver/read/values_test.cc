@@ -23,7 +23,8 @@ void expect_round_trip(const T& value, Decode decode) {
 TEST(Values, RelationSizesRoundTrip) {
   expect_round_trip(RelSizeValue{7, false, std::nullopt}, decode_rel_size);
   expect_round_trip(RelSizeValue{7, false, std::nullopt, Lsn(0x2000)}, decode_rel_size);
-  expect_round_trip(RelSizeValue{7, true, RelSizeValue::CopiedFrom{1663, 1, Lsn(0x1000), 5}}, decode_rel_size);
+  expect_round_trip(RelSizeValue{7, true, RelSizeValue::CopiedFrom{1663, 1, Lsn(0x1000), 5, Lsn(0x1000), 1}},
+                    decode_rel_size);
 }
 
 TEST(Values, WalPositionsRoundTrip) {

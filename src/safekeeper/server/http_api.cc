@@ -208,12 +208,12 @@ json list_changes(const Safekeeper& safekeeper, std::string_view cursor, bool is
   return response;
 }
 
-bool has_flag(const http::Request& request, const char* name, const char* value = "true") {
-  return request.query.contains(name) && request.query.at(name) == value;
+bool has_flag(const http::Request& request, const char* name) {
+  return request.query.contains(name) && request.query.at(name) == "true";
 }
 
 Result<json> list(Safekeeper& safekeeper, const http::Request& request) {
-  const bool is_brief = has_flag(request, "brief") || has_flag(request, "brief", "2");
+  const bool is_brief = has_flag(request, "brief");
   const auto cursor = request.query.find("cursor");
   return cursor == request.query.end() ? list_all(safekeeper, is_brief)
                                        : list_changes(safekeeper, cursor->second, is_brief);

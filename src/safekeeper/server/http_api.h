@@ -2,8 +2,8 @@
 //
 //   GET    /v1/timeline                          lists all timelines: [{tenant_id, timeline_id, state, …}]
 //   GET    /v1/timeline?brief=true               the same, but the only further fields of an active timeline are
-//                                                filling, log_term, flush_lsn, commit_lsn and remote_consistent_lsn
-//   GET    /v1/timeline?brief=2                  the same, with generation and is_joint
+//                                                filling, log_term, flush_lsn, commit_lsn, remote_consistent_lsn,
+//                                                generation and is_joint
 //   GET    /v1/timeline?cursor=CURSOR            {cursor, is_complete, timelines}: omits the timelines that have been
 //                                                dormant since the response with that cursor
 //                                                (docs/internals/offload.md)

@@ -44,7 +44,7 @@ state::Document endpoint_document(const Endpoint& endpoint) {
   for (const char* field : {"host", "safekeepers", "generation", "pg_bin_dir", "pageserver", "pageserver_apis",
                             "primary_apis", "suspend_timeout_seconds"})
     body.erase(field);
-  const bool follows_branch = endpoint.mode != EndpointMode::kStatic && !endpoint.branch_id.empty();
+  const bool follows_branch = endpoint.mode != EndpointMode::kStatic;
   std::vector<std::string> labels{
       "id/" + endpoint.id(),
       target_label(endpoint.tenant, follows_branch ? endpoint.branch_id : to_string(endpoint.timeline))};
@@ -59,8 +59,7 @@ state::Document endpoint_document(const Endpoint& endpoint) {
 // because its LSN is meaningful on only one timeline.
 bool belongs_to(const Endpoint& endpoint, const state::TimelineConfig& timeline) {
   if (endpoint.mode == EndpointMode::kStatic) return endpoint.timeline == timeline.id;
-  return endpoint.branch_id.empty() ? endpoint.branch_name == timeline.branch_name
-                                    : endpoint.branch_id == timeline.branch.id;
+  return endpoint.branch_id == timeline.branch.id;
 }
 
 void follow_branch(const state::ClusterConfig& config, Endpoint& endpoint) {

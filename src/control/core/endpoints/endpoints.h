@@ -53,8 +53,7 @@ struct Endpoint {
   EndpointMode mode = EndpointMode::kPrimary;
   Lsn lsn{};  // The LSN of a static endpoint, which stays on its timeline even if the branch moves to another.
 
-  // The id of the endpoint's branch. If a restore moves the branch to another timeline, the endpoint moves with it. If
-  // the id is empty, branch_name identifies the branch.
+  // The id of the endpoint's branch. If a restore moves the branch to another timeline, the endpoint moves with it.
   std::string branch_id{};
   ApiSettings api_settings{};
   bool is_point_in_time = false;  // True for a point-in-time endpoint (points_in_time.h).

@@ -135,7 +135,7 @@ Status History::publish_cutoff(Lsn cutoff_lsn, UnixSeconds now, const Interprete
   cutoff_lsn = std::min(cutoff_lsn, previous.disk_consistent_lsn);
   Retention retention = advance_in_memory_cutoff(cutoff_lsn > previous.first_lsn() ? cutoff_lsn : Lsn(), leases);
   if (retention.cutoff_lsn.is_valid()) HELIUM_TRY(add_copy_sources_locked(retention, previous, interpreter));
-  // True if the index does not record when its LSNs arrived (TimelineIndex::samples).
+  // A promotion can leave the index without a sample (TimelineIndex::samples), and publish() then adds one.
   const bool lacks_samples = previous.samples.empty() && previous.disk_consistent_lsn > previous.start_lsn;
   if (retention == previous.retention && leases == previous.leases && !lacks_samples) return {};
   return state_.publish([&](TimelineIndex& index) {
