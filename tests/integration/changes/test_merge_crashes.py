@@ -77,7 +77,7 @@ def test_control_dies_during_the_preparation(api, load, source, step):
 
 
 @pytest.mark.parametrize("step, status", [pytest.param("before merge", "merged", marks=LONG), pytest.param("before program", "ready", marks=LONG),
-                                          pytest.param("after commit", "merged", marks=LONG), pytest.param("after merge", "merged", marks=LONG)])
+                                          ("after commit", "merged"), pytest.param("after merge", "merged", marks=LONG)])
 def test_control_dies_during_the_merge(api, load, source, step, status):
     request = open_merge(source, load.branch).expect("ready")
     with control_dies(api.cluster, "merge_dies_at", step):

@@ -238,7 +238,6 @@ def test_a_logical_slot_prevents_lowering_wal_level(cluster):
     assert slots(endpoint) == ["s"]
 
 
-@pytest.mark.long
 def test_a_stop_keeps_statistics_and_the_slots_last_state(cluster):
     endpoint = cluster.endpoint(settings=LOGICAL)
     endpoint.sql("CREATE TABLE t (i int)")

@@ -50,7 +50,7 @@ def test_alter_system_is_kept(cluster):
     # PostgreSQL crashes, and crashes again while it starts. That must not count as a rejection of the settings.
     postgres = endpoint.status()["postgres_pid"]
     os.kill(postgres, signal.SIGKILL)
-    wait_until(lambda: endpoint.status()["postgres_pid"] not in (0, postgres), 60, "the next PostgreSQL")
+    wait_until(lambda: endpoint.status()["postgres_pid"] not in (0, postgres), 60, "the next PostgreSQL", interval=0.005)
     os.kill(endpoint.status()["postgres_pid"], signal.SIGKILL)
     endpoint.wait_for_sql()
     assert current_settings(endpoint) == wanted

@@ -75,7 +75,7 @@ class Storm:
         self.weights = {
             self.write: 30, self.change_tables: 6, self.vacuum: 4, self.use_sequence: 10, self.copy_database: 6,
             self.checkpoint: 10, self.save_state: 8, self.create_branch: 8, self.restore: 4, self.reset: 3, self.promote: 4,
-            self.delete: 2, self.compact: 8, self.collect_garbage: 4, self.migrate: 3, self.kill: 12,
+            self.delete_branch: 2, self.compact: 8, self.collect_garbage: 4, self.migrate: 3, self.kill: 12,
             self.lose_compute: 4, self.lose_pageserver_disk: 3, self.lose_safekeeper_disk: 1,
             self.crash_with_child_ahead: 6,
         }
@@ -241,16 +241,26 @@ class Storm:
         return " ".join(result.stdout.split())
 
     def promote(self, branch):
+        if not any(each["timeline_id"] == branch.timeline_id and each["ancestor_timeline_id"] for each in self.timelines()):
+            self.create_branch(branch)
+            branch = self.branches[-1]
         output = self.cluster.helium("timeline", "promote", branch.name)
         self.check_from_storage(self.rng.choice(self.branches))
         return " ".join(output.split())
 
-    def delete(self, protected):
+    def delete_branch(self, branch):
+        if not (description := self.delete_leaf(branch)):
+            self.create_branch(branch)
+            description = self.delete_leaf(branch)
+        return description
+
+    def delete_leaf(self, protected):
+        """Returns None if no branch can be deleted."""
         ancestors = {each["ancestor_timeline_id"] for each in self.timelines()}
         leaves = [each for each in self.branches
                   if each.timeline_id not in ancestors and each is not protected and each.name != "main"]
         if not leaves:
-            return "no branch can be deleted"
+            return None
         leaf = self.rng.choice(leaves)
         self.destroy(leaf, "immediate")
         self.cluster.helium("timeline", "delete", leaf.name)
@@ -259,7 +269,7 @@ class Storm:
 
     def limit_branches(self, protected):
         if len(self.branches) >= MAX_BRANCHES:
-            self.delete(protected)
+            self.delete_leaf(protected)
 
     # --- Steps in storage
 

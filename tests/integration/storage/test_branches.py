@@ -8,7 +8,7 @@ import uuid
 
 import pytest
 
-from harness.cluster import format_lsn, parse_lsn
+from harness.cluster import format_lsn, parse_lsn, wait_until
 
 pytestmark = [pytest.mark.cold, pytest.mark.sanitized_long]
 
@@ -47,6 +47,7 @@ def test_a_new_branch_has_all_acknowledged_commits_even_under_load(cluster, size
     main.sql("CREATE TABLE marks (n int)")
     load = main.start_pgbench(20, 4, *size(["-R", "200"], []))
     try:
+        wait_until(lambda: main.value("SELECT count(*) FROM pgbench_history"))
         for n in range(size(2, 5)):
             main.sql("INSERT INTO marks VALUES (%s)", n)
             cluster.branch(f"b{n}")

@@ -128,6 +128,7 @@ def test_verify_beside_a_running_writer(cluster, size):
     endpoint = cluster.endpoint("main")
     endpoint.pgbench_init(1)
     running = endpoint.start_pgbench(20, 4, *size(["-R", "300"], []))
+    wait_until(lambda: endpoint.value("SELECT count(*) FROM pgbench_history"))
     for number in (1, 2, 3) * size(1, 2):
         assert ": good, " in cluster.helium("safekeeper", "verify", str(number))
     running.stop()

@@ -75,7 +75,6 @@ def test_two_endpoints_taking_turns(cluster):
     assert one.sql("SELECT n FROM turns ORDER BY n") == [(n,) for n in range(6)]
 
 
-@pytest.mark.long
 def test_a_frozen_first_endpoint_is_fenced_when_it_resumes(cluster, monkeypatch):
     """The whole compute is stopped with SIGSTOP during the take-over. After it resumes, it must acknowledge nothing."""
     failpoints.patch(monkeypatch, separate_machines=True)  # otherwise the second endpoint would kill it

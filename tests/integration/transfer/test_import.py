@@ -69,7 +69,6 @@ def refusal(cluster, source, option="--from"):
 
 
 @each_version_only_15_by_default
-@pytest.mark.long
 def test_import_from_a_busy_server_its_tar_files_and_its_directory(cluster, temp_dir, version):
     with new_source(cluster, version, "--data-checksums", **SETTINGS) as source:
         source.pgbench_init(1)
