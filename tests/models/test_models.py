@@ -32,6 +32,7 @@ def search(directory, model, *defines):
     return errors, states
 
 
+@pytest.mark.long
 def test_no_schedule_loses_or_changes_what_was_committed(tmp_path):
     errors, states = search(tmp_path, "wal_commit.pml", "TERMS=2", "POWER_CUTS=1")
     assert errors == 0
@@ -57,6 +58,7 @@ def test_no_two_generations_have_quorums_at_once(tmp_path):
     assert states > 100_000
 
 
+@pytest.mark.long
 def test_a_change_of_members_loses_nothing(tmp_path):
     errors, states = search(tmp_path, "membership_wal.pml", "PROPOSERS=1")
     assert errors == 0

@@ -13,6 +13,8 @@ from runner import report
 from runner.builds import BuildError, build, build_dir, wrapper_of
 from runner.report import ADOPT_ORPHANS, CORES, OUTPUT_LINES, ROOT
 
+# Container images often set this. Each of about twenty pytest processes would then compile all tests again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 PYTHON = "/usr/bin/python3"
 PYTEST = [PYTHON, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
 # Each of these tests runs the daemons of several machines, whose leases end if they get no CPU time for a few seconds.

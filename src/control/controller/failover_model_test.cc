@@ -413,28 +413,33 @@ class FailoverModel {
 };
 
 // HELIUM_MODEL_SCHEDULES sets another number.
-uint64_t failover_schedules() {
+uint64_t failover_schedules(uint64_t usual = 10'000) {
   if (const char* count = std::getenv("HELIUM_MODEL_SCHEDULES")) return std::strtoull(count, nullptr, 10);
-  return kSanitized ? 200 : 10'000;
+  return kSanitized ? 200 : usual;
 }
 
-TEST(FailoverModel, LosesNoCommitAdmitsNobodyByOldRulesAndSettles) {
+void run_failover_schedules(uint64_t count) {
   if (const char* seed = std::getenv("HELIUM_FAILOVER_SEED")) {
     EXPECT_EQ(FailoverModel(std::strtoull(seed, nullptr, 10), FailoverBug::kNone, true).run(), "");
     return;
   }
   size_t failovers = 0, leader_changes = 0, wakes = 0;
-  for (uint64_t seed = 1; seed <= failover_schedules(); ++seed) {
+  for (uint64_t seed = 1; seed <= count; ++seed) {
     FailoverModel model(seed, FailoverBug::kNone);
     ASSERT_EQ(model.run(), "") << "HELIUM_FAILOVER_SEED=" << seed;
     failovers += model.failovers;
     leader_changes += model.leader_changes;
     wakes += model.wakes;
   }
-  EXPECT_GT(failovers, failover_schedules() / 4);
-  EXPECT_GT(leader_changes, failover_schedules() * 2);
-  EXPECT_GT(wakes, failover_schedules());
+  EXPECT_GT(failovers, count / 4);
+  EXPECT_GT(leader_changes, count * 2);
+  EXPECT_GT(wakes, count);
 }
+
+TEST(FailoverModel, LosesNoCommitAdmitsNobodyByOldRulesAndSettles) {
+  run_failover_schedules(failover_schedules(2'000));
+}
+TEST(FailoverModel, LongSeriesLosesNoCommitAndSettles) { run_failover_schedules(failover_schedules()); }
 
 TEST(FailoverModel, FindsEachPlantedBug) {
   if (failover_schedules() < 10'000) GTEST_SKIP() << "this build is too slow";

@@ -149,7 +149,7 @@ void check_after_crash(const std::filesystem::path& dir, const Announced& announ
   EXPECT_EQ(real_disk()->list_dir(dir / "main" / "layers")->size(), index.layout.layers().size() + 1);
 }
 
-TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) {
+void cut_power_at_each_operation(uint64_t seeds) {
   uint64_t operations = 0;
   {
     const TemporaryDir dir;
@@ -161,7 +161,7 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) {
   }
   ASSERT_GT(operations, 40u);
   for (uint64_t cut = 0; cut <= operations; ++cut) {
-    for (uint64_t seed = 0; seed < 6; ++seed) {
+    for (uint64_t seed = 0; seed < seeds; ++seed) {
       SCOPED_TRACE(::testing::Message() << "seed " << seed << ", power cut before disk operation " << cut);
       const TemporaryDir dir;
       const auto disk = std::make_shared<FaultDisk>(seed);
@@ -173,6 +173,9 @@ TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) {
     }
   }
 }
+
+TEST(StoreCrash, APowerCutAtAnyDiskOperationLosesNoDurableData) { cut_power_at_each_operation(2); }
+TEST(StoreCrash, LongSeriesOfPowerCutsLosesNoDurableData) { cut_power_at_each_operation(6); }
 
 // Goal: retrying a flush that failed at any operation damages no file that the index may already reference.
 // Method: run_script() runs repeatedly. In each run a different disk operation fails once, and the power fails a few

@@ -21,7 +21,7 @@
 namespace helium::sim {
 namespace {
 
-constexpr uint64_t kFixedSchedules = kSanitized ? 60 : 1000, kNewSchedules = kSanitized ? 20 : 500;
+constexpr uint64_t kFixedSchedules = kSanitized ? 60 : 400, kNewSchedules = kSanitized ? 20 : 100;
 
 uint64_t number_from(const char* variable, uint64_t otherwise) {
   const char* text = std::getenv(variable);
@@ -69,6 +69,11 @@ TEST_F(WalSim, FixedSchedulesViolateNoInvariant) {
   EXPECT_GT(sum.fences, sum.schedules / 4);
   EXPECT_GT(sum.lagging_histories, sum.schedules / 50);
   EXPECT_GT(sum.records_read, 10 * sum.schedules);
+}
+
+TEST_F(WalSim, LongSeriesOfFixedSchedulesViolatesNoInvariant) {
+  run_all(1, 5 * kFixedSchedules);
+  run_all(kSeedsWithTokens, kFixedSchedules);
 }
 
 TEST_F(WalSim, SchedulesWithTokensViolateNoInvariant) {

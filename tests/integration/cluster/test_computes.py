@@ -61,7 +61,7 @@ def project_on(cluster, name):
     return branch
 
 
-@pytest.mark.sanitized
+@pytest.mark.sanitized_long
 def test_the_product_works_with_an_endpoint_on_another_node(cluster):
     api, main = cluster.api, project_on(cluster, "c")
     assert (directory_on(main, "c") / "postgres.log").exists() and not directory_on(main, "a").exists()

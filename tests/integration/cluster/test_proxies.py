@@ -84,7 +84,7 @@ def websocket_at(branch, name, pooled=False):
     return client.send_cleartext_login(branch.password, user="neondb_owner", database="neondb").ready()
 
 
-@pytest.mark.sanitized_long
+@pytest.mark.sanitized
 def test_each_kind_of_client_works_through_another_node(cluster, main, tmp_path):
     (tmp_path / "ca.crt").write_text(cluster.helium("ca"))
     verified = uri_at(main, "p").replace("sslmode=require", f"sslmode=verify-full&sslrootcert={tmp_path}/ca.crt")

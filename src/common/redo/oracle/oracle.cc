@@ -64,6 +64,7 @@ PageBytes* Oracle::find_page(const BlockKey& key) {
 
 Status Oracle::replay(const pg::WalRecordView& view) {
   HELIUM_ASSIGN(const pg::DecodedRecord record, pg::decode_record(view.bytes, options_.pg_version));
+  if (options_.ignored_rmgrs.contains(static_cast<pg::Rmgr>(record.rmgr))) return {};
   if (record.blocks.empty() && options_.on_record_without_block)
     options_.on_record_without_block(pg::record_type_name(record.rmgr, record.info, options_.pg_version), view.bytes);
   // No page counts as predating the WAL, because the oracle gets the full content of such pages from the base directory

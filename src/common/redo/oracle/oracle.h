@@ -62,6 +62,7 @@ struct OracleOptions {
   bool data_checksums_or_wal_log_hints = false;
   bool track_commit_timestamp = false;
   std::optional<std::filesystem::path> base;
+  std::set<pg::Rmgr> ignored_rmgrs;  // Their records are not replayed, so their pages are missing or outdated.
   // Called before each redo_block() on a known page, with the block reference and the page before redo. Used to collect
   // fuzzing seeds and benchmark samples.
   std::function<void(const std::string& type, const pg::BlockRef& block, const PageBytes& page, ByteView record)>

@@ -64,6 +64,11 @@ class RecordedFuzz {
     std::map<std::string, int> seen;
     OracleOptions options;
     options.pg_version = file.version;
+    // Other access methods do not touch the pages of the samples, and replaying them would take most of the time.
+    using enum pg::Rmgr;
+    options.ignored_rmgrs = {kBtree, kHash, kGin, kGist, kSpgist, kBrin, kGeneric};
+    if (!rmgrs.contains(kHeap) && !rmgrs.contains(kHeap2)) options.ignored_rmgrs.insert({kHeap, kHeap2});
+    for (const pg::Rmgr sampled : rmgrs) options.ignored_rmgrs.erase(sampled);
     const auto should_sample = [&](const std::string& type, ByteView record) {
       return rmgrs.contains(static_cast<pg::Rmgr>(record[17])) && ++seen[type] <= kPerType;
     };

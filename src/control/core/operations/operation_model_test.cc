@@ -206,10 +206,13 @@ class ControlModel {
   std::string violation_;
 };
 
-TEST(ControlModel, TenThousandSchedulesKeepTheInvariants) {
-  for (uint32_t seed = 0; seed < (kSanitized ? 200 : 10'000); ++seed)
+void run_control_schedules(uint32_t count) {
+  for (uint32_t seed = 0; seed < count; ++seed)
     ASSERT_EQ(ControlModel(seed, PlantedBug::kNone).run(), "") << "seed " << seed;
 }
+
+TEST(ControlModel, SchedulesKeepTheInvariants) { run_control_schedules(kSanitized ? 200 : 2'000); }
+TEST(ControlModel, LongSeriesOfSchedulesKeepsTheInvariants) { run_control_schedules(10'000); }
 
 TEST(ControlModel, EachPlantedBugIsFound) {
   for (int bug = 1; bug < static_cast<int>(PlantedBug::kCount); ++bug) {
