@@ -1330,7 +1330,7 @@ paths:
       summary: Compare two schema dumps
       description: >-
         Returns the unified diff from the base branch's `pg_dump --schema-only` to this branch's, as Neon does. It wakes
-        an endpoint of each branch.
+        an endpoint of each branch. Only an owner key or an admin sees the options of foreign servers, wrappers and tables.
       x-key: writer
       parameters:
         - {name: db_name, in: query, required: true, description: The database., schema: {type: string}}

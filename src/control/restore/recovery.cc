@@ -110,6 +110,7 @@ control::Catalog rewind_catalog(control::Catalog catalog, Lsn end_lsn) {
     std::erase_if(catalog.databases, [&](const auto& each) { return !catalog.roles.contains(each.second.owner); });
   }
   catalog.clears_passwords |= end < catalog.cleared_lsn;
+  catalog.clears_secrets |= end < catalog.secrets_cleared_lsn;
   for (auto& [name, role] : catalog.roles) {
     role.is_pending |= end < role.verifier_lsn || (catalog.clears_passwords && !role.verifier.empty());
     role.verifier_lsn = std::min(role.verifier_lsn, end);

@@ -6,6 +6,8 @@
 #include <string_view>
 #include <vector>
 
+#include "common/pg/secret_options.h"
+
 namespace helium::diff::schema {
 namespace {
 
@@ -357,7 +359,10 @@ void add_publications_and_privileges(std::vector<Branch>& all, int major_version
 // differ between branches. The object's dependencies stand in for them.
 void add_other_objects(std::vector<Branch>& all) {
   struct Source {
-    std::string_view catalog, where = "true", row = "to_jsonb(x)";
+    std::string catalog, where = "true", row = "to_jsonb(x)";
+  };
+  const auto without_secrets = [](const std::string& column) {
+    return fmt::format("to_jsonb(x) || jsonb_build_object('{}', {})", column, pg::without_secret_options(column));
   };
   const Source sources[] = {
       {"pg_am"},
@@ -365,8 +370,8 @@ void add_other_objects(std::vector<Branch>& all) {
       {"pg_collation"},
       {"pg_conversion"},
       {"pg_event_trigger"},
-      {"pg_foreign_data_wrapper"},
-      {"pg_foreign_server"},
+      {"pg_foreign_data_wrapper", "true", without_secrets("fdwoptions")},
+      {"pg_foreign_server", "true", without_secrets("srvoptions")},
       {"pg_language"},
       {"pg_opclass"},
       {"pg_operator"},
@@ -386,9 +391,11 @@ void add_other_objects(std::vector<Branch>& all) {
        "to_jsonb(x) - 'proargtypes' || (SELECT to_jsonb(a) - 'aggfnoid' FROM pg_aggregate a WHERE aggfnoid = x.oid)"},
       {"pg_type", "typtype NOT IN ('c', 'd', 'e')",
        "to_jsonb(x) || coalesce((SELECT to_jsonb(r) FROM pg_range r WHERE rngtypid = x.oid), '{}')"},
-      {"pg_class", "relkind NOT IN ('r', 'p', 'v', 'm', 'c', 'S', 'i', 'I', 't')", R"(jsonb_build_object(
+      {"pg_class", "relkind NOT IN ('r', 'p', 'v', 'm', 'c', 'S', 'i', 'I', 't')",
+       R"(jsonb_build_object(
          'relowner', relowner, 'privileges', relacl, 'partition bound', pg_get_expr(relpartbound, x.oid),
-         'options', (SELECT ftoptions FROM pg_foreign_table WHERE ftrelid = x.oid),
+         'options', (SELECT )" +
+           pg::without_secret_options("ftoptions") + R"( FROM pg_foreign_table WHERE ftrelid = x.oid),
          'columns', ARRAY(SELECT concat_ws(' ', attname, format_type(atttypid, atttypmod), attfdwoptions,
                                            CASE WHEN attnotnull THEN 'NOT NULL' END, attacl,
                                            (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
@@ -460,15 +467,19 @@ SELECT concat_ws(':', classid::regclass, objid, nullif(objsubid, 0)),
 FROM pg_depend WHERE objid >= 16384 AND refobjid >= 16384 AND deptype IN ('n', 'a', 'i', 'e')
                      AND refclassid <> 'pg_namespace'::regclass)";
 
-const char kPresenceQuery[] = R"(
+std::string presence_query() {
+  return R"(
 SELECT EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()),
        EXISTS (SELECT FROM pg_user_mappings), EXISTS (SELECT FROM pg_seclabel),
        EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
                WHERE nspname = 'helium' AND relname = 'reserved_ids' AND relkind = 'r' AND NOT relrowsecurity
                  AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')),
        (SELECT hashtextextended(nullif(concat(datacl, shobj_description(d.oid, 'pg_database'),
-          (SELECT string_agg(concat(setrole::regrole, setconfig), '' ORDER BY setrole) FROM pg_db_role_setting
-           WHERE setdatabase = d.oid)), ''), 0) FROM pg_database d WHERE datname = current_database()),
+          (SELECT string_agg(concat(setrole::regrole, settings), '' ORDER BY setrole)
+           FROM pg_db_role_setting, LATERAL )" +
+         pg::without_secret_options("setconfig") + R"( s (settings)
+           WHERE setdatabase = d.oid AND settings IS NOT NULL)), ''), 0)
+        FROM pg_database d WHERE datname = current_database()),
        (SELECT hashtextextended(string_agg(change, '' ORDER BY change), 0)
         FROM pg_depend JOIN pg_extension e ON e.oid = refobjid, LATERAL (
           SELECT xmin, concat(proname, proacl) FROM pg_proc WHERE tableoid = classid AND oid = objid
@@ -478,5 +489,6 @@ SELECT EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
           UNION ALL SELECT xmin, pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = objid AND NOT tgisinternal
           UNION ALL SELECT xmin, concat(polname, polroles, polqual, polwithcheck) FROM pg_policy WHERE polrelid = objid
         ) c(writer, change) WHERE objid >= 16384 AND deptype = 'e' AND writer <> e.xmin))";
+}
 
 }  // namespace helium::diff::schema

@@ -19,6 +19,6 @@ extern const char kDependenciesQuery[];
 // Returns one row that tells whether there are subscriptions, user mappings, security labels, and a readable table
 // helium.reserved_ids. It also has two hashes, which can be NULL: one of the database's own settings and privileges,
 // and one of what was changed in the members of extensions after their installation.
-extern const char kPresenceQuery[];
+std::string presence_query();
 
 }  // namespace helium::diff::schema

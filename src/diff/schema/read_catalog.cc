@@ -130,7 +130,7 @@ Result<Catalog> read_catalog(Session& session) {
   Catalog catalog{.major_version = session.major_version()};
   HELIUM_ASSIGN(const auto objects, session.query(objects_query(catalog.major_version)));
   HELIUM_ASSIGN(const auto dependencies, session.query(kDependenciesQuery));
-  HELIUM_ASSIGN(const Row present, session.query_one(kPresenceQuery));
+  HELIUM_ASSIGN(const Row present, session.query_one(presence_query()));
 
   Addresses addresses;
   HELIUM_ASSIGN(const auto sources, add_objects(objects, catalog, addresses));

@@ -73,18 +73,6 @@ Status set_database_flags(PgConnection& main, const std::string& database, std::
   return {};
 }
 
-// Connects to the database with this oid, even if its owner has set ALLOW_CONNECTIONS to false.
-Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
-  HELIUM_ASSIGN(const auto rows,
-                run_api_statement(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
-  if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped concurrently");
-  const bool is_closed = rows[0][1] == "f";
-  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = true"));
-  Result<PgConnection> connection = connect_without_logging(postgres, rows[0][0]);
-  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = false"));
-  return connection;
-}
-
 Status remove_role_dependencies(PgConnection& connection, const std::string& role) {
   return without_event_triggers(connection, [&]() -> Status {
     HELIUM_TRY(run_generated(connection, fmt::format(kReassignOwned, role, kIsSuperuser)));
@@ -142,6 +130,17 @@ Status remove_database_dependencies(const HostPort& postgres, PgConnection& main
 }
 
 }  // namespace
+
+Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database) {
+  HELIUM_ASSIGN(const auto rows,
+                run_api_statement(main, "SELECT datname, datallowconn FROM pg_database WHERE oid = " + database));
+  if (rows.empty()) return fail(ErrorCode::kUnavailable, "a database was dropped concurrently");
+  const bool is_closed = rows[0][1] == "f";
+  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = true"));
+  Result<PgConnection> connection = connect_without_logging(postgres, rows[0][0]);
+  if (is_closed) HELIUM_TRY(set_database_flags(main, database, "datallowconn = false"));
+  return connection;
+}
 
 Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
   HELIUM_ASSIGN(const auto triggers,

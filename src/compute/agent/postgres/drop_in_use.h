@@ -26,6 +26,10 @@ Status drop_role_in_use(const HostPort& postgres, uint32_t role_oid);
 // subscriptions (their slots at the publishers stay) and its logical replication slots, and ends its sessions.
 Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
 
+// Connects to a database, even if its owner has set ALLOW_CONNECTIONS to false. `database` is an SQL expression for its
+// oid, and `main` is a session in another database or the same one.
+Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database);
+
 // Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
 // event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.
 // After an error the caller must close the connection.

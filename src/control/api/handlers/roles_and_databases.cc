@@ -5,6 +5,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/catalog/schema_dump.h"
+#include "control/api/access/access.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/wire/proxy_link.h"
@@ -205,7 +206,8 @@ json dump_schema(Call& call) {
 }
 
 // Returns the unified diff from the dump of a base branch, by default the parent, to that of the path's branch. A
-// caller who may copy the base could dump the copy, so that is the permission which the base needs.
+// caller who may copy the base could dump the copy, so that is the permission which the base needs. A copy may lack the
+// secret options of foreign servers, so only an admin gets to see options.
 json compare_schema(Call& call) {
   const std::string branch_id = call.branch().branch.id;
   const Input named = call.query["base_branch_id"];
@@ -213,8 +215,11 @@ json compare_schema(Call& call) {
   if (!named && parent == nullptr) named.reject("is required, because the branch has no parent");
   const std::string base_id = named ? named.text() : parent->branch.id;
   check_may_copy(call, call.branch(base_id), call.branch(base_id).start_lsn);
-  const std::string base = schema_of(call, base_id, call.query["base_lsn"], call.query["base_timestamp"]);
-  const std::string own = schema_of(call, branch_id, call.query["lsn"], call.query["timestamp"]);
+  std::string base = schema_of(call, base_id, call.query["base_lsn"], call.query["base_timestamp"]);
+  std::string own = schema_of(call, branch_id, call.query["lsn"], call.query["timestamp"]);
+  if (!is_project_admin(call)) {
+    for (std::string* dump : {&base, &own}) *dump = control::without_foreign_options(*dump);
+  }
   return {{"diff", or_throw(control::diff_schema_dumps(base, own, call.query["db_name"].text()))}};
 }
 

@@ -126,6 +126,11 @@ void finalize_restore(Call& call) {
     restored.branch.expires_at = 0;
     const control::Catalog catalog =
         or_throw(control::last_known_catalog(call.cluster, {call.project().id, restored.id}));
+    if (catalog.clears_secrets || catalog.secrets_cleared_lsn > restored.start_lsn.bytes())
+      reject_request(control::kNotAllowed,
+                     "this branch was restored as the copy of a protected branch, so it lacks the passwords of "
+                     "subscriptions and user mappings, and other secrets",
+                     "Restore the snapshot again, now that its branch is not protected.");
     or_throw(control::inherit_catalog(call.cluster, call.project(), restored, catalog, target.id));
   });
 }

@@ -41,6 +41,9 @@ struct Catalog {
   uint64_t seen_lsn = 0;     // The LSN at which this state was first observed.
   // An id for the changes that the timeline's first primary must apply, so that its agent can recognize a retry.
   std::string first_start_id;
+  // True if the first primary must also remove the parent's secrets for other servers. It implies `clears_passwords`.
+  bool clears_secrets = false;
+  uint64_t secrets_cleared_lsn = 0;  // Before this LSN, the timeline has those secrets.
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -89,10 +92,12 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 // ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
 // valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
 // keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. With
-// `is_untrusted_copy`, the child gets new passwords as if its ancestor were protected.
+// `is_untrusted_copy`, the child gets new passwords as if its ancestor were protected. A child that gets new passwords
+// also loses its ancestor's secrets, unless it is a snapshot, which is a backup, or `has_own_history` says that it is
+// already in use, so that the secrets may be its own.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt,
-                       bool is_untrusted_copy = false);
+                       bool is_untrusted_copy = false, bool has_own_history = false);
 
 // Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.

@@ -5,6 +5,8 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include "control/core/catalog/schema_dump.h"
+
 namespace helium::control {
 namespace {
 
@@ -12,6 +14,12 @@ Catalog with_verifier_seen(const Catalog& known, const char* lsn, const char* ve
   constexpr const char* kResponse = R"({{"lsn": "{}", "databases": [],
       "roles": [{{"name": "ann", "oid": 7, "can_login": true, "verifier": "{}"}}]}})";
   return merge_catalog(known, fmt::format(kResponse, lsn, verifier), 1000).value();
+}
+
+TEST(SchemaDump, OptionsAreRemovedWhateverTheirValuesContain) {
+  EXPECT_EQ(without_foreign_options("A OPTIONS (\n  \"a')\" 'it''s\n);',\n  b '\"'\n);\nB (c) OPTIONS (\n  d 'e'\n);"),
+            "A OPTIONS (...);\nB (c) OPTIONS (...);");
+  EXPECT_EQ(without_foreign_options("A OPTIONS (\n  a 'unfinished"), "A OPTIONS (...");
 }
 
 TEST(Catalog, AStoredPasswordIsDroppedWhenPostgresHasAnotherVerifier) {

@@ -97,6 +97,24 @@ Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoin
       Error{kTemporarilyUnavailable, "pg_dump failed or timed out", std::move(dumped->error), "Try again later."});
 }
 
+// pg_dump writes a list of options as "OPTIONS (", a line break, and the names with their values as string constants.
+std::string without_foreign_options(std::string_view dump) {
+  constexpr std::string_view kStart = "OPTIONS (\n";
+  std::string rest;
+  for (size_t start; (start = dump.find(kStart)) != dump.npos;) {
+    rest.append(dump.substr(0, start)).append("OPTIONS (...");
+    size_t end = start + kStart.size();
+    for (char quote = 0; end < dump.size() && (quote != 0 || dump[end] != ')'); ++end) {
+      if (dump[end] == quote)
+        quote = 0;
+      else if (quote == 0 && (dump[end] == '\'' || dump[end] == '"'))
+        quote = dump[end];
+    }
+    dump.remove_prefix(end);
+  }
+  return rest.append(dump);
+}
+
 Result<std::string> diff_schema_dumps(const std::string& old_dump, const std::string& new_dump,
                                       const std::string& database) {
   if (old_dump == new_dump) return "";

@@ -14,6 +14,8 @@ namespace helium::control {
 // schema is too large, and kTemporarilyUnavailable.
 Result<std::string> run_schema_dump(const state::Cluster& cluster, const Endpoint& endpoint,
                                     const std::string& database);
+// Returns the dump with "..." in place of the options of foreign servers, wrappers and tables. Does no I/O.
+std::string without_foreign_options(std::string_view dump);
 // Returns the unified diff of two dumps, with the file names a/DATABASE and b/DATABASE. It is empty if they are equal.
 Result<std::string> diff_schema_dumps(const std::string& old_dump, const std::string& new_dump,
                                       const std::string& database);

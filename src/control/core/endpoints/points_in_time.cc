@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "control/core/catalog/catalog.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
@@ -14,6 +15,31 @@ namespace {
 
 std::string point_name(const state::TimelineConfig& branch, Lsn lsn) {
   return fmt::format("past-{}-{:x}", to_string(branch.id), lsn.bytes());
+}
+
+// Moves a point at the very start of an untrusted copy forward, to where its first primary has removed the parent's
+// passwords and secrets. No client was admitted before that, so the tables have the same rows at both points.
+Result<clients::BranchPoint> skip_inherited_secrets(const state::Cluster& cluster, const TenantId& tenant,
+                                                    const state::TimelineConfig& branch,
+                                                    const clients::BranchPoint& point) {
+  HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, branch.id));
+  if (catalog.clears_secrets)
+    return fail(kNotAllowed, "this state cannot be read, because no read-write endpoint had run on the branch by then",
+                "Create one, or choose a later point in time.");
+  if (point.lsn.bytes() >= catalog.secrets_cleared_lsn) return point;
+  return clients::choose_branch_point(cluster.config, tenant, branch,
+                                      {to_string(Lsn(catalog.secrets_cleared_lsn)), ""});
+}
+
+// Starts the branch's primary if it has yet to remove the parent's secrets.
+Status wake_to_clear_secrets(state::Cluster& cluster, const std::string& branch_id) {
+  const Result<TenantTimelineId> id = cluster.state().find_branch(branch_id);
+  if (!id) return {};
+  HELIUM_ASSIGN(const Catalog catalog, load_catalog(cluster, id->timeline));
+  if (!catalog.clears_secrets) return {};
+  const std::vector<Endpoint> endpoints = endpoints_on(cluster, *id);
+  const Endpoint* primary = primary_among(endpoints, id->timeline);
+  return primary != nullptr ? wake_endpoint(cluster, primary->name) : Status();
 }
 
 // Takes a lease that protects the point in time from garbage collection, and returns the endpoint that reads at it.
@@ -31,8 +57,9 @@ Result<Endpoint> describe_point(const state::Cluster& cluster, const TenantId& t
                 fmt::format("the requested LSN is before the start of this branch at {}", to_string(branch.start_lsn)),
                 "Use the parent branch to read earlier data.");
   }
-  if (!find_endpoint(cluster, point_name(branch, requested.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
-  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point(cluster.config, tenant, branch, requested));
+  HELIUM_ASSIGN(const clients::BranchPoint allowed, skip_inherited_secrets(cluster, tenant, branch, requested));
+  if (!find_endpoint(cluster, point_name(branch, allowed.lsn))) HELIUM_TRY(check_point_limit(cluster, tenant));
+  HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point(cluster.config, tenant, branch, allowed));
   Endpoint endpoint{.name = point_name(branch, point.renewal_lsn), .tenant = tenant};
   endpoint.set_branch(branch);
   endpoint.mode = EndpointMode::kStatic;
@@ -67,6 +94,7 @@ Status register_point(state::Cluster& cluster, Endpoint endpoint) {
 
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
                                        const clients::PointInTime& moment) {
+  HELIUM_TRY(wake_to_clear_secrets(cluster, branch_id));
   HELIUM_ASSIGN(const Endpoint endpoint, find_point(cluster, branch_id, moment));
   const NamedLock named_lock(point_lock_name(endpoint), std::chrono::seconds(25));
   if (!named_lock)

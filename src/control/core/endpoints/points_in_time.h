@@ -17,7 +17,8 @@ inline bool is_job_endpoint(const Endpoint& endpoint) {
 inline std::string point_lock_name(const Endpoint& endpoint) { return "keep " + endpoint.name; }
 
 // Creates and starts the endpoint if necessary, and returns its name. Errors: those of lease_point() and
-// wake_endpoint(), and kNotAllowed if the project has too many such endpoints.
+// wake_endpoint(), and kNotAllowed if the project has too many such endpoints, or if the state has the secrets of the
+// branch's parent.
 Result<std::string> wake_point_in_time(state::Cluster& cluster, const std::string& branch_id,
                                        const clients::PointInTime& moment);
 // Destroys the point-in-time endpoints in `endpoints` that are neither running nor starting.

@@ -1,0 +1,161 @@
+"""Goal: whoever may only copy a branch gets none of the secrets with which it logs in to other servers.
+Method: every such secret contains one marker, and each way to the copy's data and to its past is searched for it.
+"""
+
+import json
+
+import pytest
+
+from harness.cluster import PG_DISTRIB_DIR, wait_until
+from harness.console import operator_console
+from harness.control_plane import Branch, ControlPlaneCluster, as_admin
+from harness.isolation_modes import api_of_each_mode  # noqa: F401
+
+MARKER = "s3cr3t"
+# ANALYZE stores values only if a column has at least two.
+FOREIGN_OBJECTS = f"""
+CREATE FOREIGN DATA WRAPPER wrapper OPTIONS (api_key '{MARKER}', level '1');
+CREATE SERVER first FOREIGN DATA WRAPPER wrapper OPTIONS (host 'one', "Access_Token" '{MARKER}', keepalives '1');
+CREATE SERVER second FOREIGN DATA WRAPPER wrapper OPTIONS (url 'mysql://app:{MARKER}@two', dsn 'UID=app;PWD={MARKER}');
+CREATE USER MAPPING FOR neondb_owner SERVER first OPTIONS (user 'app', password '{MARKER}1', password_required 'false');
+CREATE USER MAPPING FOR PUBLIC SERVER second OPTIONS (anything '{MARKER}2');
+CREATE FOREIGN TABLE remote (x int) SERVER first OPTIONS (table_name 'orders', secret_id '{MARKER}');
+ANALYZE pg_user_mapping, pg_foreign_server, pg_subscription, pg_db_role_setting, pg_authid;
+"""
+SHARED_OBJECTS = [
+    f"CREATE SUBSCRIPTION a CONNECTION 'host=one password={MARKER}1' PUBLICATION p WITH (connect = false)",
+    f"CREATE SUBSCRIPTION b CONNECTION 'postgresql://app:{MARKER}2@two' PUBLICATION p WITH (connect = false)",
+    f"ALTER DATABASE neondb SET app.jwt_secret = '{MARKER}'; ALTER DATABASE neondb SET app.mode = 'shop'",
+    f"ALTER ROLE neondb_owner IN DATABASE neondb SET app.db_pass = '{MARKER}'",
+    "CREATE DATABASE sealed OWNER neondb_owner",
+]
+CATALOGS = ["pg_subscription", "pg_user_mapping", "pg_foreign_data_wrapper", "pg_foreign_server", "pg_foreign_table",
+            "pg_db_role_setting", "pg_statistic"]
+# Lists the catalogs that have the marker.
+LEAKS = "SELECT concat_ws(' ', " + ", ".join(f"(SELECT '{each}' FROM {each} x WHERE x::text ~ '{MARKER}' LIMIT 1)" for each in CATALOGS) + ")"
+
+
+def create_production(api, **options):
+    branch = api.project(**options)
+    branch.sql("CREATE TABLE t (x int PRIMARY KEY); INSERT INTO t VALUES (1)")
+    for statement in SHARED_OBJECTS:
+        as_admin(branch, statement)
+    for database in ("neondb", "sealed"):
+        with branch.admin(database) as admin:
+            admin.execute(FOREIGN_OBJECTS)
+    branch.sql("ALTER DATABASE sealed ALLOW_CONNECTIONS false")
+    assert branch.sql(LEAKS).split() == CATALOGS
+    api("PATCH", branch.path, {"branch": {"protected": True}})
+    branch.project_key = api.cluster.key("ci", "--project", branch.project_id)
+    return branch
+
+
+@pytest.fixture(scope="module")
+def production(api_of_each_mode):  # noqa: F811
+    return create_production(api_of_each_mode)
+
+
+@pytest.fixture(scope="module")
+def copyable(api_of_each_mode):  # noqa: F811
+    """Like `production`, but with only such objects as a schema-only or anonymized branch can have."""
+    api, branch = api_of_each_mode, api_of_each_mode.project()
+    branch.sql(f"""CREATE TABLE t AS SELECT 1 AS x; CREATE EXTENSION postgres_fdw;
+                   CREATE SERVER first FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host 'one', dbname 'password={MARKER}');
+                   CREATE USER MAPPING FOR neondb_owner SERVER first OPTIONS (password '{MARKER}')""")
+    api("PATCH", branch.path, {"branch": {"protected": True}})
+    branch.project_key = api.cluster.key("ci", "--project", branch.project_id)
+    return branch
+
+
+def copy_with(key, parent, endpoint=True, **options):
+    return Branch(key, key("POST", parent.project + "/branches", parent.branch_request(endpoint, **options)))
+
+
+def test_neither_a_copy_nor_its_past_has_the_secrets(production):
+    api, key = production.api, production.project_key
+    console, copy = operator_console(api.cluster), copy_with(key, production, endpoint=False)
+    start = copy.get()["parent_lsn"]
+    assert "no read-write endpoint" in key.expect_error(422, "GET", f"{copy.path}/schema?db_name=neondb&lsn={start}")
+
+    # The past is requested before anything else has connected.
+    key("POST", copy.project + "/endpoints", {"endpoint": {"branch_id": copy.id, "type": "read_write"}})
+    schema = key("GET", f"{copy.path}/schema?db_name=neondb&lsn={start}")["sql"]
+    assert "host 'one'" in schema and MARKER not in schema
+    replica = key("POST", copy.project + "/endpoints", {"endpoint": {"branch_id": copy.id, "type": "read_only"}})["endpoint"]["id"]
+    for where in ({}, {"endpoint_id": replica}, {"lsn": start}):
+        assert console.sql(copy.path, LEAKS, **where) == "", where
+    console.sql(copy.path, "ALTER DATABASE sealed ALLOW_CONNECTIONS true; SELECT 1")
+    assert console.sql(copy.path, LEAKS, database_name="sealed") == ""
+    assert copy_with(key, copy, parent_lsn=start).sql(LEAKS) == ""
+
+    remaining = """SELECT concat_ws(' ', current_setting('app.mode'), srvoptions, umoptions, (TABLE t))
+                   FROM pg_foreign_server s JOIN pg_user_mapping ON umserver = s.oid WHERE srvname = 'first'"""
+    assert console.sql(copy.path, remaining) == "shop {host=one,keepalives=1} {user=app} 1"
+    comparison = key("GET", f"{copy.path}/compare_schema?db_name=neondb")["diff"]
+    assert MARKER not in comparison and MARKER in api("GET", f"{copy.path}/compare_schema?db_name=neondb")["diff"]
+    assert production.sql(LEAKS).split() == CATALOGS
+
+
+def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
+    api = production.api
+    key = api.cluster.key("agent", "--project", production.project_id, "--branches-of", "main")
+    copy = Branch(key, key("POST", production.project + "/branches", {"endpoints": [{"type": "read_write"}]}))
+    assert copy.sql(LEAKS) == ""
+    copy.sql("INSERT INTO t VALUES (2)")
+
+    def finished(path, name, body):
+        path = f"{copy.project}/{path}/" + key("POST", f"{copy.project}/{path}", body)[name]["id"]
+        return wait_until(lambda: (job := key("GET", path + "?wait=5")[name])["status"] not in ("running", "preparing") and job, 180, path)
+
+    diff = finished("diffs", "diff", {"to": {"branch_id": copy.id}})
+    assert (diff["summary"]["schema_changes"], diff["summary"]["rows_added"]) == (0, 1) and MARKER not in json.dumps(diff), diff
+    assert "database_settings" not in json.dumps(diff)
+    # The script runs on the rehearsal's copy of the parent.
+    script = f"DO $$BEGIN IF ({LEAKS}) <> '' THEN RAISE 'found a secret'; END IF; END$$"
+    request = finished("merge_requests", "merge_request", {"source_branch_id": copy.id, "scripts": {"before": script, "after": ""}})
+    assert request["status"] == "ready", request
+
+
+@pytest.mark.long
+def test_a_schema_only_branch_has_no_secrets(copyable):
+    copy = copy_with(copyable.project_key, copyable, init_source="schema-only")
+    assert (copy.sql(LEAKS), copy.sql("SELECT srvoptions FROM pg_foreign_server")) == ("", ["host=one"])
+
+
+@pytest.mark.long
+def test_a_restore_or_a_merge_does_not_remove_the_branchs_own_secrets(api_of_each_mode):  # noqa: F811
+    api, production = api_of_each_mode, create_production(api_of_each_mode)
+    snapshot = f"{production.project}/snapshots/" + api("POST", production.path + "/snapshot")["snapshot"]["id"]
+    restored = api("POST", snapshot + "/restore", {"name": "restored"})["branch"]["id"]
+    assert operator_console(api.cluster).sql(f"{production.project}/branches/{restored}", LEAKS) == ""
+    api("PATCH", production.path, {"branch": {"protected": False}})
+    assert "lacks the passwords" in api.expect_error(422, "POST", f"{production.project}/branches/{restored}/finalize_restore", {})
+    api("POST", snapshot + "/restore", {"finalize_restore": True})
+    assert production.sql(LEAKS).split() == CATALOGS
+
+    # Neither a merge from a copy without the secrets nor a restore from the branch's own past removes them.
+    key = api.cluster.key("agent", "--project", production.project_id, "--branches-of", "main")
+    copy = Branch(key, key("POST", production.project + "/branches", {"endpoints": [{"type": "read_write"}]}))
+    assert copy.sql(LEAKS) == "" and copy.sql("INSERT INTO t VALUES (2) RETURNING x") == 2
+    api.cluster.helium("merge", copy.id, "--into", production.id, "--yes", "--project", production.project_id)
+    assert production.sql("SELECT max(x) FROM t") == 2 and production.sql(LEAKS).split() == CATALOGS
+    past = {"source_branch_id": production.id, "source_lsn": production.sql("SELECT pg_current_wal_flush_lsn()::text")}
+    api("POST", production.path + "/restore", past | {"preserve_under_name": "before"})
+    assert production.sql(LEAKS).split() == CATALOGS
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("version", [14, 16, 17, 18, 19])
+def test_the_files_of_the_catalogs_have_no_secrets_in_any_version(make_cluster_of, version):
+    if not (PG_DISTRIB_DIR / f"v{version}").exists():
+        pytest.skip(f"no PostgreSQL {version}: see scripts/pg_versions")
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)])
+    production = create_production(cluster.api, pg_version=version)
+    copy = production.child()
+    assert copy.sql(LEAKS) == ""
+    for branch, expected in ((production, CATALOGS), (copy, [])):
+        with branch.admin() as admin:
+            admin.execute("CREATE EXTENSION pageinspect")
+            search = """SELECT FROM generate_series(0, pg_relation_size(%(name)s::text::regclass) / 8192 - 1) page
+                        WHERE position(%(marker)s IN get_raw_page(%(name)s::text, page::int)) > 0"""
+            assert [each for each in CATALOGS if admin.execute(search, {"name": each, "marker": MARKER.encode()}).rowcount] == expected
