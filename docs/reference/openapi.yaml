@@ -1586,7 +1586,9 @@ paths:
     post:
       tags: [Roles]
       summary: Create a role
-      description: The response has the generated password. This wakes the branch's read-write endpoint.
+      description: >-
+        The response has the generated password. This wakes the branch's read-write endpoint. The role is a member of
+        `helium_owner`, unless a JWKS or a Data API of the branch names it.
       requestBody:
         required: true
         content:

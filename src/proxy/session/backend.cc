@@ -95,11 +95,6 @@ class Login {
         co_return std::unexpected(std::move(refusal));
       }
       if (message->type != 'S' && message->type != 'N') co_return message;
-      // In a project whose owners are superusers, the agent does not report them as such.
-      using std::string_view_literals::operator""sv;
-      if (client_.has_token && message->type == 'S' && message->payload == "is_superuser\0on\0"sv)
-        co_return refuse(kNotAuthorized, "tokens and anonymous requests cannot use a role that is a superuser",
-                         "Run ALTER ROLE ... NOSUPERUSER, or choose another role.");
       backend_.login_messages.begin(message->type).raw(as_bytes(message->payload)).end();
     }
     co_return auth_protocol_violation();

@@ -6,6 +6,8 @@
 #include <ctime>
 
 #include "common/web_token/signature.h"
+#include "common/wire/pgwire.h"
+#include "common/pg/token_role.h"
 #include "proxy/session/password_check.h"
 #include "proxy/sql/token_claims.h"
 #include "common/base/text/json.h"
@@ -41,6 +43,25 @@ Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const
 std::unexpected<Refusal> unusable_token_role(const std::string& role) {
   return refuse(kCannotConnectNow, fmt::format("the proxy cannot log in as the role \"{}\"", printable(role)),
                 "Create the role, or reset its password, through the API.");
+}
+
+// Returns a statement that has a row if the session's role is too privileged for tokens. It runs in each transaction,
+// because SQL can change a role at any time, even while the pool has a connection for it.
+SqlStatement privilege_check_statement() {
+  return {fmt::format("SELECT reason FROM ({}) r WHERE pg_catalog.pg_has_role(session_user, oid, 'MEMBER') "
+                      "ORDER BY rolsuper DESC, rolname LIMIT 1",
+                      pg::kPrivilegedRoles),
+          {}};
+}
+
+// `row` is the payload of the DataRow of privilege_check_statement().
+std::unexpected<Refusal> privileged_token_role(const std::string& role, std::string_view row) {
+  const Result<std::vector<std::string>> values = wire::parse_data_row(as_bytes(row));
+  const std::string reason = values && !values->empty() ? printable(values->front()) : "is privileged";
+  return refuse(kNotAuthorized, "tokens and anonymous requests cannot use a role that " + reason,
+                fmt::format("Revoke that from the role \"{}\" and the roles that it is a member of, or delete the role "
+                            "and create it again through the API.",
+                            printable(role)));
 }
 
 }  // namespace
@@ -109,14 +130,16 @@ Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
   if (!std::ranges::all_of(transaction.statements, is_allowed_with_token, &SqlStatement::text))
     co_return refuse(kInsufficientPrivilege,
                      "a request with a token may run only SELECT, INSERT, UPDATE, DELETE and MERGE");
-  const size_t added = claims_.is_null() ? 0 : 1;
-  if (added > 0) {
+  const size_t added = claims_.is_null() ? 1 : 2;
+  if (!claims_.is_null()) {
     HELIUM_CO_ASSIGN(const std::string key, co_await read_claims_key());
     transaction.statements.insert(transaction.statements.begin(), claims_statement(claims_, key));
   }
+  transaction.statements.insert(transaction.statements.begin(), privilege_check_statement());
   if (transaction.begin.empty()) transaction.begin = "BEGIN";
   const auto on_result = std::move(transaction.on_result);
   transaction.on_result = [&](size_t index, char type, std::string_view payload) -> ClientResult<void> {
+    if (index == 0 && type == 'D') return privileged_token_role(client_.greeting.role, payload);
     return index < added ? ClientResult<void>() : on_result(index - added, type, payload);
   };
   co_return co_await run_transaction(exchange_.worker, client_, exchange_.connection->stream, transaction);

@@ -4,6 +4,7 @@
 
 #include "common/auth/scram.h"
 #include "common/base/project_template.h"
+#include "common/pg/token_role.h"
 #include "compute/agent/postgres/drop_in_use.h"
 #include "compute/agent/postgres/inherited_secrets.h"
 #include "compute/agent/postgres/owner_role.h"
@@ -28,10 +29,13 @@ constexpr const char* kUsableVerifier =
     "CASE WHEN starts_with(rolpassword, 'SCRAM-SHA-256$') AND length(rolpassword) < 512 THEN rolpassword ELSE '' END";
 
 constexpr const char* kListCatalog = R"(
+  WITH RECURSIVE privileged AS (SELECT oid FROM ({4}) r
+                                UNION SELECT member FROM pg_auth_members JOIN privileged p ON p.oid = roleid)
   SELECT json_build_object(
     'lsn', {0},
     'roles', ARRAY(SELECT json_build_object('name', rolname, 'oid', oid::int8, 'can_login', rolcanlogin,
-                                            'has_password', rolpassword IS NOT NULL, 'verifier', {1})
+                                            'has_password', rolpassword IS NOT NULL, 'verifier', {1},
+                                            'is_privileged', oid IN (TABLE privileged))
                    FROM pg_authid WHERE (NOT rolsuper OR {3}) AND rolname !~ '^(pg_|helium_|cloud_admin$)'
                    ORDER BY oid LIMIT {2}),
     'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
@@ -135,10 +139,10 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool exists, has_rows("pg_authid WHERE rolname = " + role.literal()));
     HELIUM_TRY(check_unchanged("pg_authid", "rolname", role, kUsableVerifier, change_.value("verifier", "")));
     if (exists) return run("ALTER ROLE " + role.identifier() + options);
-    if (kind == RoleKind::kToken) return run("CREATE ROLE " + role.identifier() + " LOGIN" + options);
+    const char* const login = change_.value("no_login", false) ? "NOLOGIN" : "LOGIN";
+    if (kind == RoleKind::kToken) return run(fmt::format("CREATE ROLE {} {}{}", role.identifier(), login, options));
     // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
-    const std::string create = fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(),
-                                           change_.value("no_login", false) ? "NOLOGIN" : "LOGIN",
+    const std::string create = fmt::format("CREATE ROLE {} {} CREATEDB{}{}", role.identifier(), login,
                                            spec_.pg_version >= 16 ? " CREATEROLE" : "", options);
     if (kind == RoleKind::kEditor) return run(create);
     HELIUM_TRY(apply_owner_rights(connection_, spec_));
@@ -377,7 +381,8 @@ Status change_catalog(const EndpointSpec& spec, PgConnection& connection, std::s
 }
 
 std::string catalog_query(std::string_view lsn) {
-  return fmt::format(kListCatalog, lsn, kUsableVerifier, wire::kCatalogEntries, kOwnersAreSuperusers);
+  return fmt::format(kListCatalog, lsn, kUsableVerifier, wire::kCatalogEntries, kOwnersAreSuperusers,
+                     pg::kPrivilegedRoles);
 }
 
 // The flush LSN is read before the roles and databases, so the returned list includes all changes up to that LSN.

@@ -69,10 +69,27 @@ json list_jwks(Call& call) {
   return {{"jwks", views}};
 }
 
+bool is_privileged_role(const control::Catalog& catalog, const std::string& name) {
+  return catalog.roles.contains(name) && catalog.roles.at(name).is_privileged;
+}
+
+// Updates the stored catalogs in which one of `roles` is privileged, because SQL may have revoked the privileges since.
+void refresh_privileged_roles(Call& call, const std::vector<std::string>& roles) {
+  std::vector<TenantTimelineId> ids;
+  for (const state::TimelineConfig& timeline : call.project().timelines) {
+    if (!timeline.branch.is_listed()) continue;
+    const control::Catalog catalog = or_throw(control::load_catalog(call.cluster, timeline.id));
+    if (std::ranges::any_of(roles, [&](const std::string& each) { return is_privileged_role(catalog, each); }))
+      ids.push_back({call.project().id, timeline.id});
+  }
+  for (const TenantTimelineId& id : ids) or_throw(control::store_current_catalog(call.cluster, id));
+}
+
 void add_jwks(Call& call) {
   std::vector<std::string> roles;
   for (const Input& role : call.body["role_names"].items(10)) roles.push_back(read_role_name(role.required()));
   if (roles.empty()) roles = {"authenticated", "anonymous"};
+  refresh_privileged_roles(call, roles);
   call.submit([&](control::Operation& operation, state::Instant) {
     const Input branch = call.body["branch_id"];
     stage_jwks(call, operation, branch ? call.branch(branch.text()).branch.id : "", roles);
@@ -131,6 +148,12 @@ void check_token_role(Call& call, const std::string& branch_id, const std::strin
                        fmt::format("role '{}' owns the database '{}', so tokens cannot use it", role, name),
                        "Choose a role that owns nothing.");
     }
+    if (is_privileged_role(catalog, role))
+      reject_request(control::kNotAllowed,
+                     fmt::format("role '{}' is a member of helium_owner or has similar privileges on branch '{}', so "
+                                 "tokens cannot use it",
+                                 role, timeline.branch_name),
+                     "Name a role that does not exist yet. The API then creates it without privileges.");
   }
 }
 

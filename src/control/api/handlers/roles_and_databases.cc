@@ -5,6 +5,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/catalog/schema_dump.h"
+#include "control/core/tokens/token_records.h"
 #include "control/api/access/access.h"
 #include "control/api/handlers/protection.h"
 #include "control/api/views.h"
@@ -52,7 +53,14 @@ std::vector<control::CatalogChange> put_role(Call& call, const std::string& name
   const std::string old_verifier = role.verifier;
   if (role.can_login)
     call.new_password = or_throw(control::assign_new_password(call.cluster, call.project(), name, role));
-  return {{.op = "put_role", .name = name, .role = role, .oid = role.oid, .replaces = old_verifier}};
+  // A role that tokens or anonymous requests use must not become a member of helium_owner.
+  const bool is_for_tokens =
+      or_throw(control::load_token_access(call.cluster, call.project().id, call.branch())).passwords.contains(name);
+  return {{.op = is_for_tokens ? "put_token_role" : "put_role",
+           .name = name,
+           .role = role,
+           .oid = role.oid,
+           .replaces = old_verifier}};
 }
 
 void create_role(Call& call) {

@@ -15,7 +15,7 @@
 namespace helium::control {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Role, can_login, verifier, sealed_password, created_at, updated_at, oid,
-                                                verifier_lsn, is_set_by_sql, is_pending)
+                                                verifier_lsn, is_set_by_sql, is_pending, is_privileged)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at, oid)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
                                                 cleared_lsn, seen_lsn, first_start_id, clears_secrets,
@@ -182,6 +182,7 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
       item.at("can_login").get_to(role.can_login);
       item.at("oid").get_to(role.oid);
+      role.is_privileged = item.value("is_privileged", false);
       record_verifier(role, item.value("verifier", role.verifier), lsn, now);
       observed.roles.emplace(name, std::move(role));
     }

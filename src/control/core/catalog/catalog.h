@@ -21,6 +21,7 @@ struct Role {
   bool is_set_by_sql = false;  // True if SQL has set or removed the password.
   // True if this verifier must be set in PostgreSQL when the timeline's first primary starts.
   bool is_pending = false;
+  bool is_privileged = false;  // True if tokens could not use the role when it was last observed (pg/token_role.h).
   friend bool operator==(const Role&, const Role&) = default;
 };
 
