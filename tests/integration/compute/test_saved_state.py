@@ -57,7 +57,7 @@ def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     cluster = cluster_of_version
     endpoint = cluster.endpoint(settings=QUIET_SETTINGS | {"shared_preload_libraries": "pg_stat_statements"}, start=False)
     cluster.helium("endpoint", "start", "main", env={"HELIUM_STATE_SECONDS": "0"})
-    endpoint.sql("CREATE EXTENSION pg_stat_statements")
+    endpoint.sql("CREATE EXTENSION pg_stat_statements; CREATE ROLE app PASSWORD 'typed'")
     make_queue(endpoint)
     finish_jobs(endpoint)
     endpoint.sql("CHECKPOINT")
@@ -73,6 +73,7 @@ def test_statistics_and_maps_outlive_a_crash(cluster_of_version):
     wait_until(lambda: save_count() >= target_count, 60, "a complete save")
     endpoint.replace_machine()
     assert all(before) and [endpoint.sql(query) for query in queries] == before
+    assert endpoint.value("SELECT query FROM pg_stat_statements WHERE query LIKE 'CREATE ROLE app%'") == "CREATE ROLE app PASSWORD '...'"
 
 
 def finish_segment(endpoint):

@@ -116,6 +116,17 @@ def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
     assert request["status"] == "ready", request
 
 
+def test_a_typed_password_does_not_reach_the_wal(api_of_each_mode):  # noqa: F811
+    branch = api_of_each_mode.project()
+    branch.sql("CREATE EXTENSION pg_stat_statements")
+    branch.sql(f"DO $$BEGIN PERFORM '{MARKER}'; END$$")
+    branch.sql(f"ALTER ROLE neondb_owner /* rotation */ PASSWORD '{branch.password}'")
+    branch.api("POST", branch.endpoint + "/suspend")
+    assert branch.sql("SELECT query FROM pg_stat_statements WHERE query ~ '^ALTER.*rotation'").endswith("PASSWORD '...'")
+    wal = [path.read_bytes() for path in branch.api.cluster.repo.glob(f"safekeepers/sk1/{branch.project_id}/*/0000*")]
+    assert [any(text.encode() in each for each in wal) for text in ("rotation", MARKER, branch.password)] == [True, False, False]
+
+
 @pytest.mark.long
 def test_a_schema_only_branch_has_no_secrets(copyable):
     copy = copy_with(copyable.project_key, copyable, init_source="schema-only")

@@ -155,8 +155,8 @@ def test_no_password_of_the_branch_works_on_the_parent(api, world):
             psycopg.connect(uri)
     key.expect_error(412, "GET", own.path + "/roles/typed/reveal_password")
 
-    # The parent's statistics had the text of a password. Neither the branch, nor its replica, nor its past shows it.
-    leaks = f"SELECT count(*) FROM pg_stat_statements WHERE query LIKE '%{TYPED_PASSWORD}%'"
+    # Neither the branch, nor its replica, nor its past shows the parent's statements.
+    leaks = "SELECT count(*) FROM pg_stat_statements WHERE query LIKE 'ALTER ROLE typed%'"
     assert world.sibling.sql(leaks) == 1 and own.sql(leaks) == 0
     console = operator_console(api.cluster)
     replica = key("POST", own.project + "/endpoints", {"endpoint": {"branch_id": own.id, "type": "read_only"}})["endpoint"]["id"]
@@ -208,8 +208,8 @@ def test_a_merge_request_changes_nothing_and_reveals_no_password(api, main, worl
                     {"kind": "revert_transaction", "target_branch_id": world.parent.id, "xid": 700}):
         key.expect_error(403, "POST", requests, request)
     # The script runs on a copy of the parent, and its error goes to the key.
-    script = f"""DELETE FROM public.t; DO $$BEGIN RAISE 'found %', (SELECT count(*) FROM public.pg_stat_statements
-                 WHERE query LIKE 'ALTER ROLE%{TYPED_PASSWORD}%'); END$$"""
+    script = """DELETE FROM public.t; DO $$BEGIN RAISE 'found %', (SELECT count(*) FROM public.pg_stat_statements
+                 WHERE query LIKE 'ALTER ROLE typed%'); END$$"""
     failed = rehearse(key, branch, scripts={"before": script, "after": ""})
     assert "found 0" in json.dumps(failed) and world.parent.sql("SELECT x FROM t") == 1
     assert [each["id"] for each in key("GET", requests)["merge_requests"]] == [failed["id"]]

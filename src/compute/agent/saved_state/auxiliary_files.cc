@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "common/base/log.h"
+#include "compute/agent/saved_state/statement_texts.h"
 #include "compute/agent/wal/local_wal.h"
 #include "compute/agent/wal/wal_shipper.h"
 #include "common/io/durable_file.h"
@@ -27,7 +28,7 @@ std::vector<std::string> auxiliary_paths(const fs::path& pgdata) {
   return paths;
 }
 
-// Returns the file's content, or nullopt if the file is already in WAL, does not exist, or is too large.
+// Returns the file's content, or nullopt if the file is already in WAL, does not exist, or cannot be saved.
 Result<std::optional<Bytes>> read_if_unsaved(const fs::path& pgdata, const std::string& path) {
   struct stat file{};
   if (::stat((pgdata / path).c_str(), &file) != 0 || !S_ISREG(file.st_mode)) return std::nullopt;
@@ -38,10 +39,17 @@ Result<std::optional<Bytes>> read_if_unsaved(const fs::path& pgdata, const std::
     return std::nullopt;
   }
   HELIUM_ASSIGN(Bytes content, read_file(pgdata / path));
-  return content;
+  return content_to_save(path, std::move(content));
 }
 
 }  // namespace
+
+std::optional<Bytes> content_to_save(const std::string& path, Bytes content) {
+  if (path != kStatementsFile) return content;
+  std::optional<Bytes> cut = cut_statement_texts(content);
+  if (!cut) log::info("the statistics of pg_stat_statements are not saved, because their file has an unknown layout");
+  return cut;
+}
 
 pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId& timeline) {
   return pg::auxiliary_key(control.mock_authentication_nonce(), std::as_bytes(std::span(timeline.bytes)));

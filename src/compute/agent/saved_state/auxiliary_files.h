@@ -28,6 +28,10 @@ pg::AuxiliaryKey auxiliary_key(const pg::ControlFile& control, const TimelineId&
 // Returns the auxiliary files in one directory, as sorted paths relative to `pgdata`.
 std::vector<std::string> auxiliary_paths_in(const std::filesystem::path& pgdata, const char* dir);
 
+// Returns what goes into the WAL for an auxiliary file with this content, or nullopt if nothing may
+// (statement_texts.h).
+std::optional<Bytes> content_to_save(const std::string& path, Bytes content);
+
 // Maps a path to its new content, or to nullopt if the file was removed. encode_file_changes() encodes such changes as
 // the main data of logical message records.
 using FileChanges = std::map<std::string, std::optional<Bytes>>;

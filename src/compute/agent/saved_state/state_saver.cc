@@ -38,7 +38,9 @@ FileChanges running_statistics(const std::filesystem::path& pgdata) {
   const auto add = [&](const std::filesystem::path& file) {
     const std::string path = "pg_stat/" + file.filename().string();
     if (pg::auxiliary_kind(path) == pg::AuxiliaryKind::kNone) return;
-    if (Result<Bytes> content = read_file(file)) files[path] = std::move(*content);
+    Result<Bytes> content = read_file(file);
+    if (!content) return;
+    if (std::optional<Bytes> saved = content_to_save(path, std::move(*content))) files[path] = std::move(saved);
   };
   add(pgdata / "pg_stat/pgstat.stat");
   std::error_code error;

@@ -165,7 +165,7 @@ class CatalogChange {
   }
   Status clear_passwords() {
     HELIUM_TRY(run("UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword <> '' AND rolname <> 'cloud_admin'"));
-    // The inherited statistics have the text of the parent's ALTER ROLE ... PASSWORD. The function is declared here,
+    // The inherited statistics have the parent's statement texts, with their comments. The function is declared here,
     // because the extension need not exist in this database.
     HELIUM_ASSIGN(const bool has_statements, has_rows("pg_settings WHERE name = 'pg_stat_statements.max'"));
     if (!has_statements) return {};

@@ -37,15 +37,6 @@ void write_cumulative_statistics() {
 
 // --- pg_stat_statements: its own writer is not exported, and would delete the query texts ---
 
-struct StatementsLayout {
-  uint32_t file_magic;
-  uint32_t version;  // PostgreSQL's major version times 100, as the statistics file stores it.
-  size_t entry_size;
-  size_t text_at;  // Byte offset, within a hash table entry, of the query text's file offset (u64) and length (i32).
-};
-constexpr StatementsLayout kLayouts[] = {{0x20201227, 1400, 280, 256}, {0x20220408, 1500, 360, 336},
-                                         {0x20220408, 1600, 360, 336}, {0x20220408, 1700, 408, 368},
-                                         {0x20220408, 1800, 432, 392}, {0x20250731, 1900, 448, 408}};
 constexpr size_t kKeySize = 24;
 
 // pgssSharedState starts with its lock and ends with the totals. The lock is a pointer up to PostgreSQL 18, and a
@@ -54,16 +45,15 @@ struct StatementsState {
   void* lock = nullptr;  // Null if the extension's library is not loaded.
   const std::byte* totals = nullptr;
 };
-constexpr size_t kTotalsSize = 16;
 
 StatementsState attach_state() {
   const bool has_lock_inside = server_version() >= 19;
-  const size_t size = (has_lock_inside ? 128 : sizeof(void*)) + 40 + kTotalsSize;
+  const size_t size = (has_lock_inside ? 128 : sizeof(void*)) + 40 + kStatementsTotalsSize;
   bool found = false;
   auto* state = call<std::byte*>("ShmemInitStruct", "pg_stat_statements", size, &found);
   // Without the extension, the first call has created the structure, and it is all zeros.
   if (!found || load<uint64_t>(state) == 0) return {};
-  return {has_lock_inside ? state : load<void*>(state), state + size - kTotalsSize};
+  return {has_lock_inside ? state : load<void*>(state), state + size - kStatementsTotalsSize};
 }
 
 // Returns the extension's hash table, or null if its entries do not have this layout.
@@ -85,9 +75,7 @@ void* attach_statements(const StatementsLayout& layout) {
   const auto* header = reinterpret_cast<const std::byte*>(control[header_field]);
   if (load<size_t>(header + kSizesAt) == kKeySize && load<size_t>(header + kSizesAt + 8) == layout.entry_size)
     return table;
-  dprintf(
-      2,
-      "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are saved only at a clean shutdown\n");
+  dprintf(2, "libhelium_vfs: unrecognized build of pg_stat_statements: its statistics are not saved\n");
   return nullptr;
 }
 
@@ -122,7 +110,7 @@ bool dump_statements(const StatementsLayout& layout, const StatementsState& stat
     is_complete = is_complete &&
                   copy_text(texts, load<off_t>(entry + layout.text_at), load<int32_t>(entry + layout.text_at + 8), out);
   }
-  fwrite(state.totals, kTotalsSize, 1, out);
+  fwrite(state.totals, kStatementsTotalsSize, 1, out);
   call<void>("LWLockRelease", state.lock);
   if (texts >= 0) REAL(close)(texts);
   return is_complete && ferror(out) == 0;
@@ -131,8 +119,8 @@ bool dump_statements(const StatementsLayout& layout, const StatementsState& stat
 void write_statements() {
   constexpr const char* kPartial = "pg_stat_tmp/pg_stat_statements.partial";
   const auto version = static_cast<uint32_t>(server_version() * 100);
-  const StatementsLayout* layout = std::ranges::find(kLayouts, version, &StatementsLayout::version);
-  if (layout == std::end(kLayouts) || strcmp(setting("pg_stat_statements.save"), "on") != 0) return;
+  const StatementsLayout* layout = std::ranges::find(kStatementsLayouts, version, &StatementsLayout::version);
+  if (layout == std::end(kStatementsLayouts) || strcmp(setting("pg_stat_statements.save"), "on") != 0) return;
   const StatementsState state = attach_state();
   // The pg_stat_statements settings are set, but the extension's library is not loaded.
   if (state.lock == nullptr) return;
