@@ -69,11 +69,12 @@ Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const j
   // A point-in-time endpoint needs no password. Someone who may only read can control it, and could use the proof of
   // the password to log in to the primary.
   const std::string password = endpoint.is_point_in_time ? "" : login.value("password", "");
-  HELIUM_ASSIGN(mcp::SqlSession session,
-                mcp::SqlSession::log_in(
-                    std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
-                                    control::socket_port(endpoint)),
-                    {login.value("role", ""), login.value("database", ""), password}));
+  HELIUM_ASSIGN(
+      mcp::SqlSession session,
+      mcp::SqlSession::log_in(
+          std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
+                          control::socket_port(endpoint)),
+          {login.value("role", ""), login.value("database", ""), password, login.value("hides_secrets", "") == "on"}));
   if (cluster.config.isolation.enabled) return session;  // A superuser can reach only its own branch.
   HELIUM_ASSIGN(const mcp::SqlResults found, session.run(kIsSuperuserQuery, std::nullopt, std::chrono::seconds(10)));
   if (found.statements.size() != 1 || !found.error.is_null())

@@ -179,11 +179,13 @@ Result<SqlSession> SqlSession::log_in(std::function<Result<Fd>()> connect, const
   HELIUM_ASSIGN(Fd socket, connect());
   SqlSession session(std::move(connect), std::move(socket));
   // The connection check ends a query that ignores its cancellation, once the session is closed.
-  HELIUM_TRY(session.socket_->send(wire::encode_startup_packet({{"user", login.role},
-                                                                {"database", login.database},
-                                                                {"application_name", "helium_mcp"},
-                                                                {"client_encoding", "UTF8"},
-                                                                {"client_connection_check_interval", "1000"}})));
+  std::map<std::string, std::string> parameters{{"user", login.role},
+                                                {"database", login.database},
+                                                {"application_name", "helium_mcp"},
+                                                {"client_encoding", "UTF8"},
+                                                {"client_connection_check_interval", "1000"}};
+  if (login.hides_secrets) parameters["helium.hides_secrets"] = "on";
+  HELIUM_TRY(session.socket_->send(wire::encode_startup_packet(parameters)));
   bool has_authenticated = false;
   for (size_t i = 0; i < kLoginMessagesMax; ++i) {
     HELIUM_ASSIGN(const walclient::PgSocket::Message message, session.receive_login_message());

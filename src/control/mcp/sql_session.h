@@ -43,6 +43,7 @@ class SqlSession {
  public:
   struct Login {
     std::string role, database, password;
+    bool hides_secrets = false;  // As in the session's ticket (control/people/sql_tickets.h).
   };
   // `connect` opens a blocking socket to the server. It is called again to cancel a query. Errors: kInvalid with
   // PostgreSQL's message if it rejects the login, and others if the server is not available.

@@ -19,6 +19,7 @@ struct SqlLogin {
   std::string lsn, timestamp;  // At most one is set.
   std::string role, database, password;
   std::string grant;  // Says who got the ticket and for what, so that the session can be checked while it is open.
+  bool hides_secrets = false;  // True if the session must not read the passwords of subscriptions and user mappings.
 };
 
 class SqlTickets {

@@ -32,6 +32,8 @@ ClientResult<Greeting> greeting_for_ticket(const Greeting& own, ControlResponse&
     else if (name != "database" && name != "replication")
       parameters.emplace_back(name, value);
   }
+  // PostgreSQL applies the parameters after `options` and in their order, so the client cannot override this one.
+  if (ticket["hides_secrets"] == "on") parameters.emplace_back("helium.hides_secrets", "on");
   parameters.insert(parameters.end(),
                     {{"user", ticket["role"]}, {"database", ticket["database"]}, {"options", options}});
   return read_greeting("", own.minor_version, parameters);

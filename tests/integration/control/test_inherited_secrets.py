@@ -2,6 +2,7 @@
 Method: every such secret contains one marker, and each way to the copy's data and to its past is searched for it.
 """
 
+import contextlib
 import json
 
 import pytest
@@ -10,6 +11,7 @@ from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.console import operator_console
 from harness.control_plane import Branch, ControlPlaneCluster, as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
+from harness.proxy_support import Refused
 
 MARKER = "s3cr3t"
 # ANALYZE stores values only if a column has at least two.
@@ -114,6 +116,30 @@ def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
     script = f"DO $$BEGIN IF ({LEAKS}) <> '' THEN RAISE 'found a secret'; END IF; END$$"
     request = finished("merge_requests", "merge_request", {"source_branch_id": copy.id, "scripts": {"before": script, "after": ""}})
     assert request["status"] == "ready", request
+
+
+def test_a_reader_of_a_protected_branch_cannot_read_its_secrets(production):
+    api, key = production.api, production.project_key
+    console, login = operator_console(api.cluster), {"role_name": "neondb_owner", "database_name": "neondb"}
+    assert console.sql(production.path, LEAKS, read_only=True).split() == CATALOGS
+    unhide = {"options": "-c helium.hides_secrets=off", "Helium.hides_secrets": "off"}
+    for query in ("SELECT subconninfo FROM pg_subscription", "TABLE pg_user_mappings", "TABLE pg_stats", "TABLE pg_toast.pg_toast_1418",
+                  "COPY pg_user_mapping TO STDOUT", "SELECT table_to_xml('pg_subscription', true, true, '')",
+                  "SET helium.hides_secrets = off; TABLE pg_subscription", "RESET ALL; TABLE pg_subscription"):
+        session = console.open_sql(key("POST", production.path + "/sql_tickets", login), **unhide)
+        assert session.query("TABLE t").value() == "1"
+        with pytest.raises(Refused, match="only an admin can read"):
+            session.query(query).read_until(b"Z")
+        session.socket.raw.socket.close()
+
+    def run_tool(sql):
+        arguments = {"project": production.project_id, "branch": "main", "sql": sql}
+        request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "run_sql", "arguments": arguments}}
+        with contextlib.closing(api.cluster.connect_to_api()) as connection:
+            connection.request("POST", "/mcp", json.dumps(request), {"Authorization": f"Bearer {key.key}", "Content-Type": "application/json"})
+            return connection.getresponse().read().decode()
+
+    assert "only an admin can read" in run_tool("TABLE pg_subscription")
 
 
 def test_a_typed_password_does_not_reach_the_wal(api_of_each_mode):  # noqa: F811

@@ -150,6 +150,7 @@ json issue_sql_ticket(Call& call) {
   if (login.database.size() > 63) call.body["database_name"].reject("must not be longer than 63 bytes");
   if (login.password.size() > 1024) call.body["password"].reject("must not be longer than 1024 bytes");
   if (login.password.empty()) login.password = stored_password(call, login.role);
+  login.hides_secrets = must_only_read(call);
   const bool is_read_only = choose_compute(call, login);
   login.grant = encode_grant(
       call, is_read_only && (!call.cluster.config.isolation.enabled || login.id == call.branch().branch.id));
@@ -200,9 +201,14 @@ json redeem_sql_ticket(Call& call) {
   const std::optional<people::SqlLogin> login = issued_tickets.redeem(call.body["ticket"].text());
   if (!login) reject_request(control::kObjectNotFound, "the ticket is unknown, was already used or has expired");
   check_grant(call, login->grant);
-  return {{"id", login->id},      {"lsn", login->lsn},           {"timestamp", login->timestamp},
-          {"role", login->role},  {"database", login->database}, {"password", login->password},
-          {"grant", login->grant}};
+  return {{"id", login->id},
+          {"lsn", login->lsn},
+          {"timestamp", login->timestamp},
+          {"role", login->role},
+          {"database", login->database},
+          {"password", login->password},
+          {"grant", login->grant},
+          {"hides_secrets", login->hides_secrets ? "on" : "off"}};
 }
 
 void recheck_sql_grant(Call& call) { check_grant(call, call.body["grant"].required().text()); }

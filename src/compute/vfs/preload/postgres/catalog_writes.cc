@@ -6,6 +6,10 @@
 // The views exist in every database, including template0, so this file uses PostgreSQL's ExecutorCheckPerms_hook
 // instead of changing them.
 //
+// The same hook keeps a session that was started with helium.hides_secrets=on from reading the catalogs that have the
+// passwords for other servers. Such a session belongs to someone who may only read a protected branch, but it has the
+// privileges of the branch's owner (docs/concepts/roles.md#secrets-on-a-copy).
+//
 // Threads: Only the process's main thread. Source: PostgreSQL 14 to 19 aclchk.c, execMain.c, parsenodes.h, pg_list.h.
 
 #include <stddef.h>
@@ -35,6 +39,30 @@ constexpr EntryLayout kRtePermissionInfo{4, 16};  // From version 16.
 
 bool (*g_is_superuser)() = nullptr;
 
+// These are pg_subscription, pg_user_mapping and pg_statistic, each followed by its TOAST table.
+bool is_catalog_with_secrets(uint32_t relation) {
+  constexpr uint32_t kCatalogs[] = {6100, 4183, 1418, 4173, 2619, 2840};
+  for (const uint32_t each : kCatalogs) {
+    if (relation == each) return true;
+  }
+  return false;
+}
+
+// SET cannot change the value to which RESET returns. A parallel worker does not know that value, but it has the
+// setting if its leader does.
+bool session_hides_secrets() {
+  constexpr const char* kSetting = "helium.hides_secrets";
+  const char* (*current_value)(const char* name, bool missing_ok, bool restrict_privileged);
+  const char* (*initial_value)(const char* name);
+  const int* worker_number;
+  if (!find_symbol(current_value, "GetConfigOption") || current_value(kSetting, true, false) == nullptr) return false;
+  if (!find_symbol(initial_value, "GetConfigOptionResetString") ||
+      !find_symbol(worker_number, "ParallelWorkerNumber") || *worker_number >= 0)
+    return true;
+  const char* const value = initial_value(kSetting);
+  return value != nullptr && strcmp(value, "on") == 0;
+}
+
 bool check_entries(const List* entries, EntryLayout layout) {
   for (int i = 0; entries != nullptr && i < entries->length; ++i) {
     uint32_t relation, permissions;
@@ -42,6 +70,11 @@ bool check_entries(const List* entries, EntryLayout layout) {
     memcpy(&permissions, entries->elements[i] + layout.permissions, sizeof permissions);
     if (relation != 0 && relation < kFirstGenbkiObjectId && (permissions & kAclWrite) != 0 && !g_is_superuser())
       raise_error("42501", "only a superuser can change a system catalog through a view");
+    if (is_catalog_with_secrets(relation) && session_hides_secrets())
+      raise_error(
+          "42501",
+          "only an admin can read the subscriptions, user mappings and planner statistics of a protected branch",
+          "They can contain passwords. Create a branch, and read them there.");
   }
   return true;
 }
