@@ -26,6 +26,8 @@ struct Worker {
   CredentialQueue credential_checks;
   Endpoints endpoints{io, shared};
   std::map<std::string, std::shared_ptr<Pool>> pools;  // of the endpoints whose home is this worker (pool/pool.h)
+  // When this worker has recently requested a new fetch of a branch's signing keys, by branch (sql/token_login.h).
+  std::map<std::string, Clock::time_point> key_refreshes;
 };
 
 }  // namespace helium::proxy

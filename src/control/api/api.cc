@@ -8,6 +8,7 @@
 #include "control/core/log_limiter.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/tokens/jwks_fetch.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/restricted_keys.h"
@@ -239,11 +240,18 @@ http::Response serve_admin(control::Engine& engine, const http::Request& request
 http::Response serve_proxy(control::Engine& engine, const http::Request& request) {
   return serve_or_report_error("the proxy", [&](RequestLogFields& log_fields) -> http::Response {
     const std::string action = request.method == "POST" && request.path.size() == 1 ? request.path[0] : "";
-    if (action != "wake" && action != "redeem" && action != "recheck")
-      reject_request(control::kObjectNotFound, "this socket accepts only POST /wake, POST /redeem and POST /recheck");
+    if (action != "wake" && action != "redeem" && action != "recheck" && action != "refresh_keys")
+      reject_request(control::kObjectNotFound,
+                     "this socket accepts only POST /wake, /redeem, /recheck and /refresh_keys");
     const json body = parse_body(request.body);
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
     const Input input(&body, "");
+    if (action == "refresh_keys") {
+      log_fields.route = action;
+      const TenantId tenant = or_throw(parse_tenant_id(input["project"].required().text()));
+      or_throw(control::request_jwks_refresh(*cluster, tenant, input["branch"].required().text()));
+      return {200, "{}"};
+    }
     if (action != "wake") {
       log_fields.route = action;
       Call call{engine, *cluster, anonymous_key(), {}, {nullptr, ""}, input};

@@ -13,8 +13,8 @@ http::Response serve_api(control::Engine& engine, const http::Request& request);
 http::Response serve_admin(control::Engine& engine, const http::Request& request);
 // Like serve_api(), but also accepts console sessions and sign-ins. `origin` is the console's scheme, host and port.
 http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin);
-// Serves the proxy's POST /redeem, POST /recheck and POST /wake (docs/protocols/proxy.md). It responds to a wake when
-// the endpoint accepts connections.
+// Serves the proxy's POST /wake, /redeem, /recheck and /refresh_keys (docs/protocols/proxy.md). It responds to a wake
+// when the endpoint accepts connections.
 http::Response serve_proxy(control::Engine& engine, const http::Request& request);
 
 }  // namespace helium::api

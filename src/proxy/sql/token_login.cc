@@ -8,6 +8,7 @@
 #include "common/web_token/signature.h"
 #include "common/wire/pgwire.h"
 #include "common/pg/token_role.h"
+#include "proxy/routing/control_request.h"
 #include "proxy/session/password_check.h"
 #include "proxy/sql/token_claims.h"
 #include "common/base/text/json.h"
@@ -15,16 +16,19 @@
 namespace helium::proxy {
 namespace {
 
+constexpr std::chrono::seconds kKeyRefreshInterval{5}, kKeyRefreshTimeout{1};
+
 struct VerifiedToken {
   nlohmann::json claims;
   std::string role;
 };
 
+// Errors: kNotFound if no issuer has the token's key, and otherwise kInvalid.
 Result<VerifiedToken> verify_client_token(const wire::TokenAccess& access, const std::string& token,
                                           const Greeting& greeting) {
   const auto api = access.data_apis.find(greeting.database);
   const std::string role_claim = (api == access.data_apis.end() ? wire::DataApiSettings() : api->second).role_claim;
-  Error error{.code = ErrorCode::kInvalid, .message = "the token is not signed by a key that this branch trusts"};
+  Error error{.code = ErrorCode::kNotFound, .message = "the token is not signed by a key that this branch trusts"};
   for (const wire::TokenIssuer& issuer : access.issuers) {
     if (issuer.keys.empty() || issuer.roles.empty()) continue;
     Result<nlohmann::json> claims = jwt::verify_signature(token, try_parse_json(issuer.keys));
@@ -89,10 +93,25 @@ Task<ClientResult<void>> TokenLogin::verify() {
       verified = verify_client_token(client_.route.tokens, token, client_.greeting);
   };
   HELIUM_CO_TRY(co_await exchange_.worker.credential_checks.run(client_.address, check));
+  if (!verified && verified.error().code == ErrorCode::kNotFound) co_await request_key_refresh();
   if (!verified) co_return refuse(kNotAuthorized, verified.error().message);
   claims_ = std::move(verified->claims);
   client_.greeting.role = std::move(verified->role);
   co_return ClientResult<void>();
+}
+
+// The provider may have begun to sign with a new key (OpenID Connect Core 1.0, section 10.1.1). Anybody can send such a
+// token, so this limits the requests to the control plane, which in turn limits its fetches.
+Task<> TokenLogin::request_key_refresh() {
+  Worker& worker = exchange_.worker;
+  const wire::Route& route = client_.route;
+  const Clock::time_point now = Clock::now();
+  std::erase_if(worker.key_refreshes, [&](const auto& each) { return now - each.second >= kKeyRefreshInterval; });
+  if (!route.allows(client_.address) || !worker.key_refreshes.emplace(route.branch, now).second) co_return;
+  const std::string request = fmt::format(R"({{"project":"{}","branch":"{}"}})", route.project, route.branch);
+  // After a failure, a later token causes another request.
+  (void)co_await post_to_control(worker.io, worker.shared.directory, "/refresh_keys", request,
+                                 now + kKeyRefreshTimeout);
 }
 
 Task<ClientResult<void>> TokenLogin::log_in() {

@@ -33,6 +33,7 @@ class TokenLogin {
 
  private:
   Task<ClientResult<std::string>> read_claims_key();
+  Task<> request_key_refresh();
 
   Exchange& exchange_;
   Client& client_;

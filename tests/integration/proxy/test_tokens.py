@@ -1,4 +1,5 @@
-"""Goal: a token or an anonymous request has only the privileges that were granted to its role."""
+"""Goal: a token or an anonymous request has only the privileges that were granted to its role, and the proxy
+follows the identity provider's keys."""
 
 import base64
 import http.client
@@ -6,10 +7,12 @@ import http.server
 import json
 import subprocess
 import threading
+import time
 import urllib.parse
 
 import pytest
 
+from harness.cluster import wait_until
 from harness.control_plane import as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
 
@@ -115,3 +118,14 @@ def test_a_role_of_tokens_has_only_its_grants(branch, provider):
         as_admin(branch, revoke)
         assert all("pen" in each for each in responses("product")), reason
     assert branch.sql("TABLE payroll") == "marker"
+
+
+def test_an_unknown_signing_key_causes_a_rate_limited_fetch(api, provider):
+    api.cluster.configure(jwks_networks=["127.0.0.1"])
+    branch, began = api.project(), time.monotonic()
+    api("POST", branch.path + "/data-api/neondb", {"jwks_url": provider.url})
+    wait_until(lambda: provider.fetches >= 2, 60, "the request's fetch and the first periodic one")
+    provider.use_new_key("second")
+    # The next periodic fetch is five minutes away.
+    wait_until(lambda: '"ann"' in token_sql(branch, provider, "authenticated", "SELECT auth.user_id()"), 200, "the new key", 0.5)
+    assert provider.fetches <= 2 + (time.monotonic() - began) / 15

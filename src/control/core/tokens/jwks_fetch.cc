@@ -1,6 +1,9 @@
 #include "control/core/tokens/jwks_fetch.h"
 
+#include <set>
+
 #include "common/base/log.h"
+#include "common/base/threads/mutex.h"
 #include "control/core/documents.h"
 #include "control/core/public_request.h"
 #include "control/core/tokens/token_records.h"
@@ -11,6 +14,23 @@ namespace {
 
 constexpr std::chrono::seconds kJwksTimeout{5}, kJwksRefreshInterval{300}, kJwksRetryInterval{15};
 constexpr size_t kJwksBytesMax = 64 << 10, kStoredKeysBytesMax = 16 << 10, kJwksKeysMax = 20, kJwksFetchesMax = 32;
+
+// The ids of the JWKS for which request_jwks_refresh() was called.
+class RequestedRefreshes {
+ public:
+  void add(const std::string& id) {
+    const MutexLock lock(mutex_);
+    ids_.insert(id);
+  }
+  bool take(const std::string& id) {
+    const MutexLock lock(mutex_);
+    return ids_.erase(id) > 0;
+  }
+
+ private:
+  Mutex mutex_;
+  std::set<std::string> ids_ GUARDED_BY(mutex_);
+} requested_refreshes;
 
 // Returns only the fields of public keys, so that a URL cannot be used to read other content.
 Result<std::string> public_keys_in(std::string_view text) {
@@ -57,6 +77,12 @@ Status refresh_jwks(state::Cluster& cluster, const std::string& id) {
   });
 }
 
+Status request_jwks_refresh(const state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id) {
+  HELIUM_ASSIGN(const std::vector<nlohmann::json> entries, jwks_of_branch(cluster, tenant, branch_id));
+  for (const nlohmann::json& entry : entries) requested_refreshes.add(entry.value("id", ""));
+  return {};
+}
+
 void JwksRefresher::tick() {
   const auto cluster = engine_.borrow_cluster();
   if (!cluster) return;
@@ -66,6 +92,7 @@ void JwksRefresher::tick() {
   };
   std::erase_if(fetches_, [&](const auto& each) {
     if (is_running(each) || now - each.second.started_at < kJwksRetryInterval) return false;
+    if (requested_refreshes.take(each.first)) return true;
     const Result<FetchedKeys> fetched = load_document<FetchedKeys>(**cluster, kJwksKeysKind, each.first);
     return now - each.second.started_at >= kJwksRefreshInterval || !fetched || !fetched->error.empty();
   });

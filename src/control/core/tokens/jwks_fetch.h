@@ -14,7 +14,12 @@ namespace helium::control {
 // and the error is stored. Blocks for a few seconds at most. The caller must not hold the cluster lock.
 Status refresh_jwks(state::Cluster& cluster, const std::string& id);
 
-// Refreshes every JWKS every five minutes, and sooner after a failure. Only one thread may call tick().
+// Makes the JwksRefresher of this process fetch the branch's JWKS again as soon as its rate limit allows, because a
+// token had a key that none of them has. It does not wait for that. Thread safe.
+Status request_jwks_refresh(const state::Cluster& cluster, const TenantId& tenant, const std::string& branch_id);
+
+// Refreshes every JWKS every five minutes. After a failure or a request it does so sooner, but at most every 15
+// seconds. Only one thread may call tick().
 class JwksRefresher {
  public:
   explicit JwksRefresher(Engine& engine) : engine_(engine) {}
