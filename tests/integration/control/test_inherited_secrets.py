@@ -142,6 +142,21 @@ def test_a_reader_of_a_protected_branch_cannot_read_its_secrets(production):
     assert "only an admin can read" in run_tool("TABLE pg_subscription")
 
 
+@pytest.mark.long
+def test_a_masking_rule_cannot_copy_the_secrets(copyable):
+    key = copyable.project_key
+    rule = {"database_name": "neondb", "schema_name": "public", "table_name": "t", "column_name": "x", "kind": "expression"}
+
+    def copy_with_mask(name, table):
+        request = {"kind": "anonymized", "source_project_id": copyable.project_id, "source_branch_id": copyable.id, "name": name,
+                   "masking_rules": [rule | {"masking_function": f"(SELECT max(ascii(o::text)) FROM pg_catalog.{table} o)"}]}
+        path = f"{copyable.project}/branch_copies"
+        path += "/" + key("POST", path, request, wait=False)["copy"]["branch_id"]
+        return wait_until(lambda: (copy := key("GET", path)["copy"])["status"] != "running" and copy, 300, "the copy")["status"]
+
+    assert (copy_with_mask("attack", "pg_user_mapping"), copy_with_mask("harmless", "pg_language")) == ("failed", "finished")
+
+
 def test_a_typed_password_does_not_reach_the_wal(api_of_each_mode):  # noqa: F811
     branch = api_of_each_mode.project()
     branch.sql("CREATE EXTENSION pg_stat_statements")

@@ -96,7 +96,9 @@ Result<CopySession*> RowCopy::choose_reader(const SourceTable& table, const Sour
   };
   for (const CopySession::Row& role : roles) {
     if (!reader_ || reader_role_ != role[0]) {
-      Result<CopySession> session = CopySession::open(source_, database_.name, role[0]);
+      ServerAddress server = source_;
+      server.hides_secrets = true;  // An expression could otherwise write them into the copy.
+      Result<CopySession> session = CopySession::open(server, database_.name, role[0]);
       if (!session) continue;
       reader_ = std::move(*session);
       reader_role_ = role[0];

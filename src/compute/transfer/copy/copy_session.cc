@@ -26,7 +26,8 @@ std::string connection_value(std::string_view text) {
 std::string ServerAddress::connection_string(const std::string& database, const std::string& role) const {
   // Only a superuser may turn event triggers off. The settings that version 16 has do not include that one.
   const std::string options = pg::admin_session_options(role.empty() ? pg_version : std::min(pg_version, 16)) +
-                              (!role.empty() && pg_version >= 17 ? " -c transaction_timeout=0" : "");
+                              (!role.empty() && pg_version >= 17 ? " -c transaction_timeout=0" : "") +
+                              (hides_secrets ? " -c helium.hides_secrets=on" : "");
   return fmt::format("host={} port={} dbname={} user={} options={} passfile=/dev/null/none",
                      connection_value(socket_dir), port, connection_value(database),
                      connection_value(role.empty() ? superuser : role), connection_value(options));

@@ -25,6 +25,7 @@ struct ServerAddress {
   std::string socket_dir;
   int port = 0, pg_version = 0;
   std::string superuser;
+  bool hides_secrets = false;  // Sessions cannot read the passwords of subscriptions and user mappings.
 
   // Returns a connection string for libpq. An empty `role` stands for the superuser.
   std::string connection_string(const std::string& database, const std::string& role = "") const;
