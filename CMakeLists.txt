@@ -103,7 +103,7 @@ foreach(component
     safekeeper safekeeper/sim
     pageserver/layer pageserver
     compute/vfs compute/agent compute/transfer
-    proxy
+    proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
     control/limits

@@ -4472,6 +4472,8 @@ components:
         db_schemas: {type: array, items: {type: string}, description: The exposed schemas. The first is the default.}
         db_anon_role: {type: string, description: The role of requests without a token. They are refused if it is absent.}
         db_max_rows: {type: integer, description: The most rows that a read returns from one table.}
+        db_aggregates_enabled: {type: boolean, description: Whether requests may use aggregate functions. The default is false.}
+        db_extra_search_path: {type: string, description: 'The schemas that follow the exposed one on the search path, separated by commas. The default is `public`.'}
         jwt_role_claim_key: {type: string, description: The path of the claim that names the role.}
         server_cors_allowed_origins: {type: string, description: 'The origins that may read responses, separated by commas.'}
     DataApi:

@@ -56,7 +56,8 @@ bool Route::allows(const IpAddress& address) const {
 }
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenIssuer, keys, audience, roles)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows,
+                                   extra_search_path, allows_aggregates)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenAccess, issuers, data_apis, passwords)
 
 std::string encode_route(const Route& route) {

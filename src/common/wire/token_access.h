@@ -30,6 +30,8 @@ struct DataApiSettings {
   std::string role_claim = ".role";  // The path of the claim that names a token's role.
   std::string origins;               // The origins that may read responses, separated by commas. Empty means all.
   uint64_t max_rows = 0;             // 0 means no limit.
+  std::string extra_search_path = "public";  // The schemas that follow a request's own, separated by commas.
+  bool allows_aggregates = false;
   friend bool operator==(const DataApiSettings&, const DataApiSettings&) = default;
 };
 

@@ -2,30 +2,53 @@
 
 #include <fmt/format.h>
 
-#include "proxy/rest/rest_response.h"
+#include "common/base/text/json.h"
+#include "proxy/postgrest/response.h"
+#include "proxy/sql/sql_response.h"
 #include "proxy/sql/token_login.h"
 
 namespace helium::proxy {
 namespace {
 
+using postgrest::RestError;
+using postgrest::RestResult;
+
+// Splits the payload of a DataRow message into its values.
+postgrest::Row data_row_values(std::string_view payload) {
+  postgrest::Row values;
+  for (size_t at = 2; at + 4 <= payload.size() && values.size() <= postgrest::kResultColumnCount;) {
+    uint32_t size = 0;
+    for (int i = 0; i < 4; ++i) size = size << 8 | static_cast<uint8_t>(payload[at++]);
+    std::optional<std::string>& value = values.emplace_back();
+    if (size != UINT32_MAX) at += value.emplace(payload.substr(at, size)).size();
+  }
+  return values;
+}
+
+RestError to_rest_error(const Refusal& refusal) {
+  nlohmann::json fields = try_parse_json(sql_error_response(refusal).body);
+  if (!fields.is_object()) fields = nlohmann::json::object();
+  return {500, refusal.sqlstate, refusal.message, fields.value("detail", ""), fields.value("hint", "")};
+}
+
 class RestCall {
  public:
   explicit RestCall(Exchange& exchange)
       : exchange_(exchange),
-        path_(*parse_rest_path(exchange.request.path())),
+        path_(*postgrest::parse_path(exchange.request.path())),
         has_token_(!bearer_token(exchange.request).empty()),
         client_{exchange.connection->address},
         login_(exchange, client_) {}
 
   Task<HttpResponse> respond() {
-    RestResult<HttpResponse> response = co_await serve();
-    if (!response) response = rest_error_response(response.error());
-    add_origin_headers(response->headers);
-    co_return std::move(*response);
+    RestResult<postgrest::Response> response = co_await serve();
+    if (!response) response = postgrest::error_response(response.error());
+    add_browser_headers(response->headers);
+    co_return HttpResponse{response->status, std::move(response->headers), std::move(response->body)};
   }
 
  private:
-  Task<RestResult<HttpResponse>> serve() {
+  Task<RestResult<postgrest::Response>> serve() {
     HELIUM_CO_TRY(find_settings());
     if (exchange_.request.method == "OPTIONS") co_return preflight_response();
     Connection& connection = *exchange_.connection;
@@ -33,20 +56,20 @@ class RestCall {
     if (admitted) admitted = connection.begin_session(client_);
     if (!admitted) {
       connection.record_refusal(client_.greeting.target.id, admitted.error());
-      co_return std::unexpected(to_rest_error(admitted.error(), has_token_));
+      co_return std::unexpected(postgrest::proxy_error(to_rest_error(admitted.error()), has_token_));
     }
     connection.end_authentication();
     HttpResult<std::string> body = co_await exchange_.read_body(client_.route.project);
-    if (!body) co_return body.error();
+    if (!body)
+      co_return postgrest::Response{body.error().status, std::move(body.error().headers), std::move(body.error().body)};
     connection.usage().ingress_bytes.Increment(static_cast<double>(body->size()));
 
-    RestResult<RestRequest> request;
-    const std::function<void()> parse = [&] {
-      request = parse_rest_request(exchange_.request, path_, std::move(*body), settings_.schemas);
-    };
+    RestResult<postgrest::Request> request;
+    const std::function<void()> parse = [&] { request = parse_request(std::move(*body)); };
     co_await run_parser(body->size(), parse);
     if (!request) co_return std::unexpected(request.error());
-    RestResult<HttpResponse> response = co_await execute(*request);
+    HELIUM_CO_ASSIGN(postgrest::Plan plan, co_await plan_request(*request));
+    RestResult<postgrest::Response> response = co_await execute(*request, plan);
     if (response) connection.usage().egress_bytes.Increment(static_cast<double>(response->body.size()));
     co_return response;
   }
@@ -81,33 +104,45 @@ class RestCall {
     co_return co_await login_.log_in();
   }
 
-  Task<RestResult<HttpResponse>> execute(RestRequest& request) {
-    std::string schema_json;
-    if (request.needs_schema()) {
-      const OnRow on_schema = [&](std::string_view payload) -> RestResult<void> {
-        const std::vector<std::string_view> values = data_row_values(payload);
-        if (!values.empty()) schema_json = values[0];
-        return {};
+  RestResult<postgrest::Request> parse_request(std::string body) const {
+    const HttpRequest& http = exchange_.request;
+    postgrest::Settings settings{
+        settings_.schemas, {}, static_cast<int64_t>(settings_.max_rows), settings_.allows_aggregates};
+    for (const std::string_view schema : postgrest::split(settings_.extra_search_path, ','))
+      settings.extra_search_path.emplace_back(schema);
+    const std::string query = http.target.substr(std::min(http.path().size() + 1, http.target.size()));
+    return postgrest::parse_request(
+        {http.method, path_.resource, query, http.headers, std::move(body), has_token_ ? "" : settings_.anonymous_role},
+        std::move(settings));
+  }
+
+  Task<RestResult<postgrest::Plan>> plan_request(postgrest::Request& request) {
+    for (;;) {
+      std::string catalog;
+      const OnRows on_rows = [&](std::vector<postgrest::Row> rows) {
+        if (!rows.back().empty()) catalog = std::move(rows.back()[0]).value_or("");
+        return "COMMIT";
       };
-      HELIUM_CO_TRY(co_await run(rest_schema_query(request), true, on_schema));
+      const std::string begin = "BEGIN READ ONLY";
+      HELIUM_CO_TRY(co_await run(begin, postgrest::catalog_statements(request), on_rows));
+      RestResult<std::optional<postgrest::Plan>> plan;
+      const std::function<void()> translate = [&] { plan = postgrest::make_plan(request, catalog); };
+      co_await run_parser(catalog.size(), translate);
+      if (!plan) co_return std::unexpected(std::move(plan).error());
+      if (*plan) co_return std::move(**plan);
     }
-    RestResult<RestStatement> translated;
-    const std::function<void()> translate = [&] {
-      const RestResult<RestSchema> schema = request.needs_schema() ? parse_rest_schema(schema_json) : RestSchema();
-      translated =
-          schema ? translate_rest_request(request, *schema, settings_.max_rows) : std::unexpected(schema.error());
+  }
+
+  // The response is built before the commit, so a request that gets an error has no effect.
+  Task<RestResult<postgrest::Response>> execute(const postgrest::Request& request, postgrest::Plan& plan) {
+    RestResult<postgrest::Response> response;
+    const OnRows on_rows = [&](std::vector<postgrest::Row> rows) -> const char* {
+      response = postgrest::make_response(request, plan, std::move(rows));
+      if (!response) return "ROLLBACK";
+      return request.preferences.tx == "rollback" ? "SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK" : "COMMIT";
     };
-    co_await run_parser(schema_json.size(), translate);
-    HELIUM_CO_ASSIGN(RestStatement statement, std::move(translated));
-    RestRows rows;
-    const OnRow on_rows = [&](std::string_view payload) -> RestResult<void> {
-      RestResult<RestRows> parsed = parse_rest_rows(payload, request);
-      if (!parsed) return std::unexpected(parsed.error());
-      rows = std::move(*parsed);
-      return {};
-    };
-    HELIUM_CO_TRY(co_await run(std::move(statement.sql), request.is_read_only, on_rows));
-    co_return rest_response(request, statement, std::move(rows));
+    HELIUM_CO_TRY(co_await run(plan.begin, std::move(plan.statements), on_rows));
+    co_return response;
   }
 
   // A large input is parsed on another thread, so that it does not delay this worker's other clients.
@@ -118,36 +153,44 @@ class RestCall {
       co_await call_on(exchange_.worker.parsing, parse);
   }
 
-  // Runs one statement in a transaction, which is rolled back if `on_row` returns an error.
-  using OnRow = std::function<RestResult<void>(std::string_view payload)>;
-  Task<RestResult<void>> run(SqlStatement statement, bool is_read_only, const OnRow& on_row) {
-    RestResult<void> handled;
-    SqlTransaction transaction;
-    transaction.begin = is_read_only ? "BEGIN READ ONLY" : "BEGIN";
-    transaction.statements.push_back(std::move(statement));
-    transaction.on_result = [&](size_t, char type, std::string_view payload) -> ClientResult<void> {
+  // Runs statements that each return one row. `on_rows` gets these rows, and returns the end of the transaction.
+  using OnRows = std::function<const char*(std::vector<postgrest::Row>)>;
+  Task<RestResult<void>> run(const std::string& begin, std::vector<postgrest::Statement> statements,
+                             const OnRows& on_rows) {
+    SqlTransaction transaction{.begin = begin, .end = "ROLLBACK", .is_written_by_proxy = true};
+    for (postgrest::Statement& statement : statements) {
+      SqlStatement& added = transaction.statements.emplace_back();
+      added.text = std::move(statement.text);
+      for (std::string& value : statement.parameters) added.parameters.emplace_back(std::move(value));
+    }
+    std::vector<postgrest::Row> rows;
+    size_t row_count = 0;
+    const Refusal unexpected_rows{kProtocolViolation, "a statement did not return exactly one row", ""};
+    transaction.on_result = [&](size_t index, char type, std::string_view payload) -> ClientResult<void> {
       if (type != 'D') return {};
-      if (payload.size() > kHttpBodyBytes)
-        return refuse(kProgramLimitExceeded, fmt::format("the response is larger than {} bytes", kHttpBodyBytes),
-                      "Request fewer rows.");
+      if (index != row_count++) return std::unexpected(unexpected_rows);
       if (!exchange_.reserve_memory(payload.size())) return refuse("53200", "too many large responses are in progress");
-      handled = on_row(payload);
-      return handled ? ClientResult<void>() : refuse(kQueryCanceled, handled.error().message);
+      rows.push_back(data_row_values(payload));
+      if (row_count == statements.size()) transaction.end = on_rows(std::move(rows));
+      return {};
     };
-    const ClientResult<void> done = co_await login_.run(transaction);
-    if (handled && !done) handled = std::unexpected(to_rest_error(done.error(), has_token_));
-    co_return handled;
+    ClientResult<void> done = co_await login_.run(transaction);
+    if (done && row_count != statements.size()) done = std::unexpected(unexpected_rows);
+    if (done) co_return RestResult<void>();
+    // Only an error of PostgreSQL has a response.
+    const auto classify = done.error().response.empty() ? postgrest::proxy_error : postgrest::statement_error;
+    co_return std::unexpected(classify(to_rest_error(done.error()), has_token_));
   }
 
-  HttpResponse preflight_response() const {
+  postgrest::Response preflight_response() const {
     return {204,
-            {{"access-control-allow-methods", "GET, HEAD, POST, PATCH, DELETE"},
+            {{"access-control-allow-methods", "GET, HEAD, POST, PUT, PATCH, DELETE"},
              {"access-control-allow-headers", std::string(exchange_.request.header("access-control-request-headers"))},
              {"access-control-max-age", "86400"}},
             ""};
   }
 
-  void add_origin_headers(HttpHeaders& headers) const {
+  void add_browser_headers(HttpHeaders& headers) const {
     std::string allowed = "," + settings_.origins + ",";
     std::erase(allowed, ' ');
     const std::string origin(exchange_.request.header("origin"));
@@ -155,12 +198,16 @@ class RestCall {
       headers.emplace_back("access-control-allow-origin", "*");
     else if (!origin.empty() && !origin.contains(',') && allowed.contains("," + origin + ","))
       headers.emplace_back("access-control-allow-origin", origin);
-    headers.emplace_back("access-control-expose-headers", "content-range");
-    headers.emplace_back("cache-control", "no-store");
+    headers.emplace_back("access-control-expose-headers",
+                         "content-range, content-location, content-profile, location, preference-applied");
+    if (header_value(headers, "cache-control").empty()) headers.emplace_back("cache-control", "no-store");
+    // A function can return HTML, and the console can have the same origin. The page must not run scripts there.
+    headers.emplace_back("content-security-policy", "sandbox");
+    headers.emplace_back("x-content-type-options", "nosniff");
   }
 
   Exchange& exchange_;
-  const RestPath path_;
+  const postgrest::Path path_;
   const bool has_token_;
   Client client_;
   TokenLogin login_;
@@ -169,7 +216,7 @@ class RestCall {
 
 }  // namespace
 
-bool is_for_data_api(const Exchange& exchange) { return parse_rest_path(exchange.request.path()).has_value(); }
+bool is_for_data_api(const Exchange& exchange) { return postgrest::parse_path(exchange.request.path()).has_value(); }
 
 Task<HttpResult<void>> serve_data_api(Exchange& exchange) {
   RestCall call(exchange);

@@ -1,5 +1,5 @@
 // Serves the Data API (docs/guides/data-api.md). It authenticates a request by its token before it reads the body,
-// translates it into one statement, and runs that with the token's claims. Runs on the worker's thread.
+// translates it into one transaction, and runs that with the token's claims. Runs on the worker's thread.
 
 #pragma once
 

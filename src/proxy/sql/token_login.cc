@@ -146,7 +146,8 @@ Task<ClientResult<std::string>> TokenLogin::read_claims_key() {
 }
 
 Task<ClientResult<void>> TokenLogin::run(SqlTransaction& transaction) {
-  if (!std::ranges::all_of(transaction.statements, is_allowed_with_token, &SqlStatement::text))
+  if (!transaction.is_written_by_proxy &&
+      !std::ranges::all_of(transaction.statements, is_allowed_with_token, &SqlStatement::text))
     co_return refuse(kInsufficientPrivilege,
                      "a request with a token may run only SELECT, INSERT, UPDATE, DELETE and MERGE");
   const size_t added = claims_.is_null() ? 1 : 2;

@@ -27,8 +27,8 @@ class TokenLogin {
   // Fills in the client for run(). Without verify(), the statements run as the greeting's role with no claims.
   Task<ClientResult<void>> log_in();
   // Like run_transaction(), but modifies `transaction`. It always opens a transaction, and fails with
-  // kInsufficientPrivilege unless all statements only read or change rows. It fails with kNotAuthorized, before any
-  // of them runs, if the role is privileged (common/pg/token_role.h).
+  // kInsufficientPrivilege unless the client's own statements only read or change rows. It fails with kNotAuthorized,
+  // before any of them runs, if the role is privileged (common/pg/token_role.h).
   Task<ClientResult<void>> run(SqlTransaction& transaction);
 
  private:

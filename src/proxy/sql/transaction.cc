@@ -35,8 +35,8 @@ Task<ClientResult<void>> run_statements(ServerConnection& server, Stream& client
     const Bytes messages = encode_statement(transaction.statements[index]);
     HELIUM_CO_TRY(co_await server.request(as_text(messages), on_message, deadline, &client));
   }
-  const std::string_view commit = transaction.begin.empty() ? "" : "COMMIT";
-  co_return co_await server.query(commit, deadline, &client);
+  const std::string_view end = transaction.begin.empty() ? std::string_view() : transaction.end;
+  co_return co_await server.query(end, deadline, &client);
 }
 
 Task<> run_at_home(Worker& home, const Client& client, Stream& stream, const SqlTransaction& transaction,

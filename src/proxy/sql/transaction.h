@@ -20,6 +20,9 @@ struct SqlTransaction {
   // statement, which commits by itself.
   std::string begin;
   std::vector<SqlStatement> statements;
+  // The commands that end a transaction with `begin` if no statement has failed. `on_result` may change them.
+  std::string end = "COMMIT";
+  bool is_written_by_proxy = false;  // True if no part of the statements is SQL from the client.
   // Gets the index of a statement, and the type and payload of each of its RowDescription ('T'), DataRow ('D'),
   // CommandComplete ('C') and EmptyQueryResponse ('I') messages. The payload of 'C' is the command tag and a zero byte.
   // Statements are sent one at a time, so after an error from this function no further statement runs, and a

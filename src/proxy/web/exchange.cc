@@ -57,7 +57,10 @@ Task<> Exchange::respond(HttpResponse response) {
   constexpr std::chrono::seconds kDiscardTimeout{2};
   Stream& stream = connection->stream;
   worker.shared.metrics.count_http_response(response.status);
-  if (response.status != 204) response.headers.emplace_back("content-length", std::to_string(response.body.size()));
+  // The handler of a HEAD request need not compute the body, whose length is then unknown.
+  const bool has_length =
+      response.status != 204 && response.status != 304 && !(request.method == "HEAD" && response.body.empty());
+  if (has_length) response.headers.emplace_back("content-length", std::to_string(response.body.size()));
   add_connection_header(response.headers);
   if (request.method == "HEAD") response.body.clear();
   response.body.insert(0, encode_response_head(response.status, response.headers));

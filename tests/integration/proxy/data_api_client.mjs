@@ -58,6 +58,9 @@ assert.deepEqual(await data(first.rpc('notes_after', { n: 0 }).select('id,tag(na
 
 // Unsupported requests and bad tokens.
 assert.equal((await first.from('note').select('id.sum()')).status, 400);
+assert.equal((await first.from('note').delete().gt('id', 0).explain()).status, 406);
+assert.equal((await first.from('note').select('*', { count: 'exact', head: true })).count, 2);
+assert.equal(await data(first.from('note').select('id', { count: 'planned' }).order('id').csv()), 'id\n1\n2');
 assert.equal((await first.schema('pg_catalog').from('pg_roles').select()).status, 406);
 for (const token of [undefined, await sign({ sub: 'first' }, untrusted.privateKey), await sign({ exp: 1 }), await sign({ exp: undefined }),
   await sign({ aud: 'other' }), await sign({ role: 'neondb_owner' }), new UnsecuredJWT({ aud: 'shop', exp: 4e9 }).encode()])

@@ -34,9 +34,7 @@ json load_data_api(Call& call) {
 
 json read_data_api_settings(Call& call) {
   const Input input = call.body["settings"];
-  for (const char* field :
-       {"db_aggregates_enabled", "db_extra_search_path", "jwt_cache_max_lifetime", "server_timing_enabled"})
-    input[field].reject_if_set();
+  for (const char* field : {"jwt_cache_max_lifetime", "server_timing_enabled"}) input[field].reject_if_set();
   input["openapi_mode"].one_of({"disabled"});
   json settings{{"db_schemas", json::array()}, {"jwt_role_claim_key", input["jwt_role_claim_key"].text(".role")}};
   static const std::regex kClaimPath(R"((\.[^.\[\]"]{1,64}){1,8})");
@@ -50,6 +48,11 @@ json read_data_api_settings(Call& call) {
   }
   if (settings["db_schemas"].empty()) settings["db_schemas"].push_back("public");
   if (const Input rows = input["db_max_rows"]) settings["db_max_rows"] = rows.integer(1, INT32_MAX, 0);
+  if (input["db_aggregates_enabled"].flag()) settings["db_aggregates_enabled"] = true;
+  if (const Input path = input["db_extra_search_path"]) {
+    if (path.text().size() > 1000) path.reject("must have at most 1000 bytes");
+    settings["db_extra_search_path"] = path.text();
+  }
   if (const Input origins = input["server_cors_allowed_origins"]; !origins.text().empty())
     settings["server_cors_allowed_origins"] = origins.text();
   if (const Input role = input["db_anon_role"]; !role.text().empty()) {

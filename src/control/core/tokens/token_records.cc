@@ -15,6 +15,8 @@ wire::DataApiSettings data_api_settings(const nlohmann::json& stored) {
   settings.role_claim = stored.value("jwt_role_claim_key", settings.role_claim);
   settings.origins = stored.value("server_cors_allowed_origins", "");
   settings.max_rows = stored.value("db_max_rows", uint64_t{0});
+  settings.extra_search_path = stored.value("db_extra_search_path", settings.extra_search_path);
+  settings.allows_aggregates = stored.value("db_aggregates_enabled", false);
   return settings;
 }
 
