@@ -121,6 +121,8 @@ void append_object(std::string& json, const Names& keys, const Names& values, co
 
 std::string csv_to_json(std::string_view text) {
   if (text.empty()) reject_body("The CSV body has no header");
+  // Each row repeats the header's names, so a small body could otherwise cause much work.
+  const size_t json_bytes_max = 100 * text.size() + (64 << 10);
   const Names header = take_csv_line(text);
   std::string json = "[";
   while (!text.empty()) {
@@ -129,6 +131,7 @@ std::string csv_to_json(std::string_view text) {
     if (fields.size() != header.size()) reject_body("All lines must have same number of fields");
     if (json.size() > 1) json += ',';
     append_object(json, header, fields, "NULL");
+    if (json.size() > json_bytes_max) reject(413, "PGRST102", "The body is too large", "", "Send the rows as JSON.");
   }
   return json + "]";
 }

@@ -112,6 +112,7 @@ TEST_F(PlanTest, CsvBecomesJson) {
   EXPECT_EQ(parse_json(parameters()[0]), parse_json(R"([{"id":"1","data":"a,\"b\"\n\\"},{"id":"2","data":null}])"));
   for (const char* body : {"", "id,data\n1", "id\n\"1", "id\n1\"", "id\n\"1\"2", "id\n\xff"})
     EXPECT_EQ(sql("POST", "book", body, csv), "400 PGRST102") << body;
+  EXPECT_EQ(sql("POST", "book", std::string(1000, 'x') + repeated("\na", 1000), csv), "413 PGRST102");
 }
 
 TEST_F(PlanTest, TablesAreEmbeddedAlongExactlyOneRelationship) {

@@ -54,7 +54,7 @@ std::string SelectWriter::field(const std::string& alias, const Table* table, co
   if (!field.path.empty() && !is_json) text = "to_jsonb(" + text + ")";
   for (const Field::Step& step : field.path)
     text = fmt::format("({} {} {})", text, step.as_text ? "->>" : "->",
-                       sql_.shared_parameter(step.key, step.is_index ? "int" : "text"));
+                       sql_.shared_parameter(sql_.counted(step.key), step.is_index ? "int" : "text"));
   return text;
 }
 
@@ -68,7 +68,7 @@ std::string SelectWriter::comparison(const Source& source, const Filter& filter)
       sql_.parameter(sql_.counted(filter.kind == kIn ? array_literal(filter.values) : filter.values[0]));
   if (filter.kind == kSearch) {
     const std::string language =
-        filter.modifier.empty() ? "" : sql_.shared_parameter(filter.modifier, "regconfig") + ", ";
+        filter.modifier.empty() ? "" : sql_.shared_parameter(sql_.counted(filter.modifier), "regconfig") + ", ";
     if (column != nullptr && column->type_output != "tsvectorout")
       left = fmt::format("to_tsvector({}{})", language, left);
     return fmt::format("{} @@ {}({}{}::text)", left, filter.sql, language, right);

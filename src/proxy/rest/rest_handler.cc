@@ -13,6 +13,8 @@ namespace {
 using postgrest::RestError;
 using postgrest::RestResult;
 
+constexpr size_t kLargeInputBytes = 32 << 10;
+
 // Splits the payload of a DataRow message into its values.
 postgrest::Row data_row_values(std::string_view payload) {
   postgrest::Row values;
@@ -66,8 +68,13 @@ class RestCall {
 
     RestResult<postgrest::Request> request;
     const std::function<void()> parse = [&] { request = parse_request(std::move(*body)); };
-    co_await run_parser(body->size(), parse);
+    const size_t received_bytes = body->size();
+    const bool is_csv = postgrest::to_lower(exchange_.request.header("content-type")).contains("csv");
+    co_await run_parser(received_bytes >= kLargeInputBytes || is_csv, parse);
     if (!request) co_return std::unexpected(request.error());
+    // The conversion to JSON can enlarge the body.
+    if (!exchange_.reserve_memory(std::max(request->message.body.size(), received_bytes) - received_bytes))
+      co_return std::unexpected(RestError{429, "53200", "too many large requests are in progress"});
     HELIUM_CO_ASSIGN(postgrest::Plan plan, co_await plan_request(*request));
     RestResult<postgrest::Response> response = co_await execute(*request, plan);
     if (response) connection.usage().egress_bytes.Increment(static_cast<double>(response->body.size()));
@@ -127,7 +134,7 @@ class RestCall {
       HELIUM_CO_TRY(co_await run(begin, postgrest::catalog_statements(request), on_rows));
       RestResult<std::optional<postgrest::Plan>> plan;
       const std::function<void()> translate = [&] { plan = postgrest::make_plan(request, catalog); };
-      co_await run_parser(catalog.size(), translate);
+      co_await run_parser(catalog.size() >= kLargeInputBytes || request.embeds_tables, translate);
       if (!plan) co_return std::unexpected(std::move(plan).error());
       if (*plan) co_return std::move(**plan);
     }
@@ -145,9 +152,9 @@ class RestCall {
     co_return response;
   }
 
-  // A large input is parsed on another thread, so that it does not delay this worker's other clients.
-  Task<> run_parser(size_t input_bytes, const std::function<void()>& parse) {
-    if (input_bytes < (32 << 10))
+  // Work that may be slow runs on another thread, so that it does not delay this worker's other clients.
+  Task<> run_parser(bool may_be_slow, const std::function<void()>& parse) {
+    if (!may_be_slow)
       parse();
     else
       co_await call_on(exchange_.worker.parsing, parse);
@@ -216,7 +223,11 @@ class RestCall {
 
 }  // namespace
 
-bool is_for_data_api(const Exchange& exchange) { return postgrest::parse_path(exchange.request.path()).has_value(); }
+// A function can set cookies and redirect, so it must not respond under the console's name.
+bool is_for_data_api(const Exchange& exchange) {
+  return postgrest::parse_path(exchange.request.path()) &&
+         exchange.request.host() != "console." + exchange.worker.shared.domain;
+}
 
 Task<HttpResult<void>> serve_data_api(Exchange& exchange) {
   RestCall call(exchange);

@@ -173,6 +173,7 @@ def test_functions_see_the_request_and_shape_the_response(rest):
     assert rest("POST /rpc/isolation")[:2] == (200, "serializable")
     page = rest("POST /rpc/page", "text", content_type="text/plain", accept="text/html")
     assert (page.body, page.headers["content-type"], page.headers["content-security-policy"]) == ("<p>text", "text/html", "sandbox")
+    assert rest("GET /rpc/jar_count", host="console.helium.localhost").body != 3
 
 
 def test_the_filters_and_the_order_of_a_call_use_indexes(rest):
