@@ -106,7 +106,7 @@ def run(tests):
             _run_pytest(on_one_host, 3 * CORES)  # These tests often wait for timers.
     if on_several_hosts := [test for test in tests if test.startswith(SEVERAL_HOSTS)]:
         with report.step("integration tests on several hosts"):
-            _run_pytest(on_several_hosts, 2 * CORES)
+            _run_pytest(on_several_hosts, CORES)
 
 
 def daemon_targets(preset):

@@ -25,11 +25,12 @@ class Etcd:
             self.create_certificate(name, "-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName=IP:{address}")
         peers = [f"http://127.0.0.1:{2380 + 10 * each}" for each in range(3)]
         members = ",".join(f"m{index}={peer}" for index, peer in enumerate(peers))
+        # Linux divides the processor among sessions. A member needs its own, like each daemon, to renew leases in time.
         self.members = [
             subprocess.Popen(["etcd", f"--name=m{index}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
                               f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={members}",
                               "--client-cert-auth", "--trusted-ca-file=ca.crt", "--cert-file=server.crt", "--key-file=server.key"],
-                             cwd=directory, stderr=subprocess.DEVNULL)
+                             cwd=directory, stderr=subprocess.DEVNULL, start_new_session=True)
             for index, (url, peer) in enumerate(zip(self.urls, peers))]
 
     def create_certificate(self, name, *options):
