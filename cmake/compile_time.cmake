@@ -14,7 +14,7 @@ endif()
 # add_sources(layer a.cc b.cc [APART b.cc]) adds sources to a target. With HELIUM_UNITY, all sources except those after
 # APART are combined into a few units of equal size. CMake's own UNITY_BUILD is not used because it includes sources by
 # absolute path, so its units differ between clones.
-set(HELIUM_SOURCES_PER_UNIT 36)
+set(HELIUM_SOURCES_PER_UNIT 48)
 if(HELIUM_UNITY)  # g++ treats included sources as headers, and warns of file-local types in them
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 endif()

@@ -1,5 +1,5 @@
 # add_component(layer DEPS base io [LIBS PkgA::a] [EXCLUDE sub] [NO_UNITY b.cc] [FUZZED c.cc]
-#               [UNOPTIMIZED | HOT | ALWAYS_OPTIMIZED])
+#               [PRECOMPILED control] [UNOPTIMIZED | HOT | ALWAYS_OPTIMIZED] [LESS_INLINING sub])
 #
 # Builds one directory under src/, with its subdirectories, as one library. Sources are globbed: X.cc belongs to the
 # library, X_test.cc belongs to NAME_test, and X_fuzz.cc becomes the fuzzer NAME_X_fuzz (HELIUM_FUZZ). *main.cc is left
@@ -13,12 +13,14 @@
 #   namespaces must be distinct within a component.
 # - FUZZED limits coverage instrumentation to the sources that fuzzers reach. Otherwise a component with a fuzzer is
 #   instrumented as a whole, which slows its tests under ASan.
+# - PRECOMPILED names a header in cmake/precompiled that the component uses in addition to common.h.
 # - UNOPTIMIZED marks a component that handles no queries, commits or pages. Only packages optimize it. The storage
 #   daemons, the agent and the proxy must not use one, because the linker could choose its slow copy of a template.
 # - HOT marks a component that computes for every WAL record or page. It gets -O2, and the others HELIUM_LESS_INLINING.
+# - LESS_INLINING lists the subdirectories of a hot component that manage it, or spend their time in system calls.
 # - ALWAYS_OPTIMIZED marks a hot component that loops over bytes or pages. Sanitizer builds optimize only these.
 function(add_component name)
-  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED")
+  cmake_parse_arguments(PARSE_ARGV 1 ARG "UNOPTIMIZED;HOT;ALWAYS_OPTIMIZED" "PRECOMPILED" "DEPS;LIBS;EXCLUDE;NO_UNITY;FUZZED;LESS_INLINING")
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *.cc)
   file(GLOB nested RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */CMakeLists.txt)
   foreach(file ${nested})
@@ -35,6 +37,15 @@ function(add_component name)
   list(FILTER fuzzers INCLUDE REGEX "_fuzz\\.cc$")
 
   add_library(${name} STATIC)
+  if(ARG_LESS_INLINING AND HELIUM_LESS_INLINING)
+    list(JOIN ARG_LESS_INLINING "|" dirs)
+    set(others ${sources})
+    list(FILTER others INCLUDE REGEX "^(${dirs})/")
+    list(REMOVE_ITEM sources ${others})
+    add_sources(${name} ${others} APART ${ARG_NO_UNITY})
+    get_target_property(units ${name} SOURCES)
+    set_property(SOURCE ${units} APPEND PROPERTY COMPILE_OPTIONS ${HELIUM_LESS_INLINING})
+  endif()
   if(HELIUM_FUZZ AND ARG_FUZZED)
     list(REMOVE_ITEM sources ${ARG_FUZZED})
     add_sources(${name} ${ARG_FUZZED} APART ${ARG_NO_UNITY})
@@ -45,7 +56,7 @@ function(add_component name)
   endif()
   add_sources(${name} ${sources} APART ${ARG_NO_UNITY})
   target_link_libraries(${name} PUBLIC ${ARG_DEPS} ${ARG_LIBS} project_options Threads::Threads)
-  use_precompiled_header(${name})
+  use_precompiled_header(${name} ${ARG_PRECOMPILED})
   if(ARG_UNOPTIMIZED OR (HELIUM_UNIT_ONLY AND NOT ARG_ALWAYS_OPTIMIZED))
     target_compile_options(${name} PRIVATE ${HELIUM_UNOPTIMIZED})
   elseif(NOT ARG_HOT AND NOT ARG_ALWAYS_OPTIMIZED)
@@ -78,7 +89,7 @@ function(add_component name)
       set(target ${name}_${target})
       add_executable(${target} ${fuzzer})
       target_link_libraries(${target} PRIVATE ${name} failpoints_disabled source_dir)
-      use_precompiled_header(${target})
+      use_precompiled_header(${target} ${ARG_PRECOMPILED})
       target_compile_options(${target} PRIVATE -O0 -fsanitize=fuzzer)
       target_link_options(${target} PRIVATE -fsanitize=fuzzer $<TARGET_FILE:${name}>)  # as for the tests
       set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/fuzz)

@@ -32,7 +32,17 @@
 #include <fmt/format.h>
 #include <nlohmann/json.hpp>
 
+#include "common/base/bytes.h"
+#include "common/base/check.h"
+#include "common/base/cluster_identity.h"
+#include "common/base/ids.h"
+#include "common/base/log.h"
+#include "common/base/lsn.h"
+#include "common/base/output.h"
 #include "common/base/result.h"
+#include "common/base/text/json.h"
+#include "common/base/threads/mutex.h"
+#include "common/base/timestamp.h"
 
 // Nothing calls these functions. They instantiate the templates that many units use.
 namespace helium::precompiled {
@@ -94,7 +104,7 @@ inline void use_others(std::string text, Status status, std::map<std::string, st
                        std::set<std::string> set, std::filesystem::path path) {
   std::apply([](auto... values) { (use_in_containers(values), ...); },
              std::tuple<int, uint32_t, uint64_t, std::string, std::filesystem::path, std::vector<std::string>,
-                        std::vector<std::byte>>());
+                        std::vector<std::byte>, Lsn, TenantId, TimelineId, TenantTimelineId>());
   status = Status(fail(Error{}));
   use_value(status);
   use_value(map);

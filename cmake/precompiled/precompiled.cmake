@@ -20,11 +20,14 @@ endfunction()
 if(HELIUM_PRECOMPILE)
   precompile_header(common -fpch-codegen)
   precompile_header(tests -DGTEST_HAS_PTHREAD=1 -include-pch common.pch)
-  add_custom_command(OUTPUT tests.pch APPEND DEPENDS common.pch)
-  add_dependencies(tests_pch common_pch)
+  precompile_header(control -include-pch common.pch)
+  foreach(name tests control)
+    add_custom_command(OUTPUT ${name}.pch APPEND DEPENDS common.pch)
+    add_dependencies(${name}_pch common_pch)
+  endforeach()
 endif()
 
-# use_precompiled_header(TARGET [tests]) applies common.h or tests.h to the sources that the target has so far.
+# use_precompiled_header(TARGET [tests | control]) applies common.h, tests.h or control.h to the sources that the target has so far.
 function(use_precompiled_header target)
   set(names ${ARGN} common)
   list(GET names 0 name)

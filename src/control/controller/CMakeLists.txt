@@ -1,1 +1,1 @@
-add_component(controller UNOPTIMIZED DEPS core nodes placement)
+add_component(controller UNOPTIMIZED PRECOMPILED control DEPS core nodes placement)

@@ -1,1 +1,1 @@
-add_component(jobs UNOPTIMIZED DEPS core)
+add_component(jobs UNOPTIMIZED PRECOMPILED control DEPS core)

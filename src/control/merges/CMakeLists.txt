@@ -1,1 +1,1 @@
-add_component(merges UNOPTIMIZED DEPS jobs)
+add_component(merges UNOPTIMIZED PRECOMPILED control DEPS jobs)

@@ -1,1 +1,1 @@
-add_component(nodes UNOPTIMIZED DEPS core)
+add_component(nodes UNOPTIMIZED PRECOMPILED control DEPS core)

@@ -1,1 +1,1 @@
-add_component(people UNOPTIMIZED DEPS core web_token object_store)
+add_component(people UNOPTIMIZED PRECOMPILED control DEPS core web_token object_store)

@@ -158,8 +158,8 @@ ClusterConfig decode_or_throw(const json& in) {
 // found. An entry is verified before it is used, so the lists remain plain values that callers can change freely.
 template <typename List, typename IdType>
 std::optional<size_t> position_of(const List& list, const IdType& id) {
-  static std::array<std::atomic<uint32_t>, 1 << 18> positions;
-  std::atomic<uint32_t>& position = positions[std::hash<IdType>()(id) % positions.size()];
+  static std::array<uint32_t, 1 << 18> positions;
+  const std::atomic_ref<uint32_t> position(positions[std::hash<IdType>()(id) % positions.size()]);
   if (const size_t at = position.load(std::memory_order_relaxed); at < list.size() && list[at].id == id) return at;
   // The search begins at the end, because an id that is not in the table was usually just appended.
   for (size_t at = list.size(); at-- > 0;) {

@@ -37,8 +37,8 @@ Result<Fd> connect_to_member(const std::filesystem::path& dir, Timeout timeout) 
   if (opened && socket) {
     sockaddr_un address{};
     address.sun_family = AF_UNIX;
-    fmt::format_to_n(address.sun_path, sizeof(address.sun_path) - 1, "/proc/self/fd/{}/{}", opened->get(),
-                     kClientSocket);
+    fmt::format("/proc/self/fd/{}/{}", opened->get(), kClientSocket)
+        .copy(address.sun_path, sizeof(address.sun_path) - 1);
     set_send_timeout(socket, timeout);
     if (::connect(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0) return socket;
   }
