@@ -123,9 +123,12 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
       continue;
     }
     const bool needs_start = has_restarted && !listed.is_running && starts_with_its_node(cluster, listed.name);
-    if (needs_start || (listed.is_running && !assignment->is_running)) {
+    // The node is asked again, because the list may be older than the record of a stop.
+    const bool has_started = listed.is_running && !assignment->is_running &&
+                             control::query_remote_pid(cluster, listed.name).value_or(1) != 0;
+    if (needs_start || has_started) {
       HELIUM_TRY(control::update_assignment(cluster, *assignment, [&](Assignment& each) {
-        each.is_running |= listed.is_running;
+        each.is_running |= has_started;
         each.needs_start |= needs_start;
       }));
     }

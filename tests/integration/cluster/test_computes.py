@@ -100,6 +100,9 @@ def test_an_endpoint_fails_over_and_its_old_node_stops_serving(cluster):
     main, old = project_on(cluster, "b"), cluster.hosts["b"]
     sleeping = project_on(cluster, "b")
     cluster.api("POST", sleeping.endpoint + "/suspend")
+    # The leader may record the stop only at its next poll. Until then, the endpoint would fail over too.
+    assignment = "SELECT json_extract(body, '$.is_running') FROM documents WHERE kind = 'assignment' AND id = ?"
+    wait_until(lambda: not cluster.state_sql(assignment, sleeping.endpoint_id)[0][0], 60, "the record of the stop")
     stranded = connect_at(main, "b")
     cluster.network.partition(old)
     try:
