@@ -129,8 +129,9 @@ class Host:
         """Shifts the time of day that programs see, within a second. Monotonic clocks are not affected. It applies only to
         the programs that were started after the first call, because the kernel has no namespace for that clock."""
         library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        self.environment |= {"LD_PRELOAD": library, "FAKETIME_TIMESTAMP_FILE": HOME / "clock_offset", "FAKETIME_CACHE_DURATION": 1,
-                             "FAKETIME_DONT_FAKE_MONOTONIC": 1, "FAKETIME_FORCE_MONOTONIC_FIX": 0, "NO_FAKE_STAT": 1}
+        variables = {"LD_PRELOAD": library, "FAKETIME_TIMESTAMP_FILE": HOME / "clock_offset", "FAKETIME_CACHE_DURATION": 1,
+                     "FAKETIME_DONT_FAKE_MONOTONIC": 1, "FAKETIME_FORCE_MONOTONIC_FIX": 0, "NO_FAKE_STAT": 1}
+        self.environment |= variables | {"HELIUM_PASS_VARIABLES": ",".join(variables)}
         (self.disk / "clock_offset.new").write_text(f"{seconds:+d}\n")
         (self.disk / "clock_offset.new").rename(self.disk / "clock_offset")
 

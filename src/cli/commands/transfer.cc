@@ -10,6 +10,7 @@
 #include <csignal>
 #include <thread>
 
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "control/state/keys.h"
 #include "control/state/notice.h"
@@ -60,6 +61,9 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
   const process::SpawnOptions command{
       .argv = {program.string(), "stage", options.from.empty() ? "server" : "path", source, pgdata,
                cluster.config.pg_distrib_dir, state::postgres_records_dir(cluster)},
+      // libpq needs these to log in to the source.
+      .environment = options.from.empty() ? process::restricted_environment({"PG", "KRB5", "HOME"})
+                                          : process::restricted_environment(),
       .stdout_fd = report.get(),
       .die_with_parent = true};
   HELIUM_ASSIGN(const pid_t child, control::spawn_transfer(cluster, dir.id.tenant, command));

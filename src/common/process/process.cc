@@ -26,6 +26,7 @@
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "common/base/threads/blocking_check.h"
 
@@ -122,26 +123,26 @@ std::optional<pid_t> read_pid(const fs::path& pid_file) {
 Mutex spawned_mutex;
 std::vector<pid_t> spawned_pids GUARDED_BY(spawned_mutex);
 
-// Returns true if the variable must not be passed to the program. PostgreSQL's user can read the environment of
-// programs that drop privileges to that user.
-bool must_hide_variable(std::string_view program, std::string_view variable) {
-  const std::string_view name = variable.substr(0, variable.find('='));
-  const bool is_object_store_key =
-      name == "AWS_ACCESS_KEY_ID" || name == "AWS_SECRET_ACCESS_KEY" || name == "AWS_SESSION_TOKEN";
-  return name == "HELIUM_ADMIN_PASSWORD" || name == "PGPASSWORD" || name == "NEON_API_KEY" ||
-         (is_object_store_key && (program.ends_with("/compute_ctl") || program.ends_with("/helium_proxy")));
+// Returns the variables that a daemon inherits. The agent and the proxy run as PostgreSQL's user, so they get only
+// listed variables. The other daemons need the keys of the object store, but none of the command's passwords.
+std::vector<std::string> inherited_variables(std::string_view program) {
+  if (program.ends_with("/compute_ctl")) return restricted_environment();
+  if (program.ends_with("/helium_proxy")) return restricted_environment({"HELIUM_PROXY_"});
+  std::vector<std::string> variables;
+  for (char** each = environ; *each != nullptr; ++each) {
+    const std::string_view text = *each, name = text.substr(0, text.find('='));
+    if (name != "HELIUM_ADMIN_PASSWORD" && name != "PGPASSWORD" && name != "NEON_API_KEY" && name != kLogFileVariable)
+      variables.emplace_back(text);
+  }
+  pass_failpoints(FailpointScope::kDaemons, variables);
+  return variables;
 }
 
 std::vector<std::string> daemon_environment(std::string_view program, const DaemonFiles& files, const Fd& ready) {
   // Pass the log file's path to the daemon, which rotates the file itself.
   std::vector<std::string> variables{fmt::format("{}={}", kLogFileVariable, fs::absolute(files.log_file).string())};
   if (ready) variables.push_back(fmt::format("{}={}", kReadyPipeVariable, ready.get()));
-  for (char** each = environ; *each != nullptr; ++each) {
-    const std::string_view text = *each;
-    if (must_hide_variable(program, text)) continue;
-    if (!text.starts_with(kLogFileVariable)) variables.emplace_back(text);
-  }
-  pass_failpoints(FailpointScope::kDaemons, variables);
+  for (std::string& each : inherited_variables(program)) variables.push_back(std::move(each));
   return variables;
 }
 

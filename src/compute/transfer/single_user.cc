@@ -10,6 +10,7 @@
 #include <sstream>
 #include <thread>
 
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
 #include "compute/agent/postgres/postgres_process.h"
@@ -27,7 +28,7 @@ Result<pid_t> spawn_single_user(const std::string& postgres, const std::string& 
   HELIUM_ASSIGN(const Fd pgdata, open_file(".", O_RDONLY | O_DIRECTORY));
   return process::spawn({
       .argv = {postgres, "--single", "-j", "-D", fmt::format("/proc/self/fd/{}", pgdata.get()), "--", database},
-      .environment = agent::clean_environment(),
+      .environment = process::postgres_environment(),
       .working_dir = "/",
       .stdin_fd = script.get(),
       .stdout_fd = process::kDevNull,

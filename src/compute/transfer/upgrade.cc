@@ -14,6 +14,7 @@
 #include "common/io/privileges.h"
 #include "common/pg/admin_session.h"
 #include "common/pg/files/control_file.h"
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
 #include "compute/agent/postgres/postgres_process.h"
@@ -198,7 +199,7 @@ class Upgrade {
     HELIUM_TRY(enter(""));
     HELIUM_ASSIGN(const Fd log, open_file(name + ".log", O_CREAT | O_TRUNC | O_WRONLY, 0600));
     arguments.insert(arguments.begin(), (request_.new_bin_dir / name).string());
-    std::vector<std::string> environment = agent::clean_environment();
+    std::vector<std::string> environment = process::postgres_environment();
     if (name == "pg_upgrade")
       environment.push_back("PGOPTIONS=" + pg::admin_session_options(request_.source.pg_version));
     HELIUM_ASSIGN(const pid_t child, process::spawn({.argv = std::move(arguments),

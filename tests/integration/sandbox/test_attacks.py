@@ -110,13 +110,13 @@ def test_files_and_processes_of_others_are_out_of_reach(api, hostile, neighbour,
                     "environment": works(lambda: open(f"/proc/{agent}/environ")),
                     "memory": works(lambda: open(f"/proc/{agent}/maps")),
                     "descriptor of the token": works(lambda: os.listdir(f"/proc/{agent}/fd")),
-                    "inherited environment": "SECRET_OF_THE_OPERATOR" in os.environ,
                     "signal": works(lambda: os.kill(agent, 0)),
                     "shared memory": len(os.listdir("/dev/shm")) > 1,
                     "System V shared memory": works(lambda: libc.shmat(int(segment), None, 0)),
                     "abstract socket": works(lambda: unix("\\0" + repo))}
             """, other=neighbour.endpoint_id, agent=neighbour.agent_pid(), repo=str(repo), segment=segment)
     expect_success_only_without_isolation(hostile, outcomes)
+    assert not attack(hostile, 'return "SECRET_OF_THE_OPERATOR" in os.environ')
     assert not attack(hostile, """
         paths = [f"{base}/{name}" for base in (repo, "../..", "sock/../../..", "/proc/1/root" + repo) for name in ("keys/keyring", "control.db")]
         requests = [f"postgres {other}", f"agent {other}", f"postgres {own}/../{other}", "lock 1", "relay {}", "x" * 9000]

@@ -122,7 +122,7 @@ def switchable_programs():
             replacement = switchable.replace("OFF", is_off).format(code)
             contents["src/" + file] = contents["src/" + file].replace(code.encode(), replacement.encode())
     supervisor = "src/compute/agent/sandbox/supervisor.cc"  # It lists the variables that reach an agent in a sandbox.
-    contents[supervisor] = contents[supervisor].replace(b'"HELIUM_LOG",', b'"HELIUM_LOG", "WITHOUT_PROTECTION",')
+    contents[supervisor] = contents[supervisor].replace(b'"HELIUM_LOG",', b'"HELIUM_LOG", "WITHOUT_PROTECTION", "HELIUM_PASS_VARIABLES",')
     for source in copy.glob("src/**/*.cc"):
         if str(source.relative_to(copy)) not in contents:
             source.unlink()
@@ -141,7 +141,8 @@ def test_an_attack_succeeds_without_its_protection(cgroup, switchable_programs, 
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "--tb=short", "--show-capture=no", "-m", "long or not long", "-p", "no:cacheprovider",
          "tests/integration/" + PROTECTIONS[name].test], cwd=ROOT, stdout=subprocess.PIPE, text=True,
-        env=os.environ | {"HELIUM_TEST_BIN": str(switchable_programs), "WITHOUT_PROTECTION": name})
+        env=os.environ | {"HELIUM_TEST_BIN": str(switchable_programs), "WITHOUT_PROTECTION": name,
+                          "HELIUM_PASS_VARIABLES": "WITHOUT_PROTECTION"})
     if "1 skipped" in result.stdout:
         pytest.skip("this machine cannot run the attack")
     print(result.stdout)

@@ -19,9 +19,8 @@
 
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
-
-extern char** environ;
 
 namespace helium::agent {
 namespace {
@@ -41,35 +40,16 @@ std::optional<pid_t> parent_of(const char* pid_text) {
 
 }  // namespace
 
-std::vector<std::string> clean_environment() {
-  std::vector<std::string> result;
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const std::string_view text(*entry);
-    const bool drop = text.starts_with("LD_") || text.starts_with("PG") || text.starts_with("HELIUM_") ||
-                      text.starts_with("LC_") || text.starts_with("LANG") || text.starts_with("TZ=");
-    // Hide the object store credentials from PostgreSQL, because they give access to every tenant's data.
-    const bool is_key = text.starts_with("AWS_ACCESS_KEY_ID=") || text.starts_with("AWS_SECRET_ACCESS_KEY=") ||
-                        text.starts_with("AWS_SESSION_TOKEN=");
-    // After the agent has dropped root's privileges, HOME is still root's. libpq would fail to look for certificates
-    // there, and so refuse every TLS connection of dblink or a subscription. Without HOME it uses the user's own.
-    const bool is_foreign_home = text.starts_with("HOME=") && ::access(*entry + 5, X_OK) != 0;
-    if (!drop && !is_key && !is_foreign_home) result.emplace_back(text);
-  }
-  result.emplace_back("LC_ALL=C.UTF-8");
-  return result;
-}
-
 Result<pid_t> spawn_postgres(const PostgresCommand& command) {
   std::vector<std::string> arguments = {command.program, "-D", fmt::format("/proc/self/fd/{}", command.pgdata_fd)};
   arguments.insert(arguments.end(), command.arguments.begin(), command.arguments.end());
-  std::vector<std::string> environment = clean_environment();
-  environment.insert(environment.end(), command.environment.begin(), command.environment.end());
+  std::vector<std::string> environment = command.environment;
   environment.push_back(fmt::format("LD_PRELOAD=/proc/self/fd/{}", command.library_fd));
   std::vector<int> inherited_fds = command.inherited_fds;
   inherited_fds.insert(inherited_fds.end(), {command.library_fd, command.pgdata_fd});
   return process::spawn({
       .argv = std::move(arguments),
-      .environment = std::move(environment),
+      .environment = process::postgres_environment(environment),
       // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would
       // fail if it has no access to the parents of the current directory. It enters the data directory by itself.
       .working_dir = "/",

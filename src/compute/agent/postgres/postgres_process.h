@@ -27,7 +27,7 @@ namespace helium::agent {
 struct PostgresCommand {
   std::string program;                   // path of postgres
   std::vector<std::string> arguments;    // The arguments after -D.
-  std::vector<std::string> environment;  // "NAME=value", added to a cleaned copy of ours
+  std::vector<std::string> environment;  // "NAME=value", added to process::postgres_environment()
   std::vector<int> inherited_fds;
   int library_fd = -1;  // libhelium_vfs.so
   int pgdata_fd = -1;   // the data directory
@@ -55,10 +55,6 @@ class HeldPostgres {
   Fd gate_;  // The eventfd on which the process waits.
   pid_t pid_ = 0;
 };
-
-// Returns the agent's environment without the variables that would change PostgreSQL's behavior or expose object store
-// keys.
-std::vector<std::string> clean_environment();
 
 // Returns the status in the content of postmaster.pid: "starting", "ready", "standby", "stopping", or "" if there is
 // none yet. It is line 8 of the file since PostgreSQL 10. Source: PostgreSQL 15 pidfile.h.

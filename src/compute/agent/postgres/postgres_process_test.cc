@@ -1,4 +1,4 @@
-// Goal: postmaster.pid is parsed correctly, the environment is cleaned, and descendants are killed.
+// Goal: postmaster.pid is parsed correctly, and descendants are killed.
 
 #include "compute/agent/postgres/postgres_process.h"
 
@@ -23,22 +23,6 @@ TEST(PostmasterStatus, IsTheEighthLine) {
   EXPECT_EQ(postmaster_status(head), "");
   EXPECT_EQ(postmaster_status("4711\n/x\n"), "");
   EXPECT_EQ(postmaster_status(""), "");
-}
-
-TEST(CleanEnvironment, DropsWhatWouldChangeHowPostgresRuns) {
-  ::setenv("PGDATA", "/elsewhere", 1);
-  ::setenv("LD_PRELOAD_NOT", "x", 1);
-  ::setenv("LC_TIME", "de_DE", 1);
-  ::setenv("KEPT_BY_US", "1", 1);
-  const std::vector<std::string> environment = clean_environment();
-  const auto has = [&](std::string_view start) {
-    return std::ranges::any_of(environment, [&](const std::string& entry) { return entry.starts_with(start); });
-  };
-  EXPECT_FALSE(has("PGDATA"));
-  EXPECT_FALSE(has("LD_"));
-  EXPECT_FALSE(has("LC_TIME"));
-  EXPECT_TRUE(has("KEPT_BY_US=1"));
-  EXPECT_TRUE(has("LC_ALL=C.UTF-8"));
 }
 
 TEST(EndDescendants, KillsOrphansThatHaveTheirOwnSession) {

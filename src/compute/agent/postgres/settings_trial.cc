@@ -16,6 +16,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/postgres/postgres_process.h"
@@ -127,7 +128,7 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 
   const process::SpawnOptions options{
       .argv = std::move(arguments),
-      .environment = clean_environment(),
+      .environment = process::postgres_environment(),
       .working_dir = "/",  // PostgreSQL's user may have no access to the current directory.
       .stdin_fd = process::kDevNull,
       .stdout_fd = process::kDevNull,

@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "common/io/durable_file.h"
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
 #include "compute/agent/postgres/postgres_process.h"
@@ -88,7 +89,7 @@ Result<pid_t> TargetServer::launch(const std::string& name, std::vector<std::str
   std::vector<int> inherited{work_dir_.get()};
   if (other_fd >= 0) inherited.push_back(other_fd);
   return process::spawn({.argv = std::move(arguments),
-                         .environment = agent::clean_environment(),
+                         .environment = process::postgres_environment(),
                          .working_dir = "/",
                          .stdin_fd = process::kDevNull,
                          .stdout_fd = log.get(),

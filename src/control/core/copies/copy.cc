@@ -10,6 +10,7 @@
 
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
+#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/imports.h"
@@ -280,7 +281,8 @@ Result<json> list_masking_columns(const state::Cluster& cluster, const Endpoint&
     command.insert(command.begin(), {"/usr/bin/prlimit", fmt::format("--data={}", 512 << 20)});
   }
   HELIUM_ASSIGN(const process::ProgramResult result,
-                process::run_program(command, json_text(copy_job(cluster, "columns", endpoint, rules))));
+                process::run_with_options({.argv = command, .environment = process::restricted_environment()},
+                                          json_text(copy_job(cluster, "columns", endpoint, rules))));
   return decode_copy_output(result.output, timeout);
 }
 

@@ -7,6 +7,7 @@
 #include <csignal>
 
 #include "common/base/quantity.h"
+#include "common/process/environment.h"
 #include "common/sandbox/addresses.h"
 #include "common/wire/proxy_link.h"
 #include "control/core/units/local_limits.h"
@@ -142,6 +143,7 @@ void unmount_sandbox(const std::filesystem::path& endpoint_dir) {
 }
 
 Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options) {
+  if (!options.environment) options.environment = process::restricted_environment();
   if (!cluster.config.isolation.enabled) return process::spawn(options);
   const Endpoint job{.name = "job-" + hex(random_id_bytes()), .tenant = tenant, .is_point_in_time = true};
   HELIUM_ASSIGN(const Reservation reservation, reserve_capacity(cluster, job));
