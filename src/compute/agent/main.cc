@@ -54,31 +54,6 @@ constexpr std::chrono::seconds kDiscardTimeout{3};
 constexpr const char* kPostgresLog = "postgres.log";
 constexpr size_t kSpecBytesMax = 1 << 20;
 
-Result<fs::path> executable_dir() {
-  std::error_code error;
-  const fs::path self = fs::read_symlink("/proc/self/exe", error);
-  if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of compute_ctl: {}", error.message()));
-  return self.parent_path();
-}
-
-// Opens the file layer library. This happens before root privileges are dropped, because PostgreSQL's user may have no
-// access to the library's parent directories.
-Result<Fd> open_library() {
-  HELIUM_ASSIGN(const fs::path dir, executable_dir());
-  const fs::path path = dir / "libhelium_vfs.so";
-  Result<Fd> library = open_file(path, O_RDONLY);
-  if (!library)
-    return fail(std::move(library).error().context("could not open the file layer library in the "
-                                                   "directory of compute_ctl"));
-  struct stat status{};
-  if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
-  if (::geteuid() == 0 && (status.st_mode & S_IROTH) == 0) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not readable by PostgreSQL's user", path.string()),
-                fmt::format("Run 'chmod a+r {}'.", path.string()));
-  }
-  return library;
-}
-
 // Ensures that only one compute_ctl runs in the directory. The lock is held until the process exits.
 Result<Fd> lock_dir() {
   HELIUM_ASSIGN(Fd lock, open_untrusted_file("compute_ctl.lock", O_CREAT | O_RDWR, 0600));
@@ -118,7 +93,7 @@ SettingsInput trial_input(const EndpointSpec& spec, std::vector<pg::SystemSettin
 
 // Checks that PostgreSQL can start. This runs before the election, so that a compute that cannot serve does not stop
 // the one that is serving.
-Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
+Status check_can_serve(const EndpointSpec& spec, bool takes_over, const Fd& library) {
   const std::string program = spec.pg_bin_dir + "/postgres";
   if (::access(program.c_str(), X_OK) != 0) return fail_errno(fmt::format("run '{}'", program), errno);
   if (Result<Fd> listener = spec.pg_address.host.empty() ? Fd() : tcp_listen(spec.pg_address); !listener) {
@@ -134,8 +109,9 @@ Status check_can_serve(const EndpointSpec& spec, bool takes_over) {
   // ALTER SYSTEM settings never block a start. If only they keep PostgreSQL from starting, they are set aside later,
   // with a notice.
   HELIUM_ASSIGN(SavedSettings saved, load_saved_settings("."));
-  if (!saved.settings.empty() && try_settings(program, trial_input(spec, std::move(saved.settings)))) return {};
-  Status trial_result = try_settings(program, trial_input(spec, {}));
+  if (!saved.settings.empty() && try_settings(program, library, trial_input(spec, std::move(saved.settings))))
+    return {};
+  Status trial_result = try_settings(program, library, trial_input(spec, {}));
   if (!trial_result && trial_result.error().code == ErrorCode::kInvalid && trial_result.error().hint.empty()) {
     trial_result.error().hint = "Change them with 'helium endpoint set NAME -c name=value' or '--unset name'.";
   }
@@ -190,11 +166,12 @@ Result<Fd> take_cancel_pipe() {
 Result<int> check_spec() {
   const std::string text{std::istreambuf_iterator<char>(std::cin), std::istreambuf_iterator<char>()};
   HELIUM_ASSIGN(const EndpointSpec spec, read_spec(text));
+  HELIUM_ASSIGN(const Fd library, open_library());
   std::string dir = (fs::temp_directory_path() / "helium_settings_XXXXXX").string();
   if (::mkdtemp(dir.data()) == nullptr || ::chdir(dir.c_str()) != 0)
     return fail_errno(fmt::format("create directory '{}'", dir), errno);
   become_subreaper();
-  const Status trial_result = try_settings(spec.pg_bin_dir + "/postgres", trial_input(spec, {}));
+  const Status trial_result = try_settings(spec.pg_bin_dir + "/postgres", library, trial_input(spec, {}));
   std::error_code ignored;
   fs::remove_all(dir, ignored);
   HELIUM_TRY(trial_result);
@@ -289,7 +266,7 @@ Result<int> run(const std::string& endpoint_dir, const std::string& credentials,
   become_subreaper();
   SharedMemoryDir::remove_orphans_if_low_on_space();
   HELIUM_TRY(restore_saved_settings("."));
-  HELIUM_TRY(check_can_serve(spec, takes_over));
+  HELIUM_TRY(check_can_serve(spec, takes_over, library));
   HELIUM_ASSIGN(Fd log, open_file(kPostgresLog, O_CREAT | O_WRONLY | O_APPEND, 0600));
 
   Compute compute(Compute::Options{spec, std::move(library), std::move(log), started});

@@ -25,7 +25,7 @@ FROM changed, pg_database d WHERE datname = current_database();
 
 }  // namespace
 
-Result<ExtensionOwners> read_extension_owners(const std::filesystem::path& postgres,
+Result<ExtensionOwners> read_extension_owners(const PostgresLauncher& postgres,
                                               const std::vector<std::string>& databases) {
   ExtensionOwners owners;
   for (const std::string& database : databases) {
@@ -36,7 +36,7 @@ Result<ExtensionOwners> read_extension_owners(const std::filesystem::path& postg
   return owners;
 }
 
-Status restore_extension_owners(const std::filesystem::path& postgres, const ExtensionOwners& owners) {
+Status restore_extension_owners(const PostgresLauncher& postgres, const ExtensionOwners& owners) {
   for (const auto& [database, rows] : owners) {
     HELIUM_TRY(
         run_single_user(postgres, database, kCatalogSession + fmt::format(fmt::runtime(kSetExtensionOwners), rows)));

@@ -13,10 +13,10 @@ namespace helium::transfer {
 using ExtensionOwners = std::map<std::string, std::string>;
 
 // Omits extensions that belong to a role which initdb has created.
-Result<ExtensionOwners> read_extension_owners(const std::filesystem::path& postgres,
+Result<ExtensionOwners> read_extension_owners(const PostgresLauncher& postgres,
                                               const std::vector<std::string>& databases);
 
 // Gives the extensions back to their owners. It relies on pg_upgrade keeping the OIDs of roles.
-Status restore_extension_owners(const std::filesystem::path& postgres, const ExtensionOwners& owners);
+Status restore_extension_owners(const PostgresLauncher& postgres, const ExtensionOwners& owners);
 
 }  // namespace helium::transfer

@@ -59,7 +59,7 @@ constexpr std::pair<const char*, const char*> kFindingNotes[] = {
 
 }  // namespace
 
-Result<ImportReport> report_on_copy(const std::filesystem::path& postgres) {
+Result<ImportReport> report_on_copy(const PostgresLauncher& postgres) {
   Findings findings;
   const std::string catalog = agent::catalog_query("pg_current_wal_flush_lsn()");
   HELIUM_TRY(add_findings(postgres, "postgres", fmt::format(kClusterFindings, agent::kIsSuperuser, catalog), findings));

@@ -7,11 +7,11 @@
 
 #pragma once
 
-#include <filesystem>
 #include <string>
 #include <vector>
 
 #include "common/base/result.h"
+#include "compute/transfer/postgres_launcher.h"
 
 namespace helium::transfer {
 
@@ -20,6 +20,6 @@ struct ImportReport {
   std::string catalog_json;
   std::vector<std::string> notes;  // Notes for the user about the imported cluster, one line each.
 };
-Result<ImportReport> report_on_copy(const std::filesystem::path& postgres);
+Result<ImportReport> report_on_copy(const PostgresLauncher& postgres);
 
 }  // namespace helium::transfer

@@ -82,9 +82,10 @@ Status enter_as_postgres_user(const fs::path& pgdata) {
 
 Status prepare_staged_copy(const fs::path& pgdata, const fs::path& bin_dir, int pg_version, const Locations& locations,
                            const std::vector<std::string>& config_notes) {
+  HELIUM_ASSIGN(const PostgresLauncher postgres, PostgresLauncher::open(bin_dir));
   HELIUM_TRY(enter_as_postgres_user(pgdata));
-  HELIUM_ASSIGN(const auto notes, prepare_cluster(bin_dir / "postgres", pg_version, locations));
-  HELIUM_ASSIGN(const ImportReport report, report_on_copy(bin_dir / "postgres"));
+  HELIUM_ASSIGN(const auto notes, prepare_cluster(postgres, pg_version, locations));
+  HELIUM_ASSIGN(const ImportReport report, report_on_copy(postgres));
   fmt::print("{}\n", report.catalog_json);
   for (const auto& part : {report.notes, notes, config_notes}) {
     for (const std::string& note : part) fmt::print("- {}\n", note);

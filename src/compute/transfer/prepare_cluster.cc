@@ -177,7 +177,7 @@ std::string recovery_settings(const pg::ControlFile& control, int pg_version) {
   return text;
 }
 
-Result<CatalogFacts> recover_and_adopt(const fs::path& postgres) {
+Result<CatalogFacts> recover_and_adopt(const PostgresLauncher& postgres) {
   std::string database;
   Status done;
   for (const char* each : {"template0", "template1", "postgres"}) {
@@ -243,7 +243,8 @@ std::vector<std::string> notes_on(const pg::ControlFile& control, const CatalogF
 
 }  // namespace
 
-Result<std::vector<std::string>> prepare_cluster(const fs::path& postgres, int pg_version, const Locations& locations) {
+Result<std::vector<std::string>> prepare_cluster(const PostgresLauncher& postgres, int pg_version,
+                                                 const Locations& locations) {
   HELIUM_ASSIGN(const pg::ControlFile control, read_control_file(pg_version));
   HELIUM_TRY(agent::make_data_dirs(".", pg_version));
   // A copy of a standby also counts as crashed, because, as after a crash, no file records where its WAL must end.

@@ -7,16 +7,16 @@
 
 #pragma once
 
-#include <filesystem>
 #include <string>
 #include <vector>
 
 #include "compute/transfer/backup_files.h"
+#include "compute/transfer/postgres_launcher.h"
 
 namespace helium::transfer {
 
 // Returns notes about the result for the user, one sentence each.
-Result<std::vector<std::string>> prepare_cluster(const std::filesystem::path& postgres, int pg_version,
+Result<std::vector<std::string>> prepare_cluster(const PostgresLauncher& postgres, int pg_version,
                                                  const Locations& locations);
 
 }  // namespace helium::transfer

@@ -10,10 +10,7 @@
 #include <sstream>
 #include <thread>
 
-#include "common/process/environment.h"
-#include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
-#include "compute/agent/postgres/postgres_process.h"
 #include "common/io/durable_file.h"
 
 namespace helium::transfer {
@@ -23,19 +20,15 @@ constexpr const char* kSingleUserLog = "postgres.log";
 
 // Starts postgres. The data directory is passed through a file descriptor, as for a compute, because this user may
 // lack access to its parent directories.
-Result<pid_t> spawn_single_user(const std::string& postgres, const std::string& database, const Fd& script,
+Result<pid_t> spawn_single_user(const PostgresLauncher& postgres, const std::string& database, const Fd& script,
                                 const Fd& log) {
   HELIUM_ASSIGN(const Fd pgdata, open_file(".", O_RDONLY | O_DIRECTORY));
-  return process::spawn({
-      .argv = {postgres, "--single", "-j", "-D", fmt::format("/proc/self/fd/{}", pgdata.get()), "--", database},
-      .environment = process::postgres_environment(),
-      .working_dir = "/",
+  return postgres.spawn({
+      .argv = {"postgres", "--single", "-j", "-D", fmt::format("/proc/self/fd/{}", pgdata.get()), "--", database},
       .stdin_fd = script.get(),
       .stdout_fd = process::kDevNull,
       .stderr_fd = log.get(),
       .inherited_fds = {pgdata.get()},
-      .new_session = true,  // Detach from the terminal, which may belong to root.
-      .die_with_parent = true,
       .failure_prefix = "",
   });
 }
@@ -76,11 +69,11 @@ std::string from_hex(std::string_view digits) {
 
 }  // namespace
 
-Status run_single_user(const std::filesystem::path& postgres, const std::string& database, const std::string& script) {
+Status run_single_user(const PostgresLauncher& postgres, const std::string& database, const std::string& script) {
   HELIUM_ASSIGN(const Fd input, open_file("script.sql", O_CREAT | O_TRUNC | O_RDWR, 0600));
   HELIUM_TRY(pwrite_all(input, as_bytes(script), 0));
   HELIUM_ASSIGN(const Fd log, open_file(kSingleUserLog, O_CREAT | O_TRUNC | O_WRONLY, 0600));
-  HELIUM_ASSIGN(const pid_t child, spawn_single_user(postgres.string(), database, input, log));
+  HELIUM_ASSIGN(const pid_t child, spawn_single_user(postgres, database, input, log));
   HELIUM_ASSIGN(const int status, wait_with_progress(child));
   if (status == 0) return {};
   const std::string error_text = last_postgres_error(status);
@@ -92,7 +85,7 @@ Status run_single_user(const std::filesystem::path& postgres, const std::string&
 }
 
 // The names pass through a file as hex digits, because they may hold any byte.
-Status add_findings(const std::filesystem::path& postgres, const std::string& database, const std::string& query,
+Status add_findings(const PostgresLauncher& postgres, const std::string& database, const std::string& query,
                     Findings& findings, const std::string& setup) {
   HELIUM_TRY(run_single_user(postgres, database,
                              fmt::format("{}COPY (SELECT kind, encode(textsend(name), 'hex') FROM ({}) f (kind, name) "

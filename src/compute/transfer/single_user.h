@@ -6,22 +6,22 @@
 
 #pragma once
 
-#include <filesystem>
 #include <map>
 #include <string>
 #include <vector>
 
 #include "common/base/result.h"
+#include "compute/transfer/postgres_launcher.h"
 
 namespace helium::transfer {
 
 // Each statement in `script` must end with ";\n\n". Leaves script.sql and postgres.log in the working directory.
-Status run_single_user(const std::filesystem::path& postgres, const std::string& database, const std::string& script);
+Status run_single_user(const PostgresLauncher& postgres, const std::string& database, const std::string& script);
 
 // Maps each kind of finding, such as "superuser", to the names of the roles, databases or other objects concerned.
 using Findings = std::map<std::string, std::vector<std::string>>;
 // Runs the script `setup` and then `query` in `database`, and adds the query's (kind, name) rows to `findings`.
-Status add_findings(const std::filesystem::path& postgres, const std::string& database, const std::string& query,
+Status add_findings(const PostgresLauncher& postgres, const std::string& database, const std::string& query,
                     Findings& findings, const std::string& setup = "");
 
 }  // namespace helium::transfer

@@ -48,7 +48,7 @@ constexpr const char* kFindUnsafeObjects = R"(
 
 }  // namespace
 
-Status block_tenant_code(const std::filesystem::path& postgres, const std::vector<std::string>& databases) {
+Status block_tenant_code(const PostgresLauncher& postgres, const std::vector<std::string>& databases) {
   Findings findings;
   for (const std::string& database : databases) {
     HELIUM_TRY(add_findings(postgres, database, fmt::format(fmt::runtime(kFindUnsafeObjects), kBlockedFunctionMarker),
@@ -61,7 +61,7 @@ Status block_tenant_code(const std::filesystem::path& postgres, const std::vecto
       "Remove those constraints or settings, and add them again after the upgrade.");
 }
 
-Status unblock_tenant_code(const std::filesystem::path& postgres, const std::vector<std::string>& databases) {
+Status unblock_tenant_code(const PostgresLauncher& postgres, const std::vector<std::string>& databases) {
   const std::string script = fmt::format(fmt::runtime(kUnblockFunctions), kBlockedFunctionMarker);
   for (const std::string& database : databases) HELIUM_TRY(run_single_user(postgres, database, script));
   return {};

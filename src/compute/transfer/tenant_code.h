@@ -17,9 +17,9 @@ inline constexpr const char* kBlockedFunctionMarker = "blocked_during_upgrade";
 
 // Makes every call of a tenant's function fail, by adding a setting with an invalid value to the function. pg_upgrade
 // copies that setting. Returns kUpgradeRefused if a tenant's domain calls another function that is not safe.
-Status block_tenant_code(const std::filesystem::path& postgres, const std::vector<std::string>& databases);
+Status block_tenant_code(const PostgresLauncher& postgres, const std::vector<std::string>& databases);
 
 // Removes that setting from the functions.
-Status unblock_tenant_code(const std::filesystem::path& postgres, const std::vector<std::string>& databases);
+Status unblock_tenant_code(const PostgresLauncher& postgres, const std::vector<std::string>& databases);
 
 }  // namespace helium::transfer

@@ -8,16 +8,14 @@
 #include <csignal>
 #include <cstdlib>
 #include <fstream>
+#include <optional>
 #include <set>
 
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/pg/admin_session.h"
 #include "common/pg/files/control_file.h"
-#include "common/process/environment.h"
-#include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
-#include "compute/agent/postgres/postgres_process.h"
 #include "compute/transfer/export.h"
 #include "compute/transfer/extension_owners.h"
 #include "compute/transfer/pg_upgrade_output.h"
@@ -66,28 +64,30 @@ class Upgrade {
     has_checksums_ = exported.has_checksums;
     warnings_ = exported.warnings;
     for (const auto& [oid, location] : exported.tablespaces) tablespaces_.push_back({oid, location});
+    HELIUM_ASSIGN(old_postgres_, PostgresLauncher::open(request_.old_bin_dir));
+    HELIUM_ASSIGN(new_postgres_, PostgresLauncher::open(request_.new_bin_dir));
     HELIUM_TRY(open_work_dir_and_drop_privileges());
     fmt::print(stderr, "Examining the databases ...\n");
     HELIUM_TRY(prepare_old_cluster());
-    HELIUM_ASSIGN(Findings old_cluster, examine_old_cluster(request_.old_bin_dir / "postgres", request_.is_dry_run));
+    HELIUM_ASSIGN(Findings old_cluster, examine_old_cluster(*old_postgres_, request_.is_dry_run));
     HELIUM_TRY(accept_loss(old_cluster["unlogged"], "empties unlogged tables and sequences",
                            "Run ALTER TABLE ... SET LOGGED"));
     HELIUM_TRY(accept_loss(old_cluster["subscription"], "disables subscriptions, and may lose their progress",
                            "Drop them and create them again afterwards"));
     HELIUM_ASSIGN(const ExtensionOwners extension_owners,
-                  read_extension_owners(request_.old_bin_dir / "postgres", old_cluster["database"]));
-    HELIUM_TRY(block_tenant_code(request_.old_bin_dir / "postgres", old_cluster["database"]));
+                  read_extension_owners(*old_postgres_, old_cluster["database"]));
+    HELIUM_TRY(block_tenant_code(*old_postgres_, old_cluster["database"]));
     HELIUM_TRY(remove_unsupported_column_versions(old_cluster["database"], old_cluster["versioned"]));
     fmt::print(stderr, "Initializing PostgreSQL {} ...\n", request_.new_pg_version);
     HELIUM_TRY(create_new_cluster(old_cluster));
-    HELIUM_TRY(check_extensions_available(request_.new_bin_dir / "postgres", request_.new_pg_version, old_cluster));
+    HELIUM_TRY(check_extensions_available(*new_postgres_, request_.new_pg_version, old_cluster));
     fmt::print(stderr, "Running pg_upgrade ...\n");
     HELIUM_TRY(run_pg_upgrade(old_cluster["install_user"].at(0)));
     fmt::print(stderr, "Checking the rows and indexes of the upgraded copy ...\n");
     HELIUM_TRY(enter("new"));
-    HELIUM_TRY(unblock_tenant_code(request_.new_bin_dir / "postgres", old_cluster["database"]));
-    HELIUM_TRY(restore_extension_owners(request_.new_bin_dir / "postgres", extension_owners));
-    HELIUM_ASSIGN(const auto warnings, verify_new_cluster(request_.new_bin_dir / "postgres", old_cluster));
+    HELIUM_TRY(unblock_tenant_code(*new_postgres_, old_cluster["database"]));
+    HELIUM_TRY(restore_extension_owners(*new_postgres_, extension_owners));
+    HELIUM_ASSIGN(const auto warnings, verify_new_cluster(*new_postgres_, old_cluster));
     warnings_.insert(warnings_.end(), warnings.begin(), warnings.end());
     HELIUM_TRY(make_new_cluster_self_contained());
     return warnings_;
@@ -189,7 +189,7 @@ class Upgrade {
                   "Ask the server's operator to install the newest minor release, or copy the database with pg_dump.");
     }
     for (const std::string& database : databases)
-      HELIUM_TRY(run_single_user(request_.old_bin_dir / "postgres", database, kRemoveColumnVersions));
+      HELIUM_TRY(run_single_user(*old_postgres_, database, kRemoveColumnVersions));
     return {};
   }
 
@@ -198,18 +198,15 @@ class Upgrade {
                         const std::string& working_dir = "") const {
     HELIUM_TRY(enter(""));
     HELIUM_ASSIGN(const Fd log, open_file(name + ".log", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    arguments.insert(arguments.begin(), (request_.new_bin_dir / name).string());
-    std::vector<std::string> environment = process::postgres_environment();
+    arguments.insert(arguments.begin(), name);
+    std::vector<std::string> environment;
     if (name == "pg_upgrade")
       environment.push_back("PGOPTIONS=" + pg::admin_session_options(request_.source.pg_version));
-    HELIUM_ASSIGN(const pid_t child, process::spawn({.argv = std::move(arguments),
-                                                     .environment = std::move(environment),
-                                                     .working_dir = working_dir,
-                                                     .stdin_fd = process::kDevNull,
-                                                     .stdout_fd = log.get(),
-                                                     .stderr_fd = log.get(),
-                                                     .new_session = true,
-                                                     .die_with_parent = true}));
+    HELIUM_ASSIGN(const pid_t child, new_postgres_->spawn({.argv = std::move(arguments),
+                                                           .environment = std::move(environment),
+                                                           .working_dir = working_dir.empty() ? "." : working_dir,
+                                                           .stdout_fd = log.get(),
+                                                           .stderr_fd = log.get()}));
     int status = -1;
     while (::waitpid(child, &status, 0) < 0 && errno == EINTR) continue;
     return status == 0;
@@ -301,6 +298,7 @@ class Upgrade {
 
   const UpgradeRequest& request_;
   const std::atomic<bool> never_interrupted_{false};
+  std::optional<PostgresLauncher> old_postgres_, new_postgres_;  // Only run() needs them.
   Fd work_;
   std::vector<agent::Tablespace> tablespaces_;
   bool has_checksums_ = false;

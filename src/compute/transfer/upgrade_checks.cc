@@ -11,8 +11,6 @@
 namespace helium::transfer {
 namespace {
 
-namespace fs = std::filesystem;
-
 constexpr size_t kObjectsListed = 20;
 
 constexpr const char* kClusterContent = R"(
@@ -100,7 +98,7 @@ std::vector<std::string> findings_of(const Findings& findings, const std::string
 }
 
 // Runs `setup` and then `query`, in a transaction that is never committed.
-Status examine(const fs::path& postgres, const std::string& database, const std::string& setup,
+Status examine(const PostgresLauncher& postgres, const std::string& database, const std::string& setup,
                const std::string& query, Findings& findings) {
   const Status done = add_findings(postgres, database, query, findings, kStrictSession + ("BEGIN;\n\n" + setup));
   if (done || done.error().code != ErrorCode::kInvalid) return done;
@@ -110,7 +108,7 @@ Status examine(const fs::path& postgres, const std::string& database, const std:
 
 }  // namespace
 
-Result<Findings> examine_old_cluster(const fs::path& postgres, bool detaches_slots) {
+Result<Findings> examine_old_cluster(const PostgresLauncher& postgres, bool detaches_slots) {
   Findings findings;
   HELIUM_TRY(examine(postgres, "template0", "", std::string(kClusterContent) + kOldClusterFacts, findings));
   if (findings.contains("subscription")) {
@@ -124,7 +122,7 @@ Result<Findings> examine_old_cluster(const fs::path& postgres, bool detaches_slo
   return findings;
 }
 
-Status check_extensions_available(const fs::path& postgres, int pg_version, const Findings& old_cluster) {
+Status check_extensions_available(const PostgresLauncher& postgres, int pg_version, const Findings& old_cluster) {
   Findings offered;
   HELIUM_TRY(
       examine(postgres, "template1", "", "SELECT 'extension', name::text FROM pg_available_extensions", offered));
@@ -138,7 +136,7 @@ Status check_extensions_available(const fs::path& postgres, int pg_version, cons
               "Drop them, or ask the server's operator to install them for that version.");
 }
 
-Result<std::vector<std::string>> verify_new_cluster(const fs::path& postgres, const Findings& old_cluster) {
+Result<std::vector<std::string>> verify_new_cluster(const PostgresLauncher& postgres, const Findings& old_cluster) {
   Findings findings;
   HELIUM_TRY(examine(postgres, "template0", "",
                      std::string(kClusterContent) +

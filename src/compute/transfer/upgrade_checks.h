@@ -16,13 +16,13 @@ namespace helium::transfer {
 //   content   One entry for each role, with a digest of its password, and for each table, with its number of rows.
 //   versioned   The stored columns that contain values of a row type whose columns have the option pg_attver.
 // It also disables all subscriptions. With `detaches_slots`, they forget their slots at the publishers too.
-Result<Findings> examine_old_cluster(const std::filesystem::path& postgres, bool detaches_slots);
+Result<Findings> examine_old_cluster(const PostgresLauncher& postgres, bool detaches_slots);
 
 // Returns kUpgradeRefused if the empty new cluster cannot offer one of the old cluster's extensions.
-Status check_extensions_available(const std::filesystem::path& postgres, int pg_version, const Findings& old_cluster);
+Status check_extensions_available(const PostgresLauncher& postgres, int pg_version, const Findings& old_cluster);
 
 // Returns kUpgradeRefused if the content differs from the old cluster's, or if amcheck finds a damaged B-tree index.
 // Also collects the planner's statistics. Returns warnings for the user.
-Result<std::vector<std::string>> verify_new_cluster(const std::filesystem::path& postgres, const Findings& old_cluster);
+Result<std::vector<std::string>> verify_new_cluster(const PostgresLauncher& postgres, const Findings& old_cluster);
 
 }  // namespace helium::transfer

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <sys/eventfd.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -14,13 +15,13 @@
 #include <chrono>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <optional>
 #include <thread>
 
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
-#include "common/process/spawn.h"
 
 namespace helium::agent {
 namespace {
@@ -40,30 +41,51 @@ std::optional<pid_t> parent_of(const char* pid_text) {
 
 }  // namespace
 
+Result<Fd> open_library() {
+  std::error_code error;
+  const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe", error);
+  if (error) return fail(ErrorCode::kIo, fmt::format("could not find the path of this program: {}", error.message()));
+  const std::filesystem::path path = self.parent_path() / "libhelium_vfs.so";
+  Result<Fd> library = open_file(path, O_RDONLY);
+  if (!library) {
+    return fail(std::move(library).error().context(
+        fmt::format("could not open the file layer library in the directory of {}", self.filename().string())));
+  }
+  struct stat status{};
+  if (::fstat(library->get(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
+  // The dynamic linker would only print a warning, and start PostgreSQL without the library.
+  if (::geteuid() == 0 && (status.st_mode & S_IROTH) == 0) {
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not readable by PostgreSQL's user", path.string()),
+                fmt::format("Run 'chmod a+r {}'.", path.string()));
+  }
+  return library;
+}
+
+Result<pid_t> spawn_with_hooks(process::SpawnOptions options, int library_fd) {
+  std::vector<std::string> variables = options.environment.value_or(std::vector<std::string>());
+  variables.push_back(fmt::format("LD_PRELOAD=/proc/self/fd/{}", library_fd));
+  options.environment = process::postgres_environment(variables);
+  options.inherited_fds.push_back(library_fd);
+  // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would
+  // fail if it has no access to the parents of the current directory. It enters the data directory by itself.
+  if (options.working_dir.empty()) options.working_dir = "/";
+  if (options.stdin_fd == process::kInherit) options.stdin_fd = process::kDevNull;
+  options.new_session = true;  // Detach from the terminal, which may belong to root.
+  options.die_with_parent = options.unblock_signals = options.default_sigpipe = true;
+  return process::spawn(options);
+}
+
 Result<pid_t> spawn_postgres(const PostgresCommand& command) {
-  std::vector<std::string> arguments = {command.program, "-D", fmt::format("/proc/self/fd/{}", command.pgdata_fd)};
-  arguments.insert(arguments.end(), command.arguments.begin(), command.arguments.end());
-  std::vector<std::string> environment = command.environment;
-  environment.push_back(fmt::format("LD_PRELOAD=/proc/self/fd/{}", command.library_fd));
-  std::vector<int> inherited_fds = command.inherited_fds;
-  inherited_fds.insert(inherited_fds.end(), {command.library_fd, command.pgdata_fd});
-  return process::spawn({
-      .argv = std::move(arguments),
-      .environment = process::postgres_environment(environment),
-      // Up to version 15, PostgreSQL changes directory to locate its binary and then returns by path name. That would
-      // fail if it has no access to the parents of the current directory. It enters the data directory by itself.
-      .working_dir = "/",
-      .stdin_fd = process::kDevNull,
-      .stdout_fd = command.log_fd,
-      .stderr_fd = command.log_fd,
-      .inherited_fds = std::move(inherited_fds),
-      .new_session = true,
-      .die_with_parent = true,
-      .unblock_signals = true,
-      .default_sigpipe = true,
-      .use_vfork = true,
-      .failure_prefix = "compute_ctl: ",
-  });
+  process::SpawnOptions options{.argv = {command.program, "-D", fmt::format("/proc/self/fd/{}", command.pgdata_fd)},
+                                .environment = command.environment,
+                                .stdout_fd = command.log_fd,
+                                .stderr_fd = command.log_fd,
+                                .inherited_fds = command.inherited_fds,
+                                .use_vfork = true,
+                                .failure_prefix = "compute_ctl: "};
+  options.argv.insert(options.argv.end(), command.arguments.begin(), command.arguments.end());
+  options.inherited_fds.push_back(command.pgdata_fd);
+  return spawn_with_hooks(std::move(options), command.library_fd);
 }
 
 void HeldPostgres::hold(const PostgresCommand& predicted) {

@@ -21,8 +21,23 @@
 
 #include "common/base/result.h"
 #include "common/io/fd.h"
+#include "common/process/spawn.h"
 
 namespace helium::agent {
+
+// Opens libhelium_vfs.so in the directory of this program. Call it before dropping root privileges, because
+// PostgreSQL's user may have no access to that directory. Returns kInvalid if that user could not read the file.
+Result<Fd> open_library();
+
+// Starts a program of PostgreSQL. Every server that may run a tenant's code or use a tenant's settings must start
+// through this function, or be a descendant of a program that did. The program gets:
+//
+//   - The library `library_fd`, whose hooks keep ordinary roles away from the server's files and programs. They work
+//     with and without the file layer's cache.
+//   - process::postgres_environment(), to which options.environment is added.
+//   - Its own session, the default handling of signals, and SIGKILL when the calling thread exits.
+//   - The root directory and /dev/null, unless `options` has a working directory or a stdin.
+Result<pid_t> spawn_with_hooks(process::SpawnOptions options, int library_fd);
 
 struct PostgresCommand {
   std::string program;                   // path of postgres

@@ -16,7 +16,6 @@
 #include <string_view>
 #include <vector>
 
-#include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "compute/agent/postgres/data_directory.h"
 #include "compute/agent/postgres/postgres_process.h"
@@ -119,7 +118,8 @@ Result<Trial> watch_trial(pid_t pid, const Fd& from_child) {
   }
 }
 
-Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& dir) {
+Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<RunAs>& user, const Fd& dir,
+                        const Fd& library) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("make a pipe", errno);
   const Fd from_child(ends[0]);
@@ -128,20 +128,14 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 
   const process::SpawnOptions options{
       .argv = std::move(arguments),
-      .environment = process::postgres_environment(),
-      .working_dir = "/",  // PostgreSQL's user may have no access to the current directory.
-      .stdin_fd = process::kDevNull,
       .stdout_fd = process::kDevNull,
       .stderr_fd = to_parent.get(),
       .inherited_fds = {dir.get()},
-      .die_with_parent = true,
-      .unblock_signals = true,
-      .default_sigpipe = true,
       .user = user ? std::optional(process::user_ids_with_groups(*user)) : std::nullopt,
       // A failure to launch postgres is printed with this prefix, so that it is parsed like an error from PostgreSQL.
       .failure_prefix = "FATAL:  ",
   };
-  HELIUM_ASSIGN(const pid_t pid, process::spawn(options));
+  HELIUM_ASSIGN(const pid_t pid, spawn_with_hooks(options, library.get()));
 
   to_parent.reset();
   Result<Trial> trial = watch_trial(pid, from_child);
@@ -153,7 +147,7 @@ Result<Trial> run_trial(std::vector<std::string> arguments, const std::optional<
 
 }  // namespace
 
-Status try_settings(const std::string& postgres_program, const SettingsInput& input) {
+Status try_settings(const std::string& postgres_program, const Fd& library, const SettingsInput& input) {
   HELIUM_ASSIGN(const PgSettings settings, make_settings(input));
   std::error_code ignored;
   std::filesystem::remove_all(kTrialDir, ignored);
@@ -172,7 +166,7 @@ Status try_settings(const std::string& postgres_program, const SettingsInput& in
        {"listen_addresses=", "unix_socket_directories=.", "log_destination=stderr", "log_line_prefix=[%p] "}) {
     arguments.insert(arguments.end(), {"-c", each});
   }
-  const Result<Trial> trial = run_trial(std::move(arguments), user, dir);
+  const Result<Trial> trial = run_trial(std::move(arguments), user, dir, library);
   std::filesystem::remove_all(kTrialDir, ignored);
   if (!trial) return fail(trial.error());
   if (trial->would_run) return {};

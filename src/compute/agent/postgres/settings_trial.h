@@ -15,10 +15,12 @@
 #include <string>
 
 #include "common/base/result.h"
+#include "common/io/fd.h"
 #include "compute/agent/postgres/settings.h"
 
 namespace helium::agent {
 
-Status try_settings(const std::string& postgres_program, const SettingsInput& input);
+// `library` is the result of open_library().
+Status try_settings(const std::string& postgres_program, const Fd& library, const SettingsInput& input);
 
 }  // namespace helium::agent

@@ -4,6 +4,7 @@
 
 #include "compute/agent/postgres/settings_trial.h"
 
+#include <fcntl.h>
 #include <gtest/gtest.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/base/testing/source_dir.h"
 #include "compute/agent/postgres/postgres_process.h"
 #include "common/pg/system_postgres.h"
 
@@ -31,6 +33,7 @@ class SettingsTrial : public testing::Test {
  protected:
   void SetUp() override {
     if (pg::system_postgres().version == 0) GTEST_SKIP() << "no PostgreSQL server is installed";
+    ASSERT_TRUE(library_);
     before_ = std::filesystem::current_path();
     char dir[] = "/tmp/helium-settings-XXXXXX";
     ASSERT_NE(::mkdtemp(dir), nullptr);
@@ -48,13 +51,14 @@ class SettingsTrial : public testing::Test {
     std::filesystem::remove_all(dir_);
   }
   std::filesystem::path before_, dir_;
+  const Fd library_{::open(build_path("bin/libhelium_vfs.so").c_str(), O_RDONLY | O_CLOEXEC)};
 };
 
 TEST_F(SettingsTrial, SettingsThatPostgresAcceptsPass) {
   const Status tried = try_settings(
-      kPostgres, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
+      kPostgres, library_, with_settings({{"work_mem", "7MB"}, {"application_name", "it's \\ here"}, {"my.own", "x"}}));
   EXPECT_TRUE(tried) << tried.error().message;
-  EXPECT_TRUE(try_settings(kPostgres, with_settings({})));
+  EXPECT_TRUE(try_settings(kPostgres, library_, with_settings({})));
 }
 
 // A wrapper script runs postgres in another directory, so that try_settings() never sees postmaster.pid. The same can
@@ -66,7 +70,7 @@ TEST_F(SettingsTrial, APostgresThatExitsBetweenTwoPollsPasses) {
   std::ofstream(program) << "#!/bin/sh\ncp -rp $2/. " << unseen / "data" << "\nexec " << kPostgres << " \"$@\" -D "
                          << unseen / "data";
   std::filesystem::permissions(program, std::filesystem::perms{0755});
-  const Status tried = try_settings(program, with_settings({}));
+  const Status tried = try_settings(program, library_, with_settings({}));
   EXPECT_TRUE(tried) << tried.error().message;
 }
 
@@ -75,7 +79,7 @@ TEST_F(SettingsTrial, RejectedSettingsAreReportedWithThePostgresMessage) {
                                                                       {"no_such_setting", "1"},
                                                                       {"max_connections", "-5"},
                                                                       {"log_min_messages", "loud"}}) {
-    const Status tried = try_settings(kPostgres, with_settings({{name, value}}));
+    const Status tried = try_settings(kPostgres, library_, with_settings({{name, value}}));
     ASSERT_FALSE(tried) << name;
     EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
     EXPECT_NE(tried.error().message.find(name), std::string::npos) << tried.error().message;
@@ -87,7 +91,7 @@ TEST_F(SettingsTrial, RejectedSettingsAreReportedWithThePostgresMessage) {
 TEST_F(SettingsTrial, WhatAlterSystemSetIsTriedAsWell) {
   SettingsInput input = with_settings({});
   input.saved = {{"work_mem", "lots"}};
-  const Status tried = try_settings(kPostgres, input);
+  const Status tried = try_settings(kPostgres, library_, input);
   ASSERT_FALSE(tried);
   EXPECT_NE(tried.error().message.find("work_mem"), std::string::npos) << tried.error().message;
 }
@@ -100,7 +104,7 @@ TEST_F(SettingsTrial, FailuresAfterReadingTheConfigurationAreFoundToo) {
   for (const Case& each : {Case{"shared_preload_libraries", "nosuch", "\"nosuch\""}, Case{"ssl", "on", "certificate"},
                            Case{"shared_buffers", "900GB", "shared memory"},
                            Case{"superuser_reserved_connections", "100", "superuser_reserved_connections"}}) {
-    const Status tried = try_settings(kPostgres, with_settings({{each.name, each.value}}));
+    const Status tried = try_settings(kPostgres, library_, with_settings({{each.name, each.value}}));
     ASSERT_FALSE(tried) << each.name;
     EXPECT_EQ(tried.error().code, ErrorCode::kInvalid);
     EXPECT_NE(tried.error().message.find(each.message), std::string::npos) << tried.error().message;
@@ -109,7 +113,7 @@ TEST_F(SettingsTrial, FailuresAfterReadingTheConfigurationAreFoundToo) {
 }
 
 TEST_F(SettingsTrial, AProgramThatIsNotThereIsAnError) {
-  EXPECT_FALSE(try_settings("/nowhere/postgres", with_settings({})));
+  EXPECT_FALSE(try_settings("/nowhere/postgres", library_, with_settings({})));
 }
 
 }  // namespace

@@ -77,6 +77,7 @@ class CopyJob {
       : job_(job), progress_(progress), has_rows_(job.at("action") != "schema_only") {}
 
   Result<json> run() {
+    HELIUM_ASSIGN(PostgresLauncher postgres, PostgresLauncher::open(job_.value("bin_dir", "")));
     HELIUM_TRY(open_directories_and_drop_privileges());
     Result<CopySession> source = CopySession::open(source_, "postgres");
     if (!source) source = CopySession::open(source_, "template1");
@@ -87,7 +88,7 @@ class CopyJob {
     if (has_rows_) HELIUM_TRY(check_plan());
 
     progress_.report("Creating the roles and databases");
-    TargetServer server(std::move(work_dir_), job_.at("bin_dir").get<std::string>(), source_.pg_version);
+    TargetServer server(std::move(work_dir_), std::move(postgres), source_.pg_version);
     HELIUM_TRY(server.start(*source));
     HELIUM_ASSIGN(CopySession target, CopySession::open(server.address(), "template1"));
     HELIUM_TRY(create_roles_and_databases(*source, target, source_.pg_version, names_, warnings_));

@@ -14,10 +14,7 @@
 #include <utility>
 
 #include "common/io/durable_file.h"
-#include "common/process/environment.h"
-#include "common/process/spawn.h"
 #include "compute/agent/postgres/log_tail.h"
-#include "compute/agent/postgres/postgres_process.h"
 
 namespace helium::transfer {
 namespace {
@@ -47,8 +44,8 @@ constexpr const char* kSelectInitdbOptions = R"(
 
 // Makes connect() fail in this process and its descendants. Runs between fork and exec.
 //
-// The server runs the tenant's functions, and lacks the hooks with which a compute restricts dblink and postgres_fdw.
-// They could otherwise fetch unmasked rows, or log in as the superuser on a Unix socket that needs no password.
+// The server runs the tenant's functions, which must not fetch unmasked rows. The hooks already refuse the connections
+// of dblink and postgres_fdw. This also covers the extensions that do not use libpq.
 bool forbid_outgoing_connections() {
   sock_filter instructions[] = {
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
@@ -69,9 +66,9 @@ bool exits_successfully(pid_t child) {
 
 }  // namespace
 
-TargetServer::TargetServer(Fd work_dir, std::filesystem::path bin_dir, int pg_version)
+TargetServer::TargetServer(Fd work_dir, PostgresLauncher postgres, int pg_version)
     : work_dir_(std::move(work_dir)),
-      bin_dir_(std::move(bin_dir)),
+      postgres_(std::move(postgres)),
       address_{path_of(""), 5432, pg_version, "helium_copy_admin"} {}
 
 TargetServer::~TargetServer() {
@@ -85,19 +82,14 @@ std::string TargetServer::path_of(const std::string& name) const {
 
 Result<pid_t> TargetServer::launch(const std::string& name, std::vector<std::string> arguments, int other_fd) const {
   HELIUM_ASSIGN(const Fd log, open_file(path_of(name + ".log"), O_CREAT | O_TRUNC | O_WRONLY, 0600));
-  arguments.insert(arguments.begin(), (bin_dir_ / name).string());
+  arguments.insert(arguments.begin(), name);
   std::vector<int> inherited{work_dir_.get()};
   if (other_fd >= 0) inherited.push_back(other_fd);
-  return process::spawn({.argv = std::move(arguments),
-                         .environment = process::postgres_environment(),
-                         .working_dir = "/",
-                         .stdin_fd = process::kDevNull,
-                         .stdout_fd = log.get(),
-                         .stderr_fd = log.get(),
-                         .inherited_fds = std::move(inherited),
-                         .new_session = true,
-                         .die_with_parent = true,
-                         .before_exec = name == "postgres" ? forbid_outgoing_connections : nullptr});
+  return postgres_.spawn({.argv = std::move(arguments),
+                          .stdout_fd = log.get(),
+                          .stderr_fd = log.get(),
+                          .inherited_fds = std::move(inherited),
+                          .before_exec = name == "postgres" ? forbid_outgoing_connections : nullptr});
 }
 
 Result<bool> TargetServer::run_tool(const std::string& name, std::vector<std::string> arguments, int other_fd) const {

@@ -1,4 +1,4 @@
-// TargetServer is the temporary stock PostgreSQL in which a copy is built. It has no TCP port, and its socket is in a
+// TargetServer is the temporary PostgreSQL in which a copy is built. It has no TCP port, and its socket is in a
 // directory that only this user can enter. It cannot open connections itself. Nothing is synced, because an interrupted
 // copy is discarded.
 //
@@ -6,17 +6,16 @@
 
 #pragma once
 
-#include <filesystem>
-
 #include "common/io/fd.h"
 #include "compute/transfer/copy/copy_session.h"
+#include "compute/transfer/postgres_launcher.h"
 
 namespace helium::transfer {
 
 class TargetServer {
  public:
   // `work_dir` is an empty directory. The data directory is its subdirectory `new`.
-  TargetServer(Fd work_dir, std::filesystem::path bin_dir, int pg_version);
+  TargetServer(Fd work_dir, PostgresLauncher postgres, int pg_version);
   TargetServer(const TargetServer&) = delete;
   ~TargetServer();  // Stops a running server without a checkpoint.
 
@@ -35,7 +34,7 @@ class TargetServer {
   Result<pid_t> launch(const std::string& name, std::vector<std::string> arguments, int other_fd) const;
 
   const Fd work_dir_;
-  const std::filesystem::path bin_dir_;
+  const PostgresLauncher postgres_;
   const ServerAddress address_;
   pid_t postmaster_ = 0;
 };

@@ -240,6 +240,7 @@ void wait_for_start_signal() {
 
 __attribute__((constructor)) void start_process() {
   real::load_libc_functions();
+  load_postgres_symbols();  // The hooks that restrict roles need them even without the cache.
   wait_for_start_signal();
   const int arena_fd = environment_fd("HELIUM_VFS_FD");
   if (arena_fd < 0) return;
@@ -269,7 +270,6 @@ __attribute__((constructor)) void start_process() {
   REAL(close)(arena_fd);
 
   g_process.pid = static_cast<uint32_t>(getpid());
-  load_postgres_symbols();
   verify_interception();
   acquire_process_slot();
   if (blocks_file_fd() < 0) exit_with_error("could not open the cache's blocks file", strerror(errno));

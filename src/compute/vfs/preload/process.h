@@ -1,8 +1,8 @@
 // The file layer's state in one PostgreSQL process: its view of the arena, its mailbox and its open files.
 //
 // Ownership: There is one global instance. The library's constructor initializes it, and fork copies it (the child
-// takes its own process slot). In a process without HELIUM_VFS_FD, active() is false and every call goes straight to
-// libc.
+// takes its own process slot). In a process without HELIUM_VFS_FD, active() is false and every call on a file goes
+// straight to libc. The hooks that restrict ordinary roles still apply there.
 // Errors: Errors are errno values. If the agent dies or sets the arena's `fence` flag, the process kills itself with
 // SIGKILL.
 // Threads: PostgreSQL processes have one thread. If there are several, their requests only slow each other down.

@@ -144,10 +144,10 @@ void unmount_sandbox(const std::filesystem::path& endpoint_dir) {
 
 Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options) {
   if (!options.environment) options.environment = process::restricted_environment();
-  if (!cluster.config.isolation.enabled) return process::spawn(options);
+  if (!cluster.config.compute_limits.enabled && !cluster.config.isolation.enabled) return process::spawn(options);
   const Endpoint job{.name = "job-" + hex(random_id_bytes()), .tenant = tenant, .is_point_in_time = true};
   HELIUM_ASSIGN(const Reservation reservation, reserve_capacity(cluster, job));
-  options.argv.insert(options.argv.begin() + 1, "--sandbox");
+  if (cluster.config.isolation.enabled) options.argv.insert(options.argv.begin() + 1, "--sandbox");
   options.before_exec = [&] { return reservation.enter(); };
   return process::spawn(options);
 }

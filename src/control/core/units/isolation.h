@@ -25,9 +25,9 @@ Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, co
 // Removes the mount that a killed supervisor has left in the directory of an endpoint that no longer runs.
 void unmount_sandbox(const std::filesystem::path& endpoint_dir);
 
-// Starts helium_transfer. Unless `options` has an environment, it gets process::restricted_environment(). With
-// isolation, it gets a sandbox and the limits of the project's largest endpoint. Errors: kNoCapacity, and those of
-// process::spawn().
+// Starts helium_transfer, also in a cluster without isolation. Unless `options` has an environment, it gets
+// process::restricted_environment(). With compute limits, it gets those of the project's largest endpoint, and with
+// isolation also a sandbox. Errors: kNoCapacity, and those of process::spawn().
 Result<pid_t> spawn_transfer(const state::Cluster& cluster, const TenantId& tenant, process::SpawnOptions options);
 
 }  // namespace helium::control

@@ -85,10 +85,9 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
        std::this_thread::sleep_for(kUpgradePollInterval)) {
     if (const std::string line = read_new_line(progress, offset); !line.empty())
       store_progress(cluster, operation, line);
-    // In a sandbox, the upgrade runs a superuser's code, which could write without end.
-    if (std::error_code ignored;
-        cluster.config.isolation.enabled && (std::chrono::steady_clock::now() > deadline ||
-                                             fs::space(dir, ignored).available < node::disk_reserve_at(cluster, dir)))
+    // The upgrade runs a tenant's index expressions, which could loop or write without end.
+    if (std::error_code ignored; std::chrono::steady_clock::now() > deadline ||
+                                 fs::space(dir, ignored).available < node::disk_reserve_at(cluster, dir))
       ::kill(child, SIGKILL);
   }
   HELIUM_ASSIGN(const std::string text, read_text_file(dir / "report"));
@@ -100,7 +99,7 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
                       .detail = result.at("detail").get<std::string>(),
                       .hint = result.at("hint").get<std::string>()});
   } catch (const nlohmann::json::exception&) {
-    return fail(kTemporarilyUnavailable, "the upgrade's process was killed or ran out of disk space",
+    return fail(kTemporarilyUnavailable, "the upgrade's process was killed, or ran out of time or disk space",
                 "Run the upgrade again.");
   }
 }

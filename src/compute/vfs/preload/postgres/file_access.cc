@@ -37,7 +37,7 @@ bool acts_as_superuser() {
 // ---- Libraries
 
 [[gnu::noinline]] void check_library(const char* name, const void* caller) {
-  if (name == nullptr || !g_process.active() || !is_postgres_code(caller)) return;
+  if (name == nullptr || !is_postgres_code(caller)) return;
   void* const* slot;
   const char* library_dir;
   if (!find_symbol(slot, "MyReplicationSlot") || *slot == nullptr || !find_symbol(library_dir, "pkglib_path")) return;
@@ -72,7 +72,7 @@ Function* find_in_libpq(const char* name, const void* caller) {
 // Returns true if this process has a session whose connections are restricted. A walreceiver has no database.
 bool restricts_connections() {
   const uint32_t* database;
-  return g_process.active() && find_symbol(database, "MyDatabaseId") && *database != 0 && !acts_as_superuser();
+  return find_symbol(database, "MyDatabaseId") && *database != 0 && !acts_as_superuser();
 }
 
 // An empty entry in the list stands for the default socket directory.
@@ -116,6 +116,8 @@ void check_connection_string(const char* text, const void* caller) {
 
 // This also applies to superusers, because a script can call a function that a superuser owns.
 void check_may_connect() {
+  // raise_error() returns in the client programs that also have this library, such as pg_dump.
+  if (!g_process.active()) raise_error("42501", "a copy, an upgrade or an import cannot connect to another server");
   if (g_process.active() && getenv("HELIUM_VFS_NO_CONNECTIONS") != nullptr)
     raise_error("42501", "the rehearsal of a merge cannot connect to another server",
                 "Use dblink and foreign tables before or after the merge.");

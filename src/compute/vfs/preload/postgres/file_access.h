@@ -7,7 +7,8 @@
 //   - A base backup contains pg_control, from which the key of the auxiliary WAL messages is derived.
 //
 // The first two are hooks for functions of libpq and for dlopen(). A refusal raises PostgreSQL's ERROR. If
-// HELIUM_VFS_NO_CONNECTIONS is set, as for the rehearsal of a merge, the hooks for libpq refuse every connection.
+// HELIUM_VFS_NO_CONNECTIONS is set, as for the rehearsal of a merge, the hooks for libpq refuse every connection. They
+// also do so in a server without the cache, which is the temporary one of a copy, an upgrade or an import.
 // Threads: Only the process's main thread. Source: PostgreSQL 14 to 19 fe-connect.c, dfmgr.c, logical.c, basebackup.c.
 
 #pragma once
