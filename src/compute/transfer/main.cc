@@ -7,8 +7,9 @@
 //   export DIR PAGE_SERVICE HTTP TENANT TIMELINE PG_VERSION LSN RENEWAL_LSN CREDENTIALS
 //       Exports a timeline. Its output goes directly to the user.
 //   upgrade DIR PAGE_SERVICE ... CREDENTIALS OLD_BIN_DIR NEW_BIN_DIR NEW_PG_VERSION strict|forced|dry-run
-//       Exports a timeline as above, and leaves its upgraded form in DIR/new. Prints progress to stderr. Prints to
-//       stdout a JSON object with the warnings, or with the error if it exits with 1.
+//       Exports a timeline as above, and leaves its upgraded form in DIR/new. Reads a JSON object with the settings
+//       of preloaded libraries from stdin. Prints progress to stderr. Prints to stdout a JSON object with the warnings,
+//       or with the error if it exits with 1.
 //   copy
 //       Runs the job on stdin (copy/copy_job.h). Prints progress to stderr, as lines of JSON. Prints to stdout a JSON
 //       object with the field "result", or with the error if it exits with 1.
@@ -52,6 +53,10 @@ std::string encode_step(const nlohmann::json& input) {
   std::string bytes;
   nlohmann::json::to_cbor(input, bytes);
   return bytes;
+}
+
+nlohmann::json read_json_from_stdin() {
+  return try_parse_json(std::string(std::istreambuf_iterator<char>(std::cin), {}));
 }
 
 // The step has printed its own report.
@@ -134,7 +139,9 @@ Result<ExportSource> open_export_source(const std::vector<std::string>& args) {
   return source;
 }
 
-Result<UpgradeRequest> read_upgrade_request(const std::vector<std::string>& args) {
+Result<UpgradeRequest> read_upgrade_request(const std::vector<std::string>& args,
+                                            const nlohmann::json& library_settings) {
+  if (!library_settings.is_object()) return fail(ErrorCode::kInvalid, "the settings of the upgrade are malformed");
   HELIUM_ASSIGN(const ExportSource source, open_export_source(args));
   HELIUM_ASSIGN(const int new_pg_version, pg::parse_version_file(args[12]));
   return UpgradeRequest{.source = source,
@@ -143,11 +150,13 @@ Result<UpgradeRequest> read_upgrade_request(const std::vector<std::string>& args
                         .new_bin_dir = args[11],
                         .new_pg_version = new_pg_version,
                         .is_dry_run = args[13] == "dry-run",
-                        .accepts_losses = args[13] != "strict"};
+                        .accepts_losses = args[13] != "strict",
+                        .library_settings = library_settings.get<LibrarySettings>()};
 }
 
 Result<std::vector<std::string>> upgrade(std::vector<std::string> args) {
-  HELIUM_ASSIGN(const UpgradeRequest request, read_upgrade_request(args));
+  const nlohmann::json library_settings = read_json_from_stdin();
+  HELIUM_ASSIGN(const UpgradeRequest request, read_upgrade_request(args, library_settings));
   HELIUM_ASSIGN(const ExportedTimeline exported, export_for_upgrade(request));
   if (!uses_sandbox) return upgrade_export(request, exported);
   sandbox::Sandbox sandbox;
@@ -156,6 +165,7 @@ Result<std::vector<std::string>> upgrade(std::vector<std::string> args) {
   args[1] = kSandboxWorkDir;
   args[9].clear();  // The step gets no credentials.
   const nlohmann::json input{{"arguments", args},
+                             {"library_settings", library_settings},
                              {"tablespaces", exported.tablespaces},
                              {"has_checksums", exported.has_checksums},
                              {"warnings", exported.warnings}};
@@ -165,7 +175,8 @@ Result<std::vector<std::string>> upgrade(std::vector<std::string> args) {
 
 Result<std::vector<std::string>> upgrade_step() {
   const nlohmann::json input = nlohmann::json::from_cbor(std::cin);
-  HELIUM_ASSIGN(const UpgradeRequest request, read_upgrade_request(input.at("arguments")));
+  HELIUM_ASSIGN(const UpgradeRequest request,
+                read_upgrade_request(input.at("arguments"), input.at("library_settings")));
   return upgrade_export(request, {input.at("tablespaces"), input.at("has_checksums"), input.at("warnings")});
 }
 
@@ -205,7 +216,7 @@ Result<int> copy_in_sandbox(nlohmann::json job) {
 }
 
 Result<nlohmann::json> copy_branch() {
-  const nlohmann::json job = try_parse_json(std::string(std::istreambuf_iterator<char>(std::cin), {}));
+  const nlohmann::json job = read_json_from_stdin();
   if (uses_sandbox) return fail(exit_after_step(copy_in_sandbox(job)));
   CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
     if (job.at("action") == "columns") return;

@@ -9,6 +9,8 @@
 #pragma once
 
 #include <filesystem>
+#include <map>
+#include <string>
 
 #include "common/io/fd.h"
 #include "common/process/spawn.h"
@@ -29,5 +31,12 @@ class PostgresLauncher {
   std::filesystem::path bin_dir_;
   Fd library_;
 };
+
+// The settings with which the branch's endpoints preload libraries, by name. The control plane selects them.
+using LibrarySettings = std::map<std::string, std::string>;
+
+// Appends the settings to the postgresql.conf of a temporary cluster. If a library is preloaded, the server gets no
+// background workers, because they would run the tenant's scheduled jobs and change the data.
+Status add_library_settings(const std::filesystem::path& pgdata, const LibrarySettings& settings);
 
 }  // namespace helium::transfer

@@ -156,9 +156,10 @@ class Upgrade {
 
   // Makes the cluster in the working directory usable for pg_upgrade. It has no TCP port, and its socket is in the work
   // directory, which only this user can enter.
-  static Status configure_cluster() {
+  Status configure_cluster() const {
     HELIUM_ASSIGN(const std::string settings, read_text_file("postgresql.conf"));
     HELIUM_TRY(write_durable("postgresql.conf", as_bytes(settings + kUpgradeSettings)));
+    HELIUM_TRY(add_library_settings(".", request_.library_settings));
     return write_durable("pg_hba.conf", as_bytes(std::string_view("local all all trust\n")));
   }
 

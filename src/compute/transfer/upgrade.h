@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "compute/transfer/export_reader.h"
+#include "compute/transfer/postgres_launcher.h"
 
 namespace helium::transfer {
 
@@ -26,6 +27,7 @@ struct UpgradeRequest {
   bool is_dry_run = false;
   // If false, the upgrade is refused for a branch with unlogged tables, replication slots or subscriptions.
   bool accepts_losses = false;
+  LibrarySettings library_settings;  // For both versions.
 };
 
 struct ExportedTimeline {

@@ -1,10 +1,11 @@
-"""Goal: the temporary servers of copies and upgrades restrict a tenant's code as an endpoint does.
+"""Goal: the temporary servers of copies and upgrades restrict a tenant's code and preload libraries as an endpoint does.
 Method: a function of an ordinary role tries what an endpoint refuses, and stores the outcome. A copy calls it for a
 materialized view, and an upgrade when it analyzes an index.
 """
 
 import contextlib
 import pathlib
+import subprocess
 
 import pytest
 
@@ -21,7 +22,11 @@ BEGIN EXECUTE statement; RETURN 'allowed'; EXCEPTION WHEN OTHERS THEN RETURN SQL
 CREATE FUNCTION public.probe() RETURNS jsonb LANGUAGE sql AS $$
 SELECT jsonb_build_object(
   'catalog', public.outcome_of('UPDATE pg_catalog.pg_group SET groname = groname WHERE false'),
-  'connection', public.outcome_of('SELECT public.dblink_connect(''host=127.0.0.1 port=1 password=x'')')) $$;
+  'connection', public.outcome_of('SELECT public.dblink_connect(''host=127.0.0.1 port=1 password=x'')'),
+  'libraries', split_part(current_setting('shared_preload_libraries'), ',', 1),
+  'their setting', (SELECT setting FROM pg_settings WHERE name = 'auto_explain.log_format'),
+  'workers', current_setting('max_worker_processes'),
+  'other setting', current_setting('app.key', true)) $$;
 CREATE MATERIALIZED VIEW public.seen_by_copy AS SELECT public.probe();
 CREATE TABLE public.seen_by_upgrade (outcome jsonb);
 CREATE FUNCTION public.store() RETURNS int LANGUAGE sql AS 'INSERT INTO public.seen_by_upgrade SELECT public.probe() RETURNING 1';
@@ -30,7 +35,25 @@ CREATE TABLE public.t AS SELECT 1 AS x; CREATE INDEX ON public.t (public.indexed
 TRUNCATE public.seen_by_upgrade"""
 
 EXPECTED = {"catalog": "only a superuser can change a system catalog through a view",
-            "connection": "a copy, an upgrade or an import cannot connect to another server"}
+            "connection": "a copy, an upgrade or an import cannot connect to another server",
+            "libraries": "auto_explain", "their setting": "json", "workers": "0", "other setting": None}
+
+# A library that refuses to load unless it is preloaded, like pgaudit. It fits every version of PostgreSQL, because it
+# returns the magic block of PL/pgSQL.
+WATCHER = """
+#include <dlfcn.h>
+#include <stdio.h>
+#include <stdlib.h>
+extern char pkglib_path[], process_shared_preload_libraries_in_progress;
+void* Pg_magic_func(void) {
+  char path[2000];
+  snprintf(path, sizeof path, "%s/plpgsql.so", pkglib_path);
+  return ((void* (*)(void))dlsym(dlopen(path, RTLD_NOW), "Pg_magic_func"))();
+}
+void _PG_init(void) { if (!process_shared_preload_libraries_in_progress) exit(1); }
+const int* pg_finfo_watched(void) { static const int version = 1; return &version; }
+long watched(void* call) { return 7; }
+"""
 
 
 @pytest.fixture(params=["none", pytest.param("tenants", marks=pytest.mark.long)])
@@ -47,15 +70,31 @@ def copy_schema(branch, **options):
     return Branch(branch.api, branch.api("POST", f"{branch.project}/branches", request, **options))
 
 
-def test_a_copy_and_an_upgrade_run_the_tenants_code_as_an_endpoint_does(api):
-    branch = api.project()
+def test_a_copy_and_an_upgrade_run_the_tenants_code_as_an_endpoint_does(api, temp_dir, request):
+    branch, libraries = api.project(), "auto_explain"
+    has_watcher = request.node.callspec.id == "none"  # A sandbox does not see the test's directory.
+    if has_watcher:
+        temp_dir.chmod(0o755)
+        subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", temp_dir / "watcher.so"], input=WATCHER, text=True, check=True)
+        libraries += f",{temp_dir}/watcher"
+    api.cluster.helium("project", "set", branch.project_id, "-c", f"shared_preload_libraries={libraries}", "-c", "app.key=secret")
+    api("POST", branch.endpoint + "/restart")
+    as_admin(branch, "ALTER SYSTEM SET auto_explain.log_format = json")
+    wait_until(lambda: "json" in "".join(path.read_text() for path in branch.dir.glob("postgresql.auto.conf")))
+    as_admin(branch, """CREATE EXTENSION tcn; CREATE TABLE public.jobs (); ALTER TABLE public.jobs ENABLE ROW LEVEL SECURITY;
+                        ALTER EXTENSION tcn ADD TABLE public.jobs""")
     as_admin(branch, PROBE)
-    assert copy_schema(branch).sql("TABLE seen_by_copy") == EXPECTED
+    copy = copy_schema(branch)
+    assert copy.sql("TABLE seen_by_copy") == EXPECTED
+    assert copy.sql("SELECT array_agg(extname ORDER BY extname) FROM pg_extension") == ["dblink", "plpgsql"]
 
     if not (PG_DISTRIB_DIR / f"v{PG_VERSION + 1}").exists():
         pytest.skip("no later PostgreSQL: see scripts/pg_versions")
+    if has_watcher:
+        as_admin(branch, f"CREATE FUNCTION public.watched() RETURNS int LANGUAGE c AS '{temp_dir}/watcher'")
     api.cluster.helium("project", "upgrade", branch.project_id, "--to", str(PG_VERSION + 1))
     assert branch.sql("SELECT array_agg(DISTINCT outcome) FROM seen_by_upgrade") == [EXPECTED]
+    assert not has_watcher or branch.sql("SELECT watched()") == 7
 
 
 @pytest.mark.long

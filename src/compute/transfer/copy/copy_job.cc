@@ -89,7 +89,7 @@ class CopyJob {
 
     progress_.report("Creating the roles and databases");
     TargetServer server(std::move(work_dir_), std::move(postgres), source_.pg_version);
-    HELIUM_TRY(server.start(*source));
+    HELIUM_TRY(server.start(*source, job_.value("library_settings", LibrarySettings())));
     HELIUM_ASSIGN(CopySession target, CopySession::open(server.address(), "template1"));
     HELIUM_TRY(create_roles_and_databases(*source, target, source_.pg_version, names_, warnings_));
     for (size_t index = 0; index < names_.size(); ++index) HELIUM_TRY(copy_database(server, index));

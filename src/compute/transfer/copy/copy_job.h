@@ -6,6 +6,7 @@
 //   rules           [{"database", "schema", "table", "column", "kind", "argument"}]
 //   keeps_unlisted  Whether a column without a rule is kept. Otherwise it stops the copy.
 //   work_dir, bin_dir   A directory that must not exist, and PostgreSQL's programs.
+//   library_settings    The settings with which the source preloads libraries, by name (postgres_launcher.h).
 // A copy leaves a cleanly stopped cluster in WORK_DIR/new. The results are the API's "report" of a copy and its
 // response to masking_columns (docs/reference/openapi.yaml).
 //

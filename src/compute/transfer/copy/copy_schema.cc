@@ -35,6 +35,7 @@ constexpr const char* kCreateSchemas = R"(
   ORDER BY number)";
 
 // An extension comes after those that it requires, and so has more of them, counting the indirect ones.
+// The last column is true if the extension protects one of its tables with row-level security.
 constexpr const char* kListExtensions = R"(
   WITH RECURSIVE required (extension, other) AS (
     SELECT oid, oid FROM pg_extension
@@ -42,7 +43,9 @@ constexpr const char* kListExtensions = R"(
     WHERE classid = 'pg_extension'::regclass AND refclassid = classid)
   SELECT extname, pg_get_userbyid(extowner),
          format('CREATE EXTENSION IF NOT EXISTS %I SCHEMA %s', extname, extnamespace::regnamespace),
-         ' VERSION ' || quote_literal(extversion)
+         ' VERSION ' || quote_literal(extversion),
+         EXISTS (SELECT FROM pg_depend JOIN pg_class c ON classid = c.tableoid AND objid = c.oid
+                 WHERE refclassid = e.tableoid AND refobjid = e.oid AND deptype = 'e' AND relrowsecurity)
   FROM pg_extension e ORDER BY (SELECT count(*) FROM required WHERE extension = e.oid), oid)";
 
 constexpr const char* kListSchemasOfExtension = R"(
@@ -87,13 +90,15 @@ Status SchemaCopy::create_extensions(CopySession& source, CopySession& target) {
   HELIUM_ASSIGN(const std::vector<CopySession::Row> extensions, source.query(kListExtensions));
   for (const CopySession::Row& row : extensions) {
     const std::string &name = row[0], &owner = row[1], &create = row[2], &version = row[3];
-    if (target.query(create + version) || target.query(create)) {
+    // The loader bypasses row-level security, so a tenant's function or rule could add a superuser's job to pg_cron.
+    const bool has_protected_table = row[4] == "t";
+    if (!has_protected_table && (target.query(create + version) || target.query(create))) {
       HELIUM_TRY(target.query(kSetExtensionOwner, {name, owner}));
       continue;
     }
-    warnings_.push_back(fmt::format("Extension {} is missing in database {}, because it must be preloaded or is no "
-                                    "longer installed.",
-                                    name, database_));
+    warnings_.push_back(fmt::format("Extension {} is missing in database {}, because {}.", name, database_,
+                                    has_protected_table ? "a copy cannot enforce the row-level security of its tables"
+                                                        : "it could not be created"));
     HELIUM_ASSIGN(const std::vector<CopySession::Row> schemas, source.query(kListSchemasOfExtension, {name}));
     for (const CopySession::Row& schema : schemas) excluded_schemas_.push_back(quote_identifier(schema[0]));
   }

@@ -97,19 +97,25 @@ Result<bool> TargetServer::run_tool(const std::string& name, std::vector<std::st
   return exits_successfully(child);
 }
 
-Status TargetServer::start(CopySession& source) {
+Status TargetServer::start(CopySession& source, const LibrarySettings& library_settings) {
   HELIUM_ASSIGN(std::vector<std::string> options, source.list(kSelectInitdbOptions));
   options.insert(options.end(),
                  {"--pgdata=" + path_of("new"), "--no-sync", "--auth=trust", "--username=" + address_.superuser});
   HELIUM_ASSIGN(const bool is_created, run_tool("initdb", std::move(options)));
   if (!is_created) return fail(ErrorCode::kInternal, "initdb failed: " + agent::last_lines(path_of("initdb.log"), 10));
+  HELIUM_TRY(add_library_settings(path_of("new"), library_settings));
   std::vector<std::string> arguments{"-D", path_of("new"), "-k", path_of("")};
   for (const char* setting : kTargetSettings) arguments.insert(arguments.end(), {"-c", setting});
   HELIUM_ASSIGN(postmaster_, launch("postgres", std::move(arguments), -1));
   while (PQping(address_.connection_string("postgres").c_str()) != PQPING_OK) {
     if (::waitpid(postmaster_, nullptr, WNOHANG) != 0) {
       postmaster_ = 0;
-      return fail(ErrorCode::kInternal, "PostgreSQL did not start: " + agent::last_lines(path_of("postgres.log"), 10));
+      const std::string log = agent::last_lines(path_of("postgres.log"), 10);
+      if (library_settings.empty()) return fail(ErrorCode::kInternal, "PostgreSQL did not start: " + log);
+      return fail(Error{.code = kCopyRefused,
+                        .message = "the copy's PostgreSQL did not start with the libraries that the source preloads",
+                        .detail = log,
+                        .hint = "Check the source's shared_preload_libraries, and the settings of those libraries."});
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(10));
   }

@@ -20,7 +20,7 @@ class TargetServer {
   ~TargetServer();  // Stops a running server without a checkpoint.
 
   // Creates a cluster with the encoding, locale and checksums of the source's cluster, and starts it.
-  Status start(CopySession& source);
+  Status start(CopySession& source, const LibrarySettings& library_settings);
   Status stop_cleanly();
 
   const ServerAddress& address() const { return address_; }

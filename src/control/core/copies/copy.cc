@@ -18,6 +18,8 @@
 #include "control/core/copies/copy_records.h"
 #include "control/core/copies/copy_rules.h"
 #include "control/core/documents.h"
+#include "control/core/endpoints/inherited_settings.h"
+#include "control/core/endpoints/library_settings.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/operations/named_lock.h"
@@ -104,6 +106,7 @@ class CopyRun {
     HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster_, id_));
     json job = copy_job(cluster_, step_.has_rows ? "anonymized" : "schema_only", source, rules);
     job.update({{"keeps_unlisted", step_.keeps_unlisted},
+                {"library_settings", library_settings_},
                 {"work_dir", (dir.path / "work").string()},
                 {"bin_dir", bin_dir.string()}});
     HELIUM_ASSIGN(report_, run_job(job, dir.path));
@@ -140,8 +143,9 @@ class CopyRun {
     HELIUM_ASSIGN(const state::TimelineConfig branch, find_source(tenant));
     // The roles and databases of a new project exist only after its primary has started.
     const std::vector<Endpoint> endpoints = endpoints_on(cluster_, {tenant, branch.id});
-    if (const Endpoint* primary = primary_among(endpoints, branch.id); primary && branch.awaits_catalog)
-      (void)wake_endpoint(cluster_, primary->name);
+    const Endpoint* const primary = primary_among(endpoints, branch.id);
+    if (primary && branch.awaits_catalog) (void)wake_endpoint(cluster_, primary->name);
+    HELIUM_ASSIGN(library_settings_, load_library_settings(cluster_, {tenant, branch.id}));
     const Result<clients::LeasedPoint> point =
         clients::lease_point_in_time(cluster_.config, tenant, branch, {step_.source_lsn, step_.source_time});
     if (!point) return fail(branch_point_error(cluster_.config, tenant, point.error()));
@@ -153,6 +157,10 @@ class CopyRun {
                       .mode = EndpointMode::kStatic,
                       .lsn = point->renewal_lsn,
                       .is_point_in_time = true};
+    // Values from ALTER SYSTEM must not become settings of an endpoint, because those can be tried outside a sandbox.
+    if (primary)
+      endpoint.settings.merge(
+          select_library_settings(effective_pg_settings(cluster_.config, tenant, primary->settings)));
     endpoint.set_branch(timeline != nullptr ? *timeline : branch);
     // The housekeeper removes point-in-time endpoints that do not run, unless this lock is held.
     const NamedLock named_lock("keep " + endpoint.name, std::chrono::seconds(25));
@@ -257,6 +265,7 @@ class CopyRun {
   const TenantTimelineId id_;
   const std::string endpoint_name_;
   CopyStep step_;
+  std::map<std::string, std::string> library_settings_;  // Those of the source.
   bool is_canceled_ = false;
   json report_;
   std::string system_id_;

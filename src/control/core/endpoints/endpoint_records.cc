@@ -106,11 +106,15 @@ std::string encode_system_settings(std::string_view text) {
   return json_text({{"text", percent_encode(text, " !\"#$&'()*+,-./:;<=>?@[\\]^_`{|}~\n\t")}});
 }
 
-// Writes the file so that PostgreSQL's user can read it. That user may own the directory, so no link is followed.
-Status write_system_settings(const std::filesystem::path& file, const std::string& body) {
+Result<std::string> decode_system_settings(const std::string& body) {
   using Fields = std::map<std::string, std::string>;
   HELIUM_ASSIGN(Fields fields, decode_document<Fields>(kSystemSettingsKind, body));
-  HELIUM_ASSIGN(const std::string text, percent_decode(fields["text"]));
+  return percent_decode(fields["text"]);
+}
+
+// Writes the file so that PostgreSQL's user can read it. That user may own the directory, so no link is followed.
+Status write_system_settings(const std::filesystem::path& file, const std::string& body) {
+  HELIUM_ASSIGN(const std::string text, decode_system_settings(body));
   const std::string temporary = file.string() + ".tmp";
   HELIUM_TRY(make_dirs(file.parent_path()));
   ::unlink(temporary.c_str());
@@ -290,6 +294,12 @@ Result<std::string> stored_system_settings(const state::Cluster& cluster, const 
   Result<state::Document> stored = cluster.state().find(kSystemSettingsKind, name);
   if (!stored && stored.error().code != ErrorCode::kNotFound) return fail(stored.error());
   return stored ? std::move(stored->body) : "";
+}
+
+Result<std::string> stored_system_settings_text(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const std::string body, stored_system_settings(cluster, name));
+  if (body.empty()) return body;
+  return decode_system_settings(body);
 }
 
 Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored) {

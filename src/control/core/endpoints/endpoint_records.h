@@ -32,6 +32,8 @@ Status sync_system_settings(const state::Cluster& cluster, const Endpoint& endpo
 // which are empty if there are none, and the node writes them if its directory lacks them.
 Result<std::string> stored_system_settings(const state::Cluster& cluster, const std::string& name);
 Status restore_system_settings(const state::Cluster& cluster, const std::string& name, const std::string& stored);
+// Returns the stored settings in the format of postgresql.auto.conf, or an empty string if there are none.
+Result<std::string> stored_system_settings_text(const state::Cluster& cluster, const std::string& name);
 
 // Imports the endpoints that have a directory but no document, because control.db was replaced by an older copy. Skips
 // directories whose registration is damaged or cannot be trusted.

@@ -17,6 +17,7 @@
 #include "control/clients/now.h"
 #include "control/clients/pageserver_call.h"
 #include "control/core/documents.h"
+#include "control/core/endpoints/library_settings.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/upgrade/upgrade_rules.h"
@@ -65,14 +66,17 @@ std::string read_new_line(const Fd& file, uint64_t& offset) {
 
 // Runs `helium_transfer upgrade`, which leaves the upgraded cluster in DIR/work/new. Returns its warnings.
 Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Operation& operation, const fs::path& dir,
+                                              const nlohmann::json& library_settings,
                                               std::vector<std::string> arguments) {
   HELIUM_ASSIGN(const fs::path program, state::sibling_program("helium_transfer"));
   arguments.insert(arguments.begin(), {program.string(), "upgrade", (dir / "work").string()});
+  HELIUM_ASSIGN(const Fd input, open_file(dir / "job", O_CREAT | O_TRUNC | O_RDWR, 0600));
+  HELIUM_TRY(pwrite_all(input, as_bytes(json_text(library_settings)), 0));
   HELIUM_ASSIGN(const Fd report, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_RDWR, 0600));
   HELIUM_ASSIGN(const pid_t child, spawn_transfer(cluster, operation.tenant,
                                                   {.argv = std::move(arguments),
-                                                   .stdin_fd = process::kDevNull,
+                                                   .stdin_fd = input.get(),
                                                    .stdout_fd = report.get(),
                                                    .stderr_fd = progress.get(),
                                                    .close_other_fds = true,
@@ -167,11 +171,12 @@ Result<Lsn> build_upgraded_timeline(state::Cluster& cluster, const Operation& op
   HELIUM_TRY(clients::wait_for_ingest_with_progress(config, {id.tenant, source->id}, source->branch_name, end_lsn));
   HELIUM_ASSIGN(const clients::LeasedPoint point, clients::lease_point_in_time(config, id.tenant, *source, {}));
 
+  HELIUM_ASSIGN(const auto library_settings, load_library_settings(cluster, {id.tenant, source->id}));
   HELIUM_ASSIGN(const clients::ImportDir dir, clients::create_import_dir(cluster, id));
   const state::PageserverConfig pageserver = config.pageserver_of(id.tenant);
   const char* mode = options.is_dry_run ? "dry-run" : options.is_forced ? "forced" : "strict";
   HELIUM_ASSIGN(const std::vector<std::string> warnings,
-                run_transfer(cluster, operation, dir.path,
+                run_transfer(cluster, operation, dir.path, library_settings,
                              {to_string(config.direct_address(pageserver)), to_string(config.http_address(pageserver)),
                               to_string(id.tenant), to_string(point.timeline), std::to_string(source->pg_version),
                               to_string(point.lsn), to_string(point.renewal_lsn),
