@@ -2,7 +2,9 @@
 is the only control node. Each test leaves all nodes up."""
 
 import concurrent.futures
+import contextlib
 import json
+import sqlite3
 import threading
 
 import psycopg
@@ -101,8 +103,9 @@ def test_an_endpoint_fails_over_and_its_old_node_stops_serving(cluster):
     sleeping = project_on(cluster, "b")
     cluster.api("POST", sleeping.endpoint + "/suspend")
     # The leader may record the stop only at its next poll. Until then, the endpoint would fail over too.
-    assignment = "SELECT json_extract(body, '$.is_running') FROM documents WHERE kind = 'assignment' AND id = ?"
-    wait_until(lambda: not cluster.state_sql(assignment, sleeping.endpoint_id)[0][0], 60, "the record of the stop")
+    is_running = "SELECT json_extract(body, '$.is_running') FROM documents WHERE kind = 'assignment' AND id = ?"
+    with contextlib.closing(sqlite3.connect(cluster.hosts["a"].disk / ".helium/control.db", timeout=60)) as state:
+        wait_until(lambda: state.execute(is_running, [sleeping.endpoint_id]).fetchall() == [(0,)], 60, "the record of the stop")
     stranded = connect_at(main, "b")
     cluster.network.partition(old)
     try:
