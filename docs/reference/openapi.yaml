@@ -1193,6 +1193,7 @@ paths:
               type: object
               properties:
                 revision: {type: integer, description: The revision that you have reviewed.}
+                digest: {type: string, description: The digest that you have reviewed. Another one gives status 409.}
               required: [revision]
       responses:
         '200':
@@ -4238,7 +4239,7 @@ components:
           type: string
           enum: [preparing, conflicts, ready, failed, merging, merged, closed]
           description: The target was changed only if this is `merged`. While it is `merging`, that is not known yet.
-        revision: {type: integer, description: 'It rises when the source state, the base, the scripts or the resolutions change.'}
+        revision: {type: integer, description: 'It rises when the source state, the base, the diff, the scripts or the resolutions change.'}
         progress: {$ref: '#/components/schemas/JobProgress'}
         error:
           type: object
@@ -4267,6 +4268,7 @@ components:
         conflict_count: {type: integer, description: The number of unresolved conflicts.}
         resolution_count: {type: integer, description: The number of stored resolutions.}
         result: {$ref: '#/components/schemas/MergeResult'}
+        digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the scripts, the resolutions, the database and the role. An approval is valid for one digest.'}
         approval:
           type: object
           properties:
@@ -4293,6 +4295,12 @@ components:
           type: array
           items: {type: object}
           description: Why the merge is blocked. Each has `kind` and `message`, and may have `hint`, `object`, `constraint` and `detail`.
+        stored_code:
+          type: array
+          items: {type: object}
+          description: >-
+            The triggers, functions and other code that the scripts create or change, and that will later run with the rights of
+            other roles. Each has `object` and `reason`. Only a rehearsal lists them.
         not_merged: {type: array, items: {type: object}, description: 'What the merge leaves out, with `object` and `reason`.'}
     MergeCounts:
       type: object

@@ -122,6 +122,7 @@ export interface MergeResult {
   sequences?: { schema: string; name: string; from: string; to: string }[];
   problems?: { kind: string; message: string; hint?: string; detail?: string }[];
   not_merged?: { object: string; reason: string }[];
+  stored_code?: { object: string; reason: string }[];
 }
 
 export interface MergeRequest {

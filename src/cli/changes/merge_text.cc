@@ -113,6 +113,10 @@ std::string format_rehearsal(const nlohmann::json& request, bool omits_first_pro
     add_script_lines("Committed before the merge:", each.get<std::string>(), lines);
   add_script_lines("Script before the rows:", field_text(request.at("scripts"), "before"), lines);
   add_script_lines("Script after the rows:", field_text(request.at("scripts"), "after"), lines);
+  for (const nlohmann::json& each : list("stored_code")) {
+    lines.push_back(paint(Colour::kYellow, "Runs later: ") + escaped_field(each, "object") + ": " +
+                    escaped_field(each, "reason"));
+  }
   if (!list("tables").empty())
     lines.push_back(fmt::format("Rows in '{}':", escaped_field(request, "target_branch_name")));
   for (const nlohmann::json& table : list("tables")) {

@@ -5,6 +5,7 @@
 
 #include <thread>
 
+#include "common/pg/server_roles.h"
 #include "common/base/log.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
@@ -69,20 +70,20 @@ Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const j
   // A point-in-time endpoint needs no password. Someone who may only read can control it, and could use the proof of
   // the password to log in to the primary.
   const std::string password = endpoint.is_point_in_time ? "" : login.value("password", "");
-  HELIUM_ASSIGN(
-      mcp::SqlSession session,
-      mcp::SqlSession::log_in(
-          std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
-                          control::socket_port(endpoint)),
-          {login.value("role", ""), login.value("database", ""), password, login.value("hides_secrets", "") == "on"}));
-  if (cluster.config.isolation.enabled) return session;  // A superuser can reach only its own branch.
+  const bool may_only_read = login.value("hides_secrets", "") == "on", is_isolated = cluster.config.isolation.enabled;
+  const auto connect = std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
+                                       control::socket_port(endpoint));
+  const auto log_in_as = [&](const std::string& role) {
+    return mcp::SqlSession::log_in(connect, {role, login.value("database", ""), password, may_only_read});
+  };
+  HELIUM_ASSIGN(mcp::SqlSession session, log_in_as(login.value("role", "")));
+  if (is_isolated && !may_only_read) return session;  // A superuser can reach only its own branch.
   HELIUM_ASSIGN(const mcp::SqlResults found, session.run(kIsSuperuserQuery, std::nullopt, std::chrono::seconds(10)));
   if (found.statements.size() != 1 || !found.error.is_null())
     return fail(ErrorCode::kUnavailable, "could not check the role");
-  if (found.statements[0].value("row_count", 1) != 0)
-    return fail(ErrorCode::kInvalid,
-                "the role is a superuser or a member of one, and tools run only as ordinary roles");
-  return session;
+  if (found.statements[0].value("row_count", 1) == 0) return session;
+  if (is_isolated) return log_in_as(pg::kReaderRole);
+  return fail(ErrorCode::kInvalid, "the role is a superuser or a member of one, and tools run only as ordinary roles");
 }
 
 class ApiBackend final : public mcp::Backend {

@@ -96,7 +96,7 @@ Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeReq
                                                  request.target_branch_id, request.id));
         // The copy gets new passwords, because a script can read their verifiers.
         return control::inherit_catalog(*cluster, tenant, tenant.timelines.back(), catalog, std::nullopt,
-                                        /*is_untrusted_copy=*/true);
+                                        control::TimelineUser::kRehearsal);
       }));
 
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster->take_lock());

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "common/base/sha256.h"
+#include "control/core/documents.h"
 #include "control/core/error_codes.h"
 
 namespace helium::merges {
@@ -65,6 +67,7 @@ void end_as_merged(MergeRequest& request, state::UnixMillis now) {
 
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
   result.erase("scripts");
+  result.erase("diff_digest");
   request.result = std::move(result);
   request.report_job_id = job_id;
 }
@@ -74,7 +77,8 @@ void end_as_blocked(MergeRequest& request) {
   const json problems = request.result.value("problems", json::array());
   const json first = problems.empty() ? json::object() : problems[0];
   request.error = first.value("message", "the merge is blocked");
-  end_run(request, first.value("kind", "") == "base_changed" ? kFailed : kConflicts);
+  const std::string kind = first.value("kind", "");
+  end_run(request, kind == "base_changed" || kind == "diff_changed" ? kFailed : kConflicts);
 }
 
 }  // namespace
@@ -91,6 +95,14 @@ std::string_view status_name(RequestStatus status) {
 
 int64_t MergeRequest::conflict_count() const {
   return result.contains("totals") ? result["totals"].value("unresolved", int64_t{0}) : 0;
+}
+
+std::string MergeRequest::digest() const {
+  json parts{diff_digest, database, role, choices.scripts.before, choices.scripts.after, choices.default_choice};
+  for (const auto& [conflict_id, each] : choices.resolutions)
+    parts.push_back({conflict_id, each.version, each.choice, each.values});
+  const Sha256::Digest sum = Sha256().add(as_bytes(control::json_text(parts))).finish();
+  return hex({reinterpret_cast<const uint8_t*>(sum.data()), sum.size()});
 }
 
 Error target_was_replaced(const MergeRequest& request) {
@@ -120,6 +132,7 @@ Status change_choices(MergeRequest& request, Choices choices) {
 Status approve(MergeRequest& request, int64_t revision, Signature approver) {
   HELIUM_TRY(check_ready(request, revision, "approve"));
   request.approved_revision = revision;
+  request.approved_digest = request.digest();
   request.approved = std::move(approver);
   return {};
 }
@@ -168,10 +181,12 @@ Status record_plan(MergeRequest& request, int64_t run, Plan plan) {
 
 Status record_rehearsal(MergeRequest& request, int64_t run, json result, const std::string& job_id) {
   HELIUM_TRY(check_run(request, run));
-  // If the revision was rehearsed before, a user may have reviewed other scripts, or other conflicts than those that
-  // the default choice decides now.
+  // If the revision was rehearsed before, a user may have reviewed another diff, other scripts, or other conflicts
+  // than those that the default choice decides now.
   bool has_changed =
       !request.choices.default_choice.empty() && result.value("totals", json::object()).value("conflicts", 0) > 0;
+  const std::string diff_digest = result.value("diff_digest", "");
+  has_changed |= std::exchange(request.diff_digest, diff_digest) != diff_digest;
   if (Scripts& scripts = request.choices.scripts; scripts.are_generated) {
     const json reported = result.value("scripts", json::object());
     const Scripts proposed{reported.value("before", ""), reported.value("after", ""), true};

@@ -4,8 +4,8 @@
 //      |  ^--------+-- conflicts <--+
 //      +---------> +-- failed <-----+          Every status except merged can end as closed.
 //
-// The *revision* names what a merge would do: the source state, the base, the target's timeline, the scripts and the
-// resolutions. An approval and the order to merge are valid for one revision.
+// The *revision* names what a merge would do: the source state, the base, the target's timeline, the content of the
+// diff, the scripts and the resolutions. An approval and the order to merge are valid for one revision.
 //
 // The *run* names one period of work in the status preparing or merging. A job reports its outcome with the run that it
 // started in, so the outcome of a job that was canceled or overtaken is ignored.
@@ -98,9 +98,11 @@ struct MergeRequest {
   Choices choices{};
   json result{};                // The result of helium_diff's latest rehearsal or merge, without the scripts.
   std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
+  std::string diff_digest{};    // That of the diff which the latest rehearsal has read. A merge accepts no other.
   std::string error{};
 
   int64_t approved_revision = 0;
+  std::string approved_digest{};
   Signature approved{}, merged{};  // merged.by is set when the merge is ordered, and merged.at when it is done.
   // True from just before helium_diff connects to the target until the outcome is known. If no job is running then,
   // only the target can tell whether the merge has committed.
@@ -109,7 +111,9 @@ struct MergeRequest {
 
   bool is_open() const { return status != RequestStatus::kMerged && status != RequestStatus::kClosed; }
   bool needs_job() const { return status == RequestStatus::kPreparing || status == RequestStatus::kMerging; }
-  bool is_approved() const { return approved_revision == revision; }
+  // Returns the SHA-256, in hexadecimal, of what a merge would run: the diff, the choices, and the role in its database.
+  std::string digest() const;
+  bool is_approved() const { return approved_revision == revision && approved_digest == digest(); }
   // Returns true if the request moves the merge base of its two branches.
   bool is_complete_merge() const { return kind == RequestKind::kMerge && tables.empty(); }
   int64_t conflict_count() const;  // The unresolved conflicts of rows.

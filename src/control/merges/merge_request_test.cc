@@ -66,6 +66,24 @@ TEST_F(MergeRequests, AnUpdateThatChangesNothingKeepsTheApproval) {
   EXPECT_TRUE(request_.is_approved());
 }
 
+TEST_F(MergeRequests, AnotherDiffOfTheSameStatesIsAnotherRevision) {
+  const auto rehearse = [&](const char* diff_digest) {
+    json result = result_with("ready");
+    result["diff_digest"] = diff_digest;
+    ASSERT_TRUE(request_update(request_) && record_plan(request_, request_.run, plan_at(16)));
+    ASSERT_TRUE(record_rehearsal(request_, request_.run, result, "job"));
+  };
+  rehearse("reviewed");
+  approve_now();
+  const std::string reviewed = request_.digest();
+  rehearse("reviewed");
+  EXPECT_TRUE(request_.is_approved());
+  rehearse("other");
+  EXPECT_FALSE(request_.is_approved());
+  EXPECT_NE(request_.digest(), reviewed);
+  EXPECT_EQ(approve(request_, 1, {}).error().code, control::kObjectConflict);
+}
+
 TEST_F(MergeRequests, EveryChangeOfWhatWouldBeMergedVoidsTheApproval) {
   const auto update = [&](uint64_t lsn, const char* script, int conflicts) {
     ASSERT_TRUE(request_update(request_));

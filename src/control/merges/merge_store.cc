@@ -89,8 +89,10 @@ void visit_fields(MergeRequest& request, auto& field) {
   field("default_choice", request.choices.default_choice);
   field("result", request.result);
   field("report_job_id", request.report_job_id);
+  field("diff_digest", request.diff_digest);
   field("error", request.error);
   field("approved_revision", request.approved_revision);
+  field("approved_digest", request.approved_digest);
   field("approved", request.approved);
   field("merged", request.merged);
   field("may_have_committed", request.may_have_committed);

@@ -7,6 +7,8 @@
 #include <cerrno>
 #include <cstdio>
 
+#include "common/base/ids.h"
+#include "common/base/sha256.h"
 #include "common/io/durable_file.h"
 #include "common/base/text/json.h"
 
@@ -115,6 +117,25 @@ Result<nlohmann::json> DiffReader::document(std::string_view name) const {
     return fail(ErrorCode::kCorrupt, fmt::format("read the diff: document '{}' is not JSON", name));
   }
   return Result<nlohmann::json>(std::in_place, std::move(document));
+}
+
+Result<std::string> DiffReader::digest() const {
+  Sha256 hash;
+  const auto add = [&hash](std::string_view text) { hash.add(as_bytes(std::to_string(text.size()) + ":")).add(as_bytes(text)); };
+  HELIUM_ASSIGN(nlohmann::json summary, document("summary"));
+  summary.erase("statistics");
+  add(summary.dump());
+  HELIUM_ASSIGN(const nlohmann::json schema, document("schema"));
+  add(schema.dump());
+  for (const DiffTable& table : summary_.tables) {
+    HELIUM_TRY(read_rows(table.id, {}, [&](const RowChange& row) -> Result<bool> {
+      add(fmt::format("{} {} {}", table.id, to_string(row.change), row.count));
+      add(row.old_line);
+      add(row.new_line);
+      return true;
+    }));
+  }
+  return hex({reinterpret_cast<const uint8_t*>(hash.finish().data()), Sha256::kSize});
 }
 
 Status DiffReader::read_rows(int64_t table_id, const RowFilter& filter,

@@ -86,6 +86,10 @@ class DiffReader {
   // Errors: kNotFound if the file has no such document.
   Result<nlohmann::json> document(std::string_view name) const;
 
+  // Returns the SHA-256, in hexadecimal, of everything that a merge reads from the file. Two diffs of the same states
+  // have the same digest, unless a server has lied. It reads all rows.
+  Result<std::string> digest() const;
+
   // Calls `visit` for each selected row, until it returns false or an error. The lines are valid during that call.
   // Errors: kNotFound if there is no such table.
   Status read_rows(int64_t table_id, const RowFilter& filter,

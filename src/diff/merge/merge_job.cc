@@ -15,6 +15,7 @@
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
 #include "diff/merge/conflict_log.h"
+#include "diff/merge/demotion.h"
 #include "diff/merge/dropped_tables.h"
 #include "diff/merge/locks.h"
 #include "diff/merge/merge_input.h"
@@ -23,6 +24,7 @@
 #include "diff/merge/sequences.h"
 #include "diff/merge/serial_keys.h"
 #include "diff/merge/staged_table.h"
+#include "diff/merge/stored_code.h"
 #include "diff/merge/target_table.h"
 #include "diff/merge/write_rows.h"
 #include "diff/schema/read_catalog.h"
@@ -40,8 +42,10 @@ void hit_merge_failpoint() { hit_failpoint(Failpoint::kMergeDiesAtStep); }
 class MergeAttempt {
  public:
   MergeAttempt(Session& session, const MergeInput& input, const DiffReader& diff, const schema::Comparison& comparison,
-               ConflictLog log)
-      : session_(session), input_(input), diff_(diff), comparison_(comparison), log_(std::move(log)) {}
+               ConflictLog log, const std::string& diff_digest)
+      : session_(session), input_(input), diff_(diff), comparison_(comparison), log_(std::move(log)) {
+    outcome_.diff_digest = diff_digest;
+  }
 
   // If this fails, the caller must roll the transaction back.
   Result<Outcome> run();
@@ -85,6 +89,7 @@ class MergeAttempt {
   std::optional<schema::SchemaMerge> schema_;
   schema::Migration migration_;
   std::optional<ColumnCounts> columns_before_script_;
+  std::optional<StoredCodeList> code_before_scripts_;
   std::list<StagedTable> tables_;
 };
 
@@ -128,12 +133,21 @@ Status MergeAttempt::run_steps() {
 }
 
 Status MergeAttempt::begin() {
-  activity_ = "read helium.merges";
+  activity_ = "begin the merge";
   report_progress("prepare", "reading the target's schema");
   HELIUM_TRY(begin_writing(session_));
   HELIUM_TRY(lock_merges(session_, lock_deadline()));
+  activity_ = "give up the rights of a superuser";
+  HELIUM_TRY(give_up_superuser(session_, lock_deadline()));
+  activity_ = "read helium.merges";
   HELIUM_ASSIGN(history_, read_history(session_, input_));
-  if (!history_.committed_xid && input_.expected_previous && history_.previous != *input_.expected_previous) {
+  if (history_.committed_xid) return {};
+  if (input_.expected_diff_digest.value_or(outcome_.diff_digest) != outcome_.diff_digest) {
+    outcome_.problems.push_back({.kind = "diff_changed",
+                                 .message = "the diff had to be made again, and is not the one that was rehearsed",
+                                 .hint = "Update the merge request, and review it again."});
+  }
+  if (input_.expected_previous && history_.previous != *input_.expected_previous) {
     outcome_.problems.push_back({.kind = "base_changed",
                                  .message = "the merge base has changed, because the source was merged into the target "
                                             "by another request, or the target was restored",
@@ -197,6 +211,9 @@ Status MergeAttempt::commit_enum_values() {
 // This locks everything in one go, because take_locks() cannot release the locks that the script has taken.
 Status MergeAttempt::run_first_script() {
   if (outcome_.scripts == Scripts()) return {};
+  if (input_.is_rehearsal) {
+    HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
+  }
   activity_ = "lock the tables";
   std::vector<Lock> locks;
   for (const std::string& name : migration_.altered_tables) {
@@ -359,6 +376,10 @@ Status MergeAttempt::record() {
   }
   HELIUM_ASSIGN(outcome_.xid, record_merge(session_, input_, selected));
   HELIUM_TRY(session_.execute("SET CONSTRAINTS ALL IMMEDIATE"));
+  if (!code_before_scripts_) return {};
+  HELIUM_TRY(restore_writing_settings(session_));
+  HELIUM_ASSIGN(const StoredCodeList code, read_stored_code(session_));
+  outcome_.stored_code = changed_code(*code_before_scripts_, code);
   return {};
 }
 
@@ -409,10 +430,11 @@ Result<nlohmann::json> run_merge_job(const nlohmann::json& job) {
   HELIUM_ASSIGN(const MergeInput input, parse_merge_input(job));
   HELIUM_ASSIGN(const DiffReader diff, DiffReader::open(input.diff_file));
   HELIUM_ASSIGN(const schema::Comparison comparison, schema::read_comparison(diff));
+  HELIUM_ASSIGN(const std::string diff_digest, diff.digest());
   HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
   for (int attempt = 1;; ++attempt) {
     HELIUM_ASSIGN(ConflictLog log, ConflictLog::create(input));
-    const Result<Outcome> outcome = MergeAttempt(*session, input, diff, comparison, std::move(log)).run();
+    const Result<Outcome> outcome = MergeAttempt(*session, input, diff, comparison, std::move(log), diff_digest).run();
     if (outcome) return to_json(*outcome);
     // A script or a foreign key can need locks that the merge did not take in advance.
     if (outcome.error().code != ErrorCode::kInvalid || !is_lock_error(session->last_error()))

@@ -78,6 +78,10 @@ nlohmann::json to_json(const Outcome& outcome) {
   json["not_merged"] = bounded_list(outcome.not_merged, [](const NotMerged& entry) {
     return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
   });
+  json["stored_code"] = bounded_list(outcome.stored_code, [](const StoredCode& entry) {
+    return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
+  });
+  json["diff_digest"] = outcome.diff_digest;
   return json;
 }
 
@@ -121,7 +125,8 @@ std::optional<Problem> explain_error(const SqlError& error, std::string_view act
     problem.hint = constraint_hint(error.sqlstate);
   } else if (error.sqlstate == "42501") {
     problem.kind = "permission";
-    problem.hint = "Merge as a role that owns the changed tables and sequences, and that may create schemas.";
+    problem.hint = "Merge as a role that owns the changed tables and sequences, and that may create schemas. "
+                   "A merge is never a superuser, so make a change that needs one in the target yourself first.";
   } else if (is_in_script) {
     problem.kind = "script";
     problem.hint =

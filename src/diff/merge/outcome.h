@@ -44,9 +44,15 @@ struct NotMerged {
   bool operator==(const NotMerged&) const = default;
 };
 
+// An object that the scripts create or change, and that will later run with the rights of other roles.
+struct StoredCode {
+  std::string object, reason;
+};
+
 struct Outcome {
   std::string_view name;  // "merged", "ready", "blocked" or "already_merged"
   std::optional<uint64_t> xid;
+  std::string diff_digest;
   Scripts scripts;
   bool are_scripts_proposed = true;
   std::vector<std::string> enum_values;
@@ -54,6 +60,7 @@ struct Outcome {
   std::vector<SequenceOutcome> sequences;
   std::vector<Problem> problems;
   std::vector<NotMerged> not_merged;
+  std::vector<StoredCode> stored_code;  // Only a rehearsal lists it.
 };
 
 // Adds counts to the table's entry in Outcome::tables, or appends them.

@@ -62,10 +62,10 @@ std::string RowSql::analyze_stage() const {
 
 std::string RowSql::drop_stage() const { return fmt::format("DROP TABLE IF EXISTS {0}, {0}_delete", stage_); }
 
-std::string RowSql::convert_old_values(size_t i, bool uses_cast) const {
+std::string RowSql::convert_old_values(size_t i, const std::string& old_type) const {
   const Column& column = table_.columns[i];
   const std::string value =
-      fmt::format("old_{}{}::{}", i, uses_cast ? "::" + column.converted_from : "", column.storage_type);
+      fmt::format("old_{}{}::{}", i, old_type.empty() ? "" : "::" + old_type, column.storage_type);
   return fmt::format("UPDATE {0} SET old_{1} = {2} WHERE old_{1} IS NOT NULL", stage_, i, output_text(value));
 }
 

@@ -37,9 +37,9 @@ class RowSql {
   std::string analyze_stage() const;
   std::string drop_stage() const;
 
-  // Rewrites the old values of a column as the text that they have in the target's type. With `uses_cast` it reads them
-  // in the base's type and casts them, and otherwise it reads them in the target's type.
-  std::string convert_old_values(size_t column, bool uses_cast) const;
+  // Rewrites the old values of a column as the text that they have in the target's type. It reads them in `old_type`
+  // and casts them, or reads them in the target's type if that is empty. The target must have printed `old_type`.
+  std::string convert_old_values(size_t column, const std::string& old_type) const;
   // Marks a column as unchanged in the updates in which only its type had changed.
   std::string clear_unchanged(size_t column) const;
   std::string delete_empty_updates() const;

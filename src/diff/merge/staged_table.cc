@@ -130,9 +130,16 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
 // If the old values cannot be converted, as after ALTER COLUMN ... USING, they stay as they are. Then they differ from
 // the target's values, and a row is a conflict unless the target already has the source's value.
 Status StagedTable::convert_column(size_t column) {
+  const auto convert = [&](bool uses_cast) -> Result<uint64_t> {
+    if (!uses_cast) return session_.execute(sql_.convert_old_values(column, ""));
+    // With the modifier -1, the name means the type without a limit on its length.
+    HELIUM_ASSIGN(const Row type, session_.query_one("SELECT format_type($1::regtype, -1)",
+                                                     {layout_.columns[column].converted_from}));
+    return session_.execute(sql_.convert_old_values(column, type.text(0)));
+  };
   for (const bool uses_cast : {true, false}) {
     HELIUM_TRY(session_.execute("SAVEPOINT convert"));
-    const Result<uint64_t> converted = session_.execute(sql_.convert_old_values(column, uses_cast));
+    const Result<uint64_t> converted = convert(uses_cast);
     if (!converted && converted.error().code != ErrorCode::kInvalid) return fail(converted.error());
     HELIUM_TRY(session_.execute(converted ? "RELEASE convert" : "ROLLBACK TO convert; RELEASE convert"));
     if (converted) break;

@@ -28,7 +28,8 @@ struct Column {
   std::string storage_type;
   bool is_domain = false;
   // The column's type in the base. It is set only if the target, the base and the source do not all have the same type.
-  // The text of a value in the diff file must then be converted before it is compared.
+  // The text of a value in the diff file must then be converted before it is compared. The name comes from the source's
+  // server, so it must never become part of a statement.
   std::string converted_from;
   bool is_generated = false;  // Only a key column can be generated. The layout leaves out other generated columns.
   bool is_identity_always = false;

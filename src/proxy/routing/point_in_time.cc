@@ -2,6 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
+#include "common/pg/server_roles.h"
+
 namespace helium::proxy {
 namespace {
 
@@ -105,7 +109,14 @@ Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client
         fmt::format("role \"{}\" had access to server files or programs at that time, but no longer has", role),
         "Choose a later point in time, or log in as another role.");
   }
-  co_return co_await log_in(worker, client);
+  const StartupParameters& requested = client.greeting.parameters;
+  const bool may_only_read = std::ranges::count(requested, "helium.hides_secrets", &StartupParameters::value_type::first);
+  if (!may_only_read || (!past.is_superuser && !past.uses_server_files)) co_return co_await log_in(worker, client);
+  Client reader = client;
+  for (auto& [name, value] : reader.greeting.parameters) {
+    if (name == "user") value = pg::kReaderRole;
+  }
+  co_return co_await log_in(worker, reader);
 }
 
 }  // namespace helium::proxy

@@ -22,7 +22,7 @@ const BASES = {
 /** What the rehearsal did to its copy of the target, or what the merge did to the target. */
 export function MergeSummary({ request }: { request: MergeRequest }) {
   const { branch } = useProjectScope();
-  const { totals, tables = [], problems = [], sequences = [], not_merged = [] } = request.result ?? {};
+  const { totals, tables = [], problems = [], sequences = [], not_merged = [], stored_code = [] } = request.result ?? {};
   const { base, source, reverted_merge_request_id: reverted } = request;
   return (
     <div className="scroll" tabIndex={0}>
@@ -34,6 +34,16 @@ export function MergeSummary({ request }: { request: MergeRequest }) {
             <div className="notice-detail">{[detail, hint].filter(Boolean).join('\n')}</div>
           </Note>
         ))}
+        {stored_code.length > 0 && (
+          <Note tone="warn">
+            <div className="strong">This code will later run with the rights of other roles</div>
+            {stored_code.map(({ object, reason }) => (
+              <div key={object} className="notice-detail breakable">
+                <code>{object}</code>: {reason}
+              </div>
+            ))}
+          </Note>
+        )}
         {totals && <Stats items={COUNTS.map(([name, label]) => ({ label, value: formatCount(totals[name]) }))} />}
         {tables.length > 0 && (
           <Card

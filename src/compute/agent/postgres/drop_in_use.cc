@@ -142,6 +142,17 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
   return connection;
 }
 
+// The connection limit -2 marks a database whose DROP DATABASE was interrupted. Nobody can connect to it.
+Status for_each_database(const HostPort& postgres, PgConnection& main, const std::function<Status(PgConnection&)>& work) {
+  HELIUM_ASSIGN(const auto databases,
+                run_api_statement(main, "SELECT oid FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2"));
+  for (const std::vector<std::string>& row : databases) {
+    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
+    HELIUM_TRY(work(connection));
+  }
+  return {};
+}
+
 Status without_event_triggers(PgConnection& connection, const std::function<Status()>& work) {
   HELIUM_ASSIGN(const auto triggers,
                 run_api_statement(connection, "BEGIN; SELECT oid, evtenabled FROM pg_event_trigger"));

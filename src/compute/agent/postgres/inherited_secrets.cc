@@ -17,10 +17,6 @@ constexpr const char* kDeleteSecretStatistics = R"(
                             pg_foreign_data_wrapper, pg_foreign_table}'::regclass[])
       AND attname ~ '^(rolpassword|subconninfo|setconfig)$|options$'))";
 
-// The connection limit -2 marks a database whose DROP DATABASE was interrupted. Nobody can connect to it.
-constexpr const char* kListDatabasesToClear =
-    "SELECT oid FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2";
-
 // Runs an UPDATE or a DELETE on `catalog`. If that changes a row, it then rewrites the catalog, because a superuser
 // could read the old row version from its file.
 Status overwrite_catalog(PgConnection& connection, const std::string& catalog, const std::string& statement) {
@@ -58,12 +54,7 @@ Status clear_inherited_secrets(const HostPort& postgres, PgConnection& main) {
   HELIUM_TRY(overwrite_column(main, "pg_subscription", "subconninfo", "'host=removed.invalid'"));
   HELIUM_TRY(remove_secret_options(main, "pg_db_role_setting", "setconfig"));
   HELIUM_TRY(run_api_statement(main, "DELETE FROM pg_db_role_setting WHERE setconfig IS NULL"));
-  HELIUM_ASSIGN(const auto databases, run_api_statement(main, kListDatabasesToClear));
-  for (const std::vector<std::string>& row : databases) {
-    HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, fmt::format("'{}'::oid", row[0])));
-    HELIUM_TRY(clear_secrets_of_database(connection));
-  }
-  return {};
+  return for_each_database(postgres, main, clear_secrets_of_database);
 }
 
 }  // namespace helium::agent

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "common/pg/server_roles.h"
+
 namespace helium::agent {
 namespace {
 
@@ -12,6 +14,10 @@ constexpr const char* kReadAppliedRights = R"(
   SELECT (SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting
           WHERE setrole = 'cloud_admin'::regrole AND starts_with(setting, 'helium.owner_rights=')),
          to_regrole('helium_owner')::oid)";
+
+// The record of forbid_superuser_owners().
+constexpr const char* kFindSuperuserBan = R"(
+  SELECT FROM pg_db_role_setting WHERE setrole = 'cloud_admin'::regrole AND 'helium.forbids_superusers=on' = ANY (setconfig))";
 
 // Each of the following queries returns statements to run.
 
@@ -26,6 +32,9 @@ constexpr const char* kAdoptFirstOwner = R"(
   SELECT format('GRANT helium_owner TO %I WITH ADMIN OPTION', rolname) FROM pg_authid
   WHERE rolcreatedb AND NOT rolsuper AND oid = (
     SELECT datdba FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1') ORDER BY oid LIMIT 1))";
+
+constexpr const char* kCreateReaderRole = R"(
+  SELECT 'CREATE ROLE {0} LOGIN BYPASSRLS IN ROLE pg_read_all_data' WHERE to_regrole('{0}') IS NULL)";
 
 // A member can grant helium_owner to any role, even to a predefined one, which ALTER ROLE would refuse.
 constexpr const char* kMembers = R"(
@@ -52,22 +61,32 @@ Status run_returned_statements(PgConnection& connection, const std::string& quer
   return {};
 }
 
+// Returns the rights in `spec` that the branch may have.
+Result<OwnerRights> allowed_rights(PgConnection& connection, const EndpointSpec& spec) {
+  OwnerRights rights = spec.owner_rights;
+  if (!rights.superuser) return rights;
+  HELIUM_ASSIGN(const PgConnection::Rows bans, connection.query(kFindSuperuserBan));
+  rights.superuser = bans.empty();
+  return rights;
+}
+
 // The value of helium.owner_rights. It includes the version, because later versions allow more.
-std::string describe_rights(const EndpointSpec& spec) {
-  return fmt::format("v{}{}{}", spec.pg_version, spec.owner_rights.replication ? ",replication" : "",
-                     spec.owner_rights.superuser ? ",superuser" : "");
+std::string describe_rights(int pg_version, const OwnerRights& rights) {
+  return fmt::format("v{}{}{}", pg_version, rights.replication ? ",replication" : "",
+                     rights.superuser ? ",superuser" : "");
 }
 
 // Attributes are not inherited, so each member that satisfies `condition` gets its own. An attribute is removed only if
 // `applied`, the previous value of helium.owner_rights, shows that it came from here.
 Status set_member_attributes(PgConnection& connection, const EndpointSpec& spec, const std::string& condition,
                              const std::string& applied) {
+  HELIUM_ASSIGN(const OwnerRights rights, allowed_rights(connection, spec));
   std::string attributes;
   const auto add = [&](bool is_wanted, const std::string& attribute) {
     if (is_wanted || applied.contains(attribute)) attributes += (is_wanted ? " " : " no") + attribute;
   };
-  add(spec.owner_rights.superuser, "superuser");
-  add(spec.owner_rights.replication, "replication");
+  add(rights.superuser, "superuser");
+  add(rights.replication, "replication");
   // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user.
   add(spec.pg_version >= 16, "createrole");
   HELIUM_TRY(run_returned_statements(
@@ -80,7 +99,8 @@ Status set_member_attributes(PgConnection& connection, const EndpointSpec& spec,
 }  // namespace
 
 Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
-  const std::string wanted = describe_rights(spec);
+  HELIUM_ASSIGN(const OwnerRights rights, allowed_rights(connection, spec));
+  const std::string wanted = describe_rights(spec.pg_version, rights);
   HELIUM_ASSIGN(PgConnection::Rows found, connection.query(kReadAppliedRights));
   if (found.at(0).at(0) == wanted && !found[0].at(1).empty()) return {};
   HELIUM_ASSIGN(found, connection.query(fmt::format("BEGIN; {}; {}", kLockOwnerRights, kReadAppliedRights)));
@@ -93,9 +113,15 @@ Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
     if (spec.owner_rights.adopts_first_owner) HELIUM_TRY(run_returned_statements(connection, kAdoptFirstOwner));
   }
   HELIUM_TRY(run_returned_statements(connection, kGrantPredefinedRoles));
+  if (rights.superuser) HELIUM_TRY(run_returned_statements(connection, fmt::format(kCreateReaderRole, pg::kReaderRole)));
   HELIUM_TRY(set_member_attributes(connection, spec, "true", applied));
   HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET helium.owner_rights = '{}'; COMMIT", wanted)));
   return {};
+}
+
+Status forbid_superuser_owners(PgConnection& connection, const EndpointSpec& spec) {
+  HELIUM_TRY(connection.query("ALTER ROLE cloud_admin SET helium.forbids_superusers = on"));
+  return apply_owner_rights(connection, spec);
 }
 
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name) {

@@ -23,6 +23,10 @@ inline constexpr const char* kOwnersAreSuperusers =
 // Creates helium_owner if necessary, and makes the privileges of its members match `spec`. It is one transaction.
 Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec);
 
+// Takes SUPERUSER from the members of helium_owner, and records in PostgreSQL that they must never get it, whatever the
+// project's settings are. The branches of this branch inherit the record.
+Status forbid_superuser_owners(PgConnection& connection, const EndpointSpec& spec);
+
 // Makes a new role a member of helium_owner. `name` is an SQL literal. Call it after apply_owner_rights(), in the
 // transaction that creates the role.
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name);

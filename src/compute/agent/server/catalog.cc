@@ -8,6 +8,7 @@
 #include "compute/agent/postgres/drop_in_use.h"
 #include "compute/agent/postgres/inherited_secrets.h"
 #include "compute/agent/postgres/owner_role.h"
+#include "compute/agent/postgres/superuser_removal.h"
 #include "compute/agent/server/token_functions.h"
 #include "common/base/text/json.h"
 
@@ -92,6 +93,7 @@ class CatalogChange {
     if (op == "drop_role") return drop_role();
     if (op == "clear_passwords") return clear_passwords();
     if (op == "clear_secrets") return clear_inherited_secrets(postgres_, connection_);
+    if (op == "remove_superusers") return remove_superusers(spec_, connection_);
     if (op == "put_database") return put_database();
     if (op == "rename_database") return rename_database();
     if (op == "drop_database") return drop_database();

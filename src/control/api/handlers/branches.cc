@@ -219,7 +219,7 @@ state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& s
   if (source.catalog != source.stored && or_throw(control::load_catalog(call.cluster, ancestor)) == source.stored)
     control::stage_catalog(call.cluster, tenant.id, *tenant.find_timeline(ancestor), source.catalog);
   or_throw(control::inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced,
-                                    /*is_untrusted_copy=*/call.key.is_restricted()));
+                                    call.key.is_restricted() ? control::TimelineUser::kRestrictedKey : control::TimelineUser::kSameAsAncestor));
   if (source.time != 0) tenant.timelines.back().forked_at = source.time;
   return tenant.timelines.back();
 }

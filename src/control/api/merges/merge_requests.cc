@@ -324,6 +324,8 @@ json approve_merge_request(Call& call) {
   if (!is_project_admin(call))
     reject_request(control::kPermissionDenied, "only an admin can approve a merge request", "Ask an admin.");
   return change_merge_request(call, [&](MergeRequest& request) {
+    if (call.body["digest"].text(request.digest()) != request.digest())
+      reject_request(control::kObjectConflict, "the merge request has another digest now", "Review it again.");
     return merges::approve(request, read_revision(call), {caller_label(call), state::unix_millis()});
   });
 }

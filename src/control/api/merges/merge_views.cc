@@ -69,7 +69,7 @@ json merge_request_response(Call& call, const merges::MergeRequest& request) {
   json view = merge_request_summary(call, request);
   const merges::Scripts& scripts = request.choices.scripts;
   view["scripts"] = {{"before", scripts.before}, {"after", scripts.after}, {"generated", scripts.are_generated}};
-  if (!request.result.is_null()) view["result"] = request.result;
+  if (!request.result.is_null()) view.update({{"result", request.result}, {"digest", request.digest()}});
   if (request.needs_job()) {
     const jobs::Progress progress = merges::request_progress(request);
     view["progress"] = {

@@ -19,7 +19,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Role, can_login, verifier, seale
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at, oid)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
                                                 cleared_lsn, seen_lsn, first_start_id, clears_secrets,
-                                                secrets_cleared_lsn)
+                                                secrets_cleared_lsn, forbids_superusers)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id)
 
 namespace {
@@ -90,6 +90,7 @@ Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& prima
 
 json first_start_request(const Catalog& desired, const Catalog& existing) {
   json changes = json::array();
+  if (desired.clears_secrets && desired.forbids_superusers) changes.push_back(change_json({"remove_superusers"}));
   if (desired.clears_passwords) changes.push_back(change_json({"clear_passwords"}));
   if (desired.clears_secrets) changes.push_back(change_json({"clear_secrets"}));
   for (const auto& [name, role] : desired.roles) {
@@ -176,7 +177,8 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
     HELIUM_ASSIGN(const Lsn lsn, parse_lsn(in.at("lsn").get<std::string>()));
     Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn,
                      .seen_lsn = known.seen_lsn,
-                     .secrets_cleared_lsn = known.clears_secrets ? lsn.bytes() : known.secrets_cleared_lsn};
+                     .secrets_cleared_lsn = known.clears_secrets ? lsn.bytes() : known.secrets_cleared_lsn,
+                     .forbids_superusers = known.forbids_superusers};
     for (const json& item : in.at("roles")) {
       const std::string name = item.at("name").get<std::string>();
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
@@ -262,13 +264,16 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 }
 
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
-                       Catalog catalog, std::optional<TimelineId> replaced, bool is_untrusted_copy,
+                       Catalog catalog, std::optional<TimelineId> replaced, TimelineUser user,
                        bool has_own_history) {
+  HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
+  catalog.forbids_superusers = user == TimelineUser::kRestrictedKey ||
+                               (in_use.forbids_superusers && tenant.find_timeline(*replaced)->branch.expires_at != 0);
+  const bool is_untrusted_copy = catalog.forbids_superusers || user == TimelineUser::kRehearsal;
   const bool is_copy_of_protected =
       is_untrusted_copy || (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
-  HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
   catalog.clears_passwords |= is_copy_of_protected || point < catalog.cleared_lsn;
   catalog.clears_secrets |=
       is_untrusted_copy || (is_copy_of_protected && !child.branch.is_snapshot()) || point < catalog.secrets_cleared_lsn;

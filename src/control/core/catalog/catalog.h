@@ -45,6 +45,8 @@ struct Catalog {
   // True if the first primary must also remove the parent's secrets for other servers. It implies `clears_passwords`.
   bool clears_secrets = false;
   uint64_t secrets_cleared_lsn = 0;  // Before this LSN, the timeline has those secrets.
+  // True for the timelines of a restricted key's branch. Their superusers are removed together with the secrets.
+  bool forbids_superusers = false;
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -89,16 +91,22 @@ void stage_catalog(state::Cluster& cluster, const TenantId& tenant, state::Timel
 // Generates a password, sets the role's verifier and encrypted copy, and returns the password.
 Result<std::string> assign_new_password(const state::Cluster& cluster, const state::TenantConfig& tenant,
                                         const std::string& name, Role& role);
+// Says who will use a new timeline.
+enum class TimelineUser {
+  kSameAsAncestor,
+  kRehearsal,      // It gets new passwords, as if its ancestor were protected.
+  kRestrictedKey,  // It gets new passwords, and has no superusers.
+};
 // Derives the catalog of `child` from its ancestor's `catalog`, and adds it to the next commit. The child gets the
 // ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
 // valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
-// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. With
-// `is_untrusted_copy`, the child gets new passwords as if its ancestor were protected. A child that gets new passwords
+// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. A branch of
+// a restricted key stays one as long as it has an expiry time. A child that gets new passwords
 // also loses its ancestor's secrets, unless it is a snapshot, which is a backup, or `has_own_history` says that it is
 // already in use, so that the secrets may be its own.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt,
-                       bool is_untrusted_copy = false, bool has_own_history = false);
+                       TimelineUser user = TimelineUser::kSameAsAncestor, bool has_own_history = false);
 
 // Applies the timeline's pending catalog and then `change` to a running primary, and stores PostgreSQL's resulting
 // catalog. Takes the cluster lock. Errors: kExists and kInvalid with PostgreSQL's message, and kUnavailable.

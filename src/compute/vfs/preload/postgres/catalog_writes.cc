@@ -16,12 +16,14 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "compute/vfs/preload/postgres/demotion.h"
 #include "compute/vfs/preload/postgres/raise_error.h"
 
 namespace helium::vfs {
 namespace {
 
 constexpr uint32_t kFirstGenbkiObjectId = 10000;  // The catalogs have lower OIDs, and the system views higher ones.
+constexpr uint32_t kPgAuthid = 1260;
 constexpr uint32_t kAclWrite = 1 | 4 | 8;         // ACL_INSERT | ACL_UPDATE | ACL_DELETE
 
 // The start of PostgreSQL's List of pointers.
@@ -70,6 +72,7 @@ bool check_entries(const List* entries, EntryLayout layout) {
     memcpy(&permissions, entries->elements[i] + layout.permissions, sizeof permissions);
     if (relation != 0 && relation < kFirstGenbkiObjectId && (permissions & kAclWrite) != 0 && !g_is_superuser())
       raise_error("42501", "only a superuser can change a system catalog through a view");
+    if (relation == kPgAuthid && (permissions & kAclWrite) != 0) prepare_for_demotion();
     if (is_catalog_with_secrets(relation) && session_hides_secrets())
       raise_error(
           "42501",

@@ -157,10 +157,11 @@ bool is_extension_script(std::string_view path) {
          *extension_symbols().creating_extension;
 }
 
-// PostgreSQL has already switched to the superuser when it reads the script.
-bool is_elevated_script(std::string_view path) {
+// PostgreSQL has already switched to the superuser when it reads the script. The extensions that it trusts by itself
+// count too, because their scripts fire event triggers, whose functions a former superuser can replace.
+bool is_elevated_script() {
   const ExtensionSymbols& pg = extension_symbols();
-  return is_allowed_extension(extension_of_file(path)) && pg.superuser() && !pg.superuser_arg(pg.outer_user());
+  return pg.superuser() && !pg.superuser_arg(pg.outer_user());
 }
 
 // Returns the statements that follow a script. The superuser owns the extension's objects, so the database's owner
@@ -203,7 +204,7 @@ FILE* open_extension_file(const char* name) {
     return open_with_suffix(name, "\ntrusted = true\n");
   if (!is_extension_script(path)) return nullptr;
   g_elevated_extension = 0;
-  if (!is_elevated_script(path)) return nullptr;
+  if (!is_elevated_script()) return nullptr;
   // Such a script makes existing objects part of the extension, and later scripts would then trust them.
   if (file_name_of(path).contains("unpackaged"))
     raise_error("42501", "only a superuser can create an extension from unpackaged objects");
@@ -213,7 +214,7 @@ FILE* open_extension_file(const char* name) {
 }
 
 size_t extension_script_growth(const char* name) {
-  return name != nullptr && is_extension_script(name) && is_elevated_script(name) ? strlen(grants_after_script(name))
+  return name != nullptr && is_extension_script(name) && is_elevated_script() ? strlen(grants_after_script(name))
                                                                                   : 0;
 }
 

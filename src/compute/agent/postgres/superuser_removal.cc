@@ -1,0 +1,57 @@
+#include "compute/agent/postgres/superuser_removal.h"
+
+#include <fmt/format.h>
+
+#include "common/pg/server_roles.h"
+#include "compute/agent/postgres/drop_in_use.h"
+#include "compute/agent/postgres/owner_role.h"
+#include "compute/agent/server/catalog.h"
+
+namespace helium::agent {
+namespace {
+
+// An extension expects that a superuser owns its objects. The owner of cron.job could schedule a job for cloud_admin,
+// and the owner of a function in C may call it although its script has revoked that right. A table takes its sequences
+// with it.
+constexpr const char* kTakeOverExtensionObjects = R"(
+  SELECT format('ALTER %s %s OWNER TO cloud_admin', CASE WHEN p.oid IS NULL THEN 'TABLE' ELSE 'ROUTINE' END,
+                (pg_identify_object(classid, objid, 0)).identity)
+  FROM pg_depend d LEFT JOIN pg_proc p ON (classid, objid) = (p.tableoid, p.oid)
+                   LEFT JOIN pg_class c ON (classid, objid) = (c.tableoid, c.oid) AND relkind IN ('r', 'p', 'v', 'm')
+  WHERE deptype = 'e' AND coalesce(proowner, relowner) NOT IN ({}))";
+
+constexpr const char* kRevokeServerRoles = R"(
+  SELECT format('REVOKE %s FROM %s', roleid::regrole, member::regrole)
+         || CASE WHEN {1} THEN format(' GRANTED BY %s CASCADE', grantor::regrole) ELSE '' END
+  FROM pg_auth_members WHERE roleid IN ({0}))";
+
+// A former superuser still sees all rows, as it does on the parent. Up to PostgreSQL 15, a role with CREATEROLE can
+// gain the rights of the operating system user.
+constexpr const char* kDemoteRoles = R"(
+  UPDATE pg_authid SET rolsuper = false, rolbypassrls = rolbypassrls OR rolsuper, rolcreaterole = rolcreaterole AND {1}
+  WHERE (rolsuper OR rolcreaterole) AND oid NOT IN ({0}))";
+
+Status run_generated_statements(PgConnection& connection, const std::string& query) {
+  HELIUM_ASSIGN(const PgConnection::Rows statements, run_api_statement(connection, query));
+  for (const std::vector<std::string>& row : statements) HELIUM_TRY(run_api_statement(connection, row[0]));
+  return {};
+}
+
+}  // namespace
+
+Status remove_superusers(const EndpointSpec& spec, PgConnection& main) {
+  HELIUM_ASSIGN(const auto found, run_api_statement(main, fmt::format("SELECT WHERE {}", kOwnersAreSuperusers)));
+  if (!found.empty()) {
+    HELIUM_TRY(for_each_database(spec.pg_address, main, [](PgConnection& connection) {
+      return without_event_triggers(connection, [&] {
+        return run_generated_statements(connection, fmt::format(kTakeOverExtensionObjects, pg::kServerRoles));
+      });
+    }));
+    const bool is_from_16 = spec.pg_version >= 16;
+    HELIUM_TRY(run_generated_statements(main, fmt::format(kRevokeServerRoles, pg::kServerRoles, is_from_16)));
+    HELIUM_TRY(run_api_statement(main, fmt::format(kDemoteRoles, pg::kServerRoles, is_from_16)));
+  }
+  return forbid_superuser_owners(main, spec);
+}
+
+}  // namespace helium::agent
