@@ -3775,7 +3775,7 @@ components:
               items: {type: string}
               description: >-
                 Up to 200 addresses, subnets (`10.0.0.0/8`) or ranges (`10.0.0.1-10.0.0.9`) that may connect through the
-                proxy. An empty list allows all.
+                proxy, and read rows through the API. An empty list allows all.
             protected_branches_only: {type: boolean, description: Whether the list applies only to protected branches.}
         quota:
           type: object
@@ -4467,6 +4467,8 @@ components:
         project_id: {type: string, description: The project to which the key is limited.}
         branches_of: {type: string, description: 'For a restricted key, the branch from which it creates its own.'}
         expires_at: {type: string, format: date-time, description: The time at which the key stops working.}
+        source_key_id: {type: integer, description: The key that has created this one. Both end together.}
+        source_user_id: {type: string, description: The admin who has created this key of an organization. It ends with that role.}
         created_by:
           oneOf: [{type: string}, {type: object}]
           description: The id of the account that created the key. In a list, it is an object with that `id`.

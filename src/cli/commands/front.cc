@@ -73,6 +73,7 @@ Result<std::string> find_key_parent(const state::TenantConfig& tenant, const std
 }
 
 Status create_key_command(control::ApiKey key, const KeyExpiry& expiry) {
+  key.belongs_to_cluster = true;
   HELIUM_ASSIGN(key.expires_at, parse_key_expiry(expiry));
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   // A restricted key always has a project. For other keys, no --project means all projects.

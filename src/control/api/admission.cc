@@ -1,4 +1,5 @@
 #include "control/api/admission.h"
+#include "control/api/access/authorize.h"
 
 namespace helium::api {
 namespace {
@@ -14,7 +15,7 @@ control::RequestShares::Slot admit_request(Call& call) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
   const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
   const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
-  if (tenant == nullptr || !call.can_access(*tenant))
+  if (tenant == nullptr || !role_in_project(call, *tenant))
     return or_throw(shares.acquire(fmt::format("key {} {}", call.key.id, call.key.name)));
   return or_throw(shares.acquire(to_string(*id) + (call.key.project.empty() ? " owners" : " project keys")));
 }

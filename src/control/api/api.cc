@@ -2,6 +2,7 @@
 
 #include "common/base/log.h"
 #include "common/http/target.h"
+#include "control/api/access/authorize.h"
 #include "control/api/merges/merge_requests.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
@@ -11,7 +12,6 @@
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
-#include "control/api/access/restricted_keys.h"
 #include "control/api/admission.h"
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
@@ -20,7 +20,6 @@
 #include "control/api/openapi.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/api/handlers/copies.h"
-#include "control/api/handlers/protection.h"
 #include "common/wire/compute_units.h"
 #include "common/base/text/json.h"
 
@@ -160,13 +159,9 @@ void identify_caller(Call& call, const Route* route, const http::Request& reques
 }
 
 http::Response run_route(Call& call, const Route& route, const http::Request& request) {
-  check_access(call, route);
-  const control::RequestShares::Slot slot = admit_request(call);
-  call.check_permissions = [&] {
-    check_restricted_key(call, route);
-    check_protected_target(call, route);
-  };
+  call.check_permissions = [&] { authorize(call, route); };
   call.check_permissions();
+  const control::RequestShares::Slot slot = admit_request(call);
   call.cookies = request.header("cookie");
   call.hides_passwords = call.caller.session && route.method != "GET" && !call.query["show_password"].flag();
   if (route.submit != nullptr && !run_operation(call, route, request)) return {204, ""};
@@ -188,7 +183,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
     if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "ca.crt"})
       return {200, or_throw(auth::read_ca_certificate(cluster->dir() / "proxy")), "application/x-pem-file"};
     json query, body;
-    Call call{engine, *cluster, anonymous_key(), {}, {&query, ""}, {&body, ""}};
+    Call call{engine, *cluster, {}, {}, {&query, ""}, {&body, ""}};
     call.caller.console_origin = console_origin;
     const Route* route = find_route(request, call);
     if (route != nullptr) log_fields.route = fmt::format("{} {}", route->method, route->pattern);
@@ -196,7 +191,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
       log_fields.project = call.path["project"];
     try {
       call.request = log_fields;
-      if (is_operator) call.key = {.name = "operator"};
+      if (is_operator) call.key = command_line_key();
       if (!is_operator) identify_caller(call, route, request, log_fields);
       call.request = log_fields;
       // Pass the query parameters through json_text(), so that they are valid UTF-8 like the body.
@@ -254,7 +249,7 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     }
     if (action != "wake") {
       log_fields.route = action;
-      Call call{engine, *cluster, anonymous_key(), {}, {nullptr, ""}, input};
+      Call call{engine, *cluster, {}, {}, {nullptr, ""}, input};
       if (action == "redeem") return {200, control::json_text(redeem_sql_ticket(call))};
       recheck_sql_grant(call);
       return {200, "{}"};

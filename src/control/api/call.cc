@@ -1,7 +1,7 @@
 #include "control/api/call.h"
 
 #include "control/api/access/audit.h"
-#include "control/api/access/restricted_keys.h"
+#include "control/api/access/authorize.h"
 #include "control/core/hidden_snapshots.h"
 
 namespace helium::api {
@@ -9,14 +9,14 @@ namespace helium::api {
 state::TenantConfig& Call::project(bool include_deleted) {
   const Result<TenantId> id = path.contains("project") ? parse_tenant_id(path["project"]) : operation.tenant;
   state::TenantConfig* tenant = id ? cluster.config.find_tenant(*id) : nullptr;
-  if (!tenant || !can_access(*tenant) || (tenant->project.deleted && !include_deleted))
+  if (!tenant || !role_in_project(*this, *tenant) || (tenant->project.deleted && !include_deleted))
     reject_request(control::kObjectNotFound, "project not found");
   return *tenant;
 }
 
 state::TimelineConfig& Call::any_branch(const std::string& id) {
   state::TimelineConfig* timeline = control::find_branch_by_id(project(), id);
-  check_may_use_branch(*this, id);
+  authorize(*this, Permission::kUseBranch, {.branch_id = id});
   if (timeline == nullptr || timeline->branch.is_history() || control::is_hidden_snapshot(timeline->branch))
     reject_request(control::kObjectNotFound, "branch not found");
   return *timeline;

@@ -10,6 +10,7 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/engine.h"
 #include "control/api/access/caller.h"
+#include "control/api/access/policy.h"
 #include "control/api/input.h"
 
 namespace helium::api {
@@ -59,11 +60,6 @@ struct Call {
   }
   // Throws kNotAllowed if the branch has no primary, or kObjectLocked if it has none while an operation on it is open.
   control::Endpoint primary_of(const state::TimelineConfig& timeline);
-  bool can_access(const state::TenantConfig& tenant) const {
-    if (!key.project.empty() && key.project != to_string(tenant.id)) return false;
-    return (key.user.empty() && key.organization.empty()) ||
-           role_in(key, caller, people::organization_of(tenant.project));
-  }
 
   // Submits an operation. `plan` fills it in under the cluster lock, and may be called more than once.
   void submit(const std::function<void(control::Operation&, state::Instant now)>& plan);
@@ -75,29 +71,14 @@ struct SlowCheckNeeded {
   std::function<void()> run;
 };
 
-// The permission that a route requires. access/access.h checks it. A read-only key may only use GET routes with kNone.
-// A key that is limited to a project may only use routes with the first three values.
-enum class Permission {
-  kNone,         // A viewer for GET, and otherwise a member. Changes of a protected branch need an admin.
-  kPasswords,    // A member, or an admin on a protected branch. The route reveals passwords or data.
-  kAnyWriter,    // A member, also on a protected branch.
-  kNewProject,   // A member of the organization that the handler chooses.
-  kAllProjects,  // An admin.
-  kPeople,       // An admin. Changes need a key that does not expire.
-  kOperator,     // The operator. Changes need a key that does not expire.
-  kAccount,      // Any role. The handler limits the request to the caller's own objects.
-  kSession,      // Any console session, but no API key.
-  kPublic,       // Anyone at the console's address, without authentication.
-};
-
 struct Route {
   std::string_view method;
   // Relative to /api/v2. "P" stands for "projects/:project" and "B" for "P/branches/:branch".
   std::string_view pattern;
+  Permission permission;  // It has no default, so a route cannot forget it.
   json (*respond)(Call&);
   void (*submit)(Call&) = nullptr;
   int status = 200;
-  Permission permission = Permission::kNone;
 };
 using Routes = std::vector<Route>;
 

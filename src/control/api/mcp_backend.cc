@@ -71,8 +71,9 @@ Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const j
   // the password to log in to the primary.
   const std::string password = endpoint.is_point_in_time ? "" : login.value("password", "");
   const bool may_only_read = login.value("hides_secrets", "") == "on", is_isolated = cluster.config.isolation.enabled;
-  const auto connect = std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
-                                       control::socket_port(endpoint));
+  const auto connect =
+      std::bind_front(connect_to_socket, std::make_shared<const control::SocketDir>(std::move(sockets)),
+                      control::socket_port(endpoint));
   const auto log_in_as = [&](const std::string& role) {
     return mcp::SqlSession::log_in(connect, {role, login.value("database", ""), password, may_only_read});
   };
@@ -117,7 +118,7 @@ class ApiBackend final : public mcp::Backend {
     try {
       const std::shared_ptr<state::Cluster> cluster = or_throw(engine_.borrow_cluster());
       const json body{{"ticket", ticket}};
-      Call call{engine_, *cluster, anonymous_key(), {}, {nullptr, ""}, {&body, ""}};
+      Call call{engine_, *cluster, {}, {}, {nullptr, ""}, {&body, ""}};
       const json login = redeem_sql_ticket(call);
       check_route_admits(*cluster, login, request_.peer);
       // The endpoint may suspend between its wake and the login.

@@ -1,9 +1,13 @@
 #include "control/core/api_keys.h"
 
+#include <map>
+#include <set>
+
 #include "common/auth/random.h"
 #include "common/base/log.h"
 #include "common/base/sha256.h"
 #include "control/state/names.h"
+#include "control/core/branch_rules.h"
 #include "control/core/documents.h"
 #include "control/core/public_error.h"
 #include "common/io/durable_file.h"
@@ -14,6 +18,9 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   out = {
       {"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
   if (key.expires_at != 0) out["expires_at"] = key.expires_at;
+  if (key.belongs_to_cluster) out["belongs_to_cluster"] = true;
+  if (key.source_key != 0) out["source_key"] = key.source_key;
+  if (!key.source_user.empty()) out["source_user"] = key.source_user;
   if (!key.user.empty()) out["user"] = key.user;
   if (!key.organization.empty()) out["organization"] = key.organization;
   if (!key.is_restricted()) return;
@@ -28,6 +35,9 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   in.at("project").get_to(key.project);
   in.at("created_at").get_to(key.created_at);
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
+  key.belongs_to_cluster = in.value("belongs_to_cluster", false);
+  key.source_key = in.value("source_key", int64_t{0});
+  key.source_user = in.value("source_user", "");
   key.user = in.value("user", "");
   key.organization = in.value("organization", "");
   if (!in.contains("branches_of")) return;
@@ -40,6 +50,8 @@ namespace {
 constexpr const char* kKeyKind = "api_key";
 // A key's last use is stored in a separate document, so that recording a use cannot recreate a revoked key.
 constexpr const char* kKeyUseKind = "api_key_use";
+// It has the body of kKeyBranchesKind, and the project and the key's id as its id.
+constexpr const char* kRevokedBranchesKind = "revoked_key_branches";
 constexpr size_t kKeysMax = 1000;
 
 std::string key_digest(std::string_view secret) { return auth::to_base64(Sha256().add(as_bytes(secret)).finish()); }
@@ -62,10 +74,35 @@ Result<ApiKey> decode_api_key(const state::Cluster& cluster, const state::Docume
   return key;
 }
 
+// Returns false if the key comes from one that was revoked. That happens if both requests ran at the same time, or if
+// the revocation was interrupted. A source has a lower id than its key.
+Result<bool> has_valid_source(const state::Cluster& cluster, ApiKey key) {
+  if (key.source_key == 0) return true;
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
+  while (key.source_key != 0) {
+    const auto source = std::ranges::find(documents, key.source_key, &state::Document::number);
+    if (source == documents.end() || key.source_key >= key.id || was_revoked(cluster, *source)) return false;
+    HELIUM_ASSIGN(key, decode_api_key(cluster, *source));
+  }
+  return true;
+}
+
+Status revoke_document(const state::Cluster& cluster, const state::Document& document, const std::string& project) {
+  const std::string id = std::to_string(document.number);
+  std::vector<state::Document> changes{{kKeyKind, document.id}, {kKeyUseKind, document.id}, {kKeyBranchesKind, id}};
+  if (const Result<state::Document> branches = cluster.state().find(kKeyBranchesKind, id))
+    changes.push_back({kRevokedBranchesKind, project + "/" + id, "", branches->body});
+  HELIUM_TRY(cluster.state().put(changes));
+  const std::filesystem::path file = revocation_file(cluster, document);
+  if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+  return {};
+}
+
 }  // namespace
 
 Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key) {
   HELIUM_TRY(make_public(state::check_label("key", key.name)));
+  CHECK(key.belongs_to_cluster + !key.user.empty() + !key.organization.empty() == 1);
   if (key.is_restricted() && (key.project.empty() || key.is_read_only))
     return fail(kInvalidRequest, "a key for the branches of one parent needs a project and cannot be read-only");
   if (key.has_expired(state::unix_millis()))
@@ -84,8 +121,9 @@ Result<std::string> create_api_key(const state::Cluster& cluster, ApiKey& key) {
 
 Result<ApiKey> authenticate(const state::Cluster& cluster, std::string_view secret, const std::string& address) {
   HELIUM_ASSIGN(const state::Document found, cluster.state().find(kKeyKind, key_digest(secret)));
-  if (was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the API key was revoked");
   HELIUM_ASSIGN(const ApiKey key, decode_api_key(cluster, found));
+  HELIUM_ASSIGN(const bool has_source, has_valid_source(cluster, key));
+  if (!has_source || was_revoked(cluster, found)) return fail(ErrorCode::kNotFound, "the API key was revoked");
   if (const state::UnixMillis now = state::unix_millis(); std::abs(now - key.used_at) > 60'000 && !key.has_expired(now))
     (void)cluster.state().put(
         // Record the key's use. Errors are ignored, so that authentication still works on a full disk.
@@ -108,13 +146,38 @@ Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& 
   for (const state::Document& each : documents) {
     if (std::to_string(each.number) != id) continue;
     const Result<ApiKey> key = decode_api_key(cluster, each);
-    HELIUM_TRY(cluster.state().put({{kKeyKind, each.id}, {kKeyUseKind, each.id}, {kKeyBranchesKind, id}}));
-    const std::filesystem::path file = revocation_file(cluster, each);
-    if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+    HELIUM_TRY(revoke_document(cluster, each, key ? key->project : ""));
+    std::map<int64_t, const state::Document*> by_id;
+    for (const state::Document& other : documents) by_id[other.number] = &other;
+    std::set<int64_t> revoked{each.number};
+    for (const auto& [number, other] : by_id) {
+      const Result<ApiKey> derived = decode_document<ApiKey>(kKeyKind, other->body);
+      if (!derived || !revoked.contains(derived->source_key)) continue;
+      HELIUM_TRY(revoke_document(cluster, *other, derived->project));
+      revoked.insert(number);
+    }
     return key;
   }
   return fail(
       Error{kObjectNotFound, fmt::format("no API key has the id '{}'", id), "'helium api-key list' shows the ids"});
+}
+
+Status expire_branches_of_revoked_keys(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kRevokedBranchesKind, ""));
+  for (const state::Document& each : documents) {
+    HELIUM_ASSIGN(const auto ids, decode_document<std::vector<std::string>>(kRevokedBranchesKind, each.body));
+    const TenantId id = parse_tenant_id(each.id.substr(0, each.id.find('/'))).value_or(TenantId());
+    HELIUM_TRY(cluster.update(id, [&](state::ClusterConfig& config) {
+      cluster.stage({kRevokedBranchesKind, each.id});
+      state::TenantConfig* const tenant = config.find_tenant(id);
+      for (const std::string& branch_id : tenant != nullptr ? ids : std::vector<std::string>()) {
+        state::TimelineConfig* const timeline = find_branch_by_id(*tenant, branch_id);
+        if (timeline != nullptr && timeline->branch.expires_at != 0) timeline->branch.expires_at = state::unix_millis();
+      }
+      return Status();
+    }));
+  }
+  return {};
 }
 
 void log_key_event(std::string_view event, const ApiKey& key, const std::string& actor, const std::string& address) {

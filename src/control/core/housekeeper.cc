@@ -5,6 +5,7 @@
 
 #include "common/base/log.h"
 #include "control/state/branch_records.h"
+#include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/effects.h"
@@ -134,6 +135,7 @@ Status Housekeeper::tick() {
   // decide when to purge one.
   if (!with_deleted_objects_.matches(*cluster).empty()) unstored_time_ += elapsed;
   HELIUM_ASSIGN(const state::Instant now, read_clocks(*cluster));
+  log_job_failure(expire_branches_of_revoked_keys(*cluster));
   submit_due_tasks(*cluster, now);
   if (++ticks_ % kTicksPerUsageRecord == 0) HELIUM_TRY(record_usage(*cluster, running));
   for (const auto& [tenant, group] : by_project(point_in_time_endpoints(*cluster))) {

@@ -72,6 +72,8 @@ struct Choices {
 struct Signature {
   std::string by{};
   state::UnixMillis at = 0;
+  std::string user_id{};  // These are set for an approval, unless it came from the command line.
+  int64_t key_id = 0;
 };
 
 struct MergeRequest {
@@ -111,7 +113,8 @@ struct MergeRequest {
 
   bool is_open() const { return status != RequestStatus::kMerged && status != RequestStatus::kClosed; }
   bool needs_job() const { return status == RequestStatus::kPreparing || status == RequestStatus::kMerging; }
-  // Returns the SHA-256, in hexadecimal, of what a merge would run: the diff, the choices, and the role in its database.
+  // Returns the SHA-256, in hexadecimal, of what a merge would run: the diff, the choices, and the role in its
+  // database.
   std::string digest() const;
   bool is_approved() const { return approved_revision == revision && approved_digest == digest(); }
   // Returns true if the request moves the merge base of its two branches.

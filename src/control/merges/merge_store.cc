@@ -23,6 +23,8 @@ void visit_fields(jobs::State& state, auto& field) {
 void visit_fields(Signature& signature, auto& field) {
   field("by", signature.by);
   field("at", signature.at);
+  field("user_id", signature.user_id);
+  field("key_id", signature.key_id);
 }
 
 void visit_fields(Resolution& resolution, auto& field) {

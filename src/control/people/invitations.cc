@@ -7,8 +7,8 @@
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Invitation, id, email, organization, role, invited_by, created_at,
-                                                expires_at)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Invitation, id, email, organization, role, invited_by, invited_by_key,
+                                                created_at, expires_at)
 
 namespace {
 
@@ -18,8 +18,7 @@ constexpr size_t kInvitationsPerOrganization = 500;
 bool can_be_accepted(const state::Cluster& cluster, const Invitation& invitation) {
   if (state::unix_millis() >= invitation.expires_at || !find_organization(cluster, invitation.organization))
     return false;
-  return invitation.invited_by.empty() ||
-         load_user(cluster, invitation.invited_by).value_or(User()).role_in(invitation.organization) == Role::kAdmin;
+  return is_admin(cluster, {invitation.invited_by, invitation.invited_by_key}, invitation.organization);
 }
 
 }  // namespace

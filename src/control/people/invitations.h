@@ -11,6 +11,7 @@ struct Invitation {
   Role role = Role::kViewer;
   // The id of the inviting user, or empty. The invitation is valid only while that user is an admin.
   std::string invited_by;
+  int64_t invited_by_key = 0;  // The id of the inviting API key, or 0. The invitation ends with that key.
   state::UnixMillis created_at = 0, expires_at = 0;
 };
 

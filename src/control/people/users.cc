@@ -26,10 +26,13 @@ nlohmann::json settings_of(const state::Project& project) {
   return settings.is_object() ? settings : nlohmann::json::object();
 }
 
-Status revoke_keys(const state::Cluster& cluster, std::string control::ApiKey::* owner, const std::string& id) {
+Status revoke_keys(const state::Cluster& cluster, const std::function<bool(const control::ApiKey&)>& must_end) {
   HELIUM_ASSIGN(const std::vector<control::ApiKey> keys, control::list_api_keys(cluster));
   for (const control::ApiKey& key : keys) {
-    if (key.*owner == id) HELIUM_TRY(control::revoke_api_key(cluster, std::to_string(key.id)));
+    if (!must_end(key)) continue;
+    const Result<control::ApiKey> revoked = control::revoke_api_key(cluster, std::to_string(key.id));
+    // The key may have ended with its source.
+    if (!revoked && revoked.error().code != control::kObjectNotFound) return fail(revoked.error());
   }
   return {};
 }
@@ -125,7 +128,13 @@ Result<User> update_user(const state::Cluster& cluster, const std::string& id,
                          const std::function<Status(User&)>& change) {
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_ASSIGN(User user, load_user(cluster, id));
+  const User before = user;
   HELIUM_TRY(change(user));
+  if (before.is_operator != user.is_operator || before.roles != user.roles || before.sso_roles != user.sso_roles) {
+    HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) {
+      return key.source_user == id && user.role_in(key.organization) != Role::kAdmin;
+    }));
+  }
   HELIUM_TRY(cluster.state().put({user_document(user)}));
   return user;
 }
@@ -135,8 +144,18 @@ Status remove_user(const state::Cluster& cluster, const std::string& id) {
   HELIUM_TRY(load_user(cluster, id));
   HELIUM_ASSIGN(std::vector<state::Document> removals, session_removals(cluster, id));
   removals.push_back({kUserKind, id});
-  HELIUM_TRY(revoke_keys(cluster, &control::ApiKey::user, id));
+  HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) { return key.user == id || key.source_user == id; }));
   return cluster.state().put(removals);
+}
+
+bool is_admin(const state::Cluster& cluster, const Grantor& grantor, const std::string& organization) {
+  if (!grantor.user.empty() && load_user(cluster, grantor.user).value_or(User()).role_in(organization) != Role::kAdmin)
+    return false;
+  if (grantor.key == 0) return true;
+  const auto keys = control::list_api_keys(cluster).value_or(std::vector<control::ApiKey>());
+  const auto key = std::ranges::find(keys, grantor.key, &control::ApiKey::id);
+  return key != keys.end() && !key->has_expired(state::unix_millis()) &&
+         is_admin(cluster, {.user = key->source_user}, organization);
 }
 
 Result<std::vector<Organization>> list_organizations(const state::Cluster& cluster) {
@@ -178,7 +197,7 @@ Status remove_organization(state::Cluster& cluster, const std::string& id) {
     if (organization_of(tenant.project) == id && !tenant.project.is_purging)
       return fail(control::kNotAllowed, "the organization still has projects, or deleted ones that can be recovered");
   }
-  HELIUM_TRY(revoke_keys(cluster, &control::ApiKey::organization, id));
+  HELIUM_TRY(revoke_keys(cluster, [&](const control::ApiKey& key) { return key.organization == id; }));
   std::vector<state::Document> changes{{kOrganizationKind, id}};
   HELIUM_ASSIGN(std::vector<User> users, list_users(cluster));
   for (User& user : users) {

@@ -66,11 +66,20 @@ Result<std::optional<User>> find_password_user(const state::Cluster& cluster, co
 Result<User> find_user(const state::Cluster& cluster, const std::string& id_or_email);
 // Returns the built-in operator, and creates it if necessary.
 Result<User> ensure_operator(const state::Cluster& cluster);
-// Applies `change` to the stored user and returns the result. Stores nothing if `change` fails.
+// Applies `change` to the stored user and returns the result. Stores nothing if `change` fails. If the user is no
+// longer an admin of an organization, it revokes the keys that the user has created for it.
 Result<User> update_user(const state::Cluster& cluster, const std::string& id,
                          const std::function<Status(User&)>& change);
-// Removes the user, which ends the user's sessions, and revokes the user's API keys.
+// Removes the user, which ends the user's sessions, and revokes the API keys that the user has or has created.
 Status remove_user(const state::Cluster& cluster, const std::string& id);
+
+// Who has granted something, such as an invitation or an approval. Neither field is set for the command line.
+struct Grantor {
+  std::string user{};
+  int64_t key = 0;
+};
+// Returns true if the grantor is still an admin of the organization, and its key is valid. A failed read gives false.
+bool is_admin(const state::Cluster& cluster, const Grantor& grantor, const std::string& organization);
 
 // Returns all organizations, the default one first.
 Result<std::vector<Organization>> list_organizations(const state::Cluster& cluster);

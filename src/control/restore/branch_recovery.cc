@@ -145,7 +145,8 @@ Status register_timeline(state::Cluster& cluster, const TenantTimelineId& id, co
     const TimelineId parent = state::current_timeline_of(tenant, *tenant.find_timeline(*added.ancestor_id)).id;
     HELIUM_ASSIGN(const control::Catalog catalog, control::load_catalog(cluster, parent));
     added.creation = {.ancestor_lsn = added.start_lsn};
-    HELIUM_TRY(control::inherit_catalog(cluster, tenant, added, catalog, std::nullopt, control::TimelineUser::kSameAsAncestor,
+    HELIUM_TRY(control::inherit_catalog(cluster, tenant, added, catalog, std::nullopt,
+                                        control::TimelineUser::kSameAsAncestor,
                                         /*has_own_history=*/stored.last_record_lsn > stored.start_lsn));
     added.creation.reset();
     return {};

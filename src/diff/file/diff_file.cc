@@ -121,7 +121,9 @@ Result<nlohmann::json> DiffReader::document(std::string_view name) const {
 
 Result<std::string> DiffReader::digest() const {
   Sha256 hash;
-  const auto add = [&hash](std::string_view text) { hash.add(as_bytes(std::to_string(text.size()) + ":")).add(as_bytes(text)); };
+  const auto add = [&hash](std::string_view text) {
+    hash.add(as_bytes(std::to_string(text.size()) + ":")).add(as_bytes(text));
+  };
   HELIUM_ASSIGN(nlohmann::json summary, document("summary"));
   summary.erase("statistics");
   add(summary.dump());

@@ -51,7 +51,8 @@ Status demote_superusers(Session& session, Deadline deadline) {
 }  // namespace
 
 Status give_up_superuser(Session& session, Deadline deadline) {
-  HELIUM_ASSIGN(const Row own, session.query_one("SELECT rolsuper, rolname FROM pg_roles WHERE rolname = session_user"));
+  HELIUM_ASSIGN(const Row own,
+                session.query_one("SELECT rolsuper, rolname FROM pg_roles WHERE rolname = session_user"));
   if (own.boolean(0)) HELIUM_TRY(demote_superusers(session, deadline));
   HELIUM_ASSIGN(const std::vector<Row> privileged,
                 session.query(fmt::format("SELECT FROM pg_roles WHERE (rolsuper OR oid IN ({})) "

@@ -43,7 +43,8 @@ Result<std::vector<Row>> select_merges(Session& session, std::string_view condit
   HELIUM_ASSIGN(const uint32_t oid, find_relation(session, "helium.merges"));
   if (oid == 0) return std::vector<Row>();
   // A view would run its owner's code with the rights of this session.
-  HELIUM_ASSIGN(const Row kind, session.query_one("SELECT relkind FROM pg_class WHERE oid = $1", {std::to_string(oid)}));
+  HELIUM_ASSIGN(const Row kind,
+                session.query_one("SELECT relkind FROM pg_class WHERE oid = $1", {std::to_string(oid)}));
   if (kind.text(0) != "r") return fail(ErrorCode::kInvalid, "helium.merges is not a table", "Rename it.");
   return session.query(fmt::format("{} WHERE {} ORDER BY number DESC LIMIT {}", kSelectMerges, condition, limit),
                        parameters);

@@ -133,8 +133,8 @@ Status StagedTable::convert_column(size_t column) {
   const auto convert = [&](bool uses_cast) -> Result<uint64_t> {
     if (!uses_cast) return session_.execute(sql_.convert_old_values(column, ""));
     // With the modifier -1, the name means the type without a limit on its length.
-    HELIUM_ASSIGN(const Row type, session_.query_one("SELECT format_type($1::regtype, -1)",
-                                                     {layout_.columns[column].converted_from}));
+    HELIUM_ASSIGN(const Row type,
+                  session_.query_one("SELECT format_type($1::regtype, -1)", {layout_.columns[column].converted_from}));
     return session_.execute(sql_.convert_old_values(column, type.text(0)));
   };
   for (const bool uses_cast : {true, false}) {

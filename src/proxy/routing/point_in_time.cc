@@ -110,7 +110,8 @@ Task<ClientResult<Backend>> log_in_at_point_in_time(Worker& worker, const Client
         "Choose a later point in time, or log in as another role.");
   }
   const StartupParameters& requested = client.greeting.parameters;
-  const bool may_only_read = std::ranges::count(requested, "helium.hides_secrets", &StartupParameters::value_type::first);
+  const bool may_only_read =
+      std::ranges::count(requested, "helium.hides_secrets", &StartupParameters::value_type::first);
   if (!may_only_read || (!past.is_superuser && !past.uses_server_files)) co_return co_await log_in(worker, client);
   Client reader = client;
   for (auto& [name, value] : reader.greeting.parameters) {

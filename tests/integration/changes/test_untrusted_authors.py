@@ -5,10 +5,10 @@ so that mode is the one in the default check.
 
 import json
 
-import psycopg
 import pytest
 
 from harness.cluster import PG_DISTRIB_DIR, PG_VERSION
+from harness.console import Console
 from harness.control_plane import Branch, as_admin
 from harness.sandboxes import cluster_of_superusers
 from request_support import open_merge, rows, run
@@ -92,9 +92,10 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     reader = cluster.key("reader", "--project", main.project_id)
     assert '"secret"' in run_sql(reader, main, "SELECT body FROM note")
     assert "permission denied" in run_sql(reader, main, "SELECT pg_read_file('PG_VERSION')")
-    # The proxy recognizes a reader by this setting, which its ticket adds.
-    with psycopg.connect(main.uri.replace(main.endpoint_id, main.id), options=f"neon_lsn:{main.sql('SELECT pg_current_wal_flush_lsn()')}") as past:
-        assert past.execute("SHOW is_superuser").fetchone() == ("on" if cluster.is_isolated else "off",)
+    ticket = reader("POST", main.path + "/sql_tickets", {"role_name": "neondb_owner", "database_name": "neondb"})
+    session = Console(cluster).open_sql(ticket)
+    assert session.query("SELECT current_setting('is_superuser') || ' ' || body FROM note").value() == "off secret"
+    session.socket.raw.socket.close()
 
     agent = cluster.key("agent", "--project", main.project_id, "--branches-of", main.id)
     work = branch_of(agent, main)

@@ -143,9 +143,11 @@ Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection&
 }
 
 // The connection limit -2 marks a database whose DROP DATABASE was interrupted. Nobody can connect to it.
-Status for_each_database(const HostPort& postgres, PgConnection& main, const std::function<Status(PgConnection&)>& work) {
-  HELIUM_ASSIGN(const auto databases,
-                run_api_statement(main, "SELECT oid FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2"));
+Status for_each_database(const HostPort& postgres, PgConnection& main,
+                         const std::function<Status(PgConnection&)>& work) {
+  HELIUM_ASSIGN(
+      const auto databases,
+      run_api_statement(main, "SELECT oid FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2"));
   for (const std::vector<std::string>& row : databases) {
     HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, oid_literal(row[0])));
     HELIUM_TRY(work(connection));

@@ -31,7 +31,8 @@ Status drop_database_in_use(const HostPort& postgres, uint32_t database_oid);
 Result<PgConnection> connect_to_database(const HostPort& postgres, PgConnection& main, const std::string& database);
 
 // Connects to each database except template0 in turn, and calls `work` until that fails.
-Status for_each_database(const HostPort& postgres, PgConnection& main, const std::function<Status(PgConnection&)>& work);
+Status for_each_database(const HostPort& postgres, PgConnection& main,
+                         const std::function<Status(PgConnection&)>& work);
 
 // Runs `work` in one transaction in which no event trigger fires; other sessions never see the triggers disabled. An
 // event trigger may call a function that a tenant can replace, and PostgreSQL has a setting for this only from 17 on.

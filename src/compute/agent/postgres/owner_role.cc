@@ -113,7 +113,8 @@ Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
     if (spec.owner_rights.adopts_first_owner) HELIUM_TRY(run_returned_statements(connection, kAdoptFirstOwner));
   }
   HELIUM_TRY(run_returned_statements(connection, kGrantPredefinedRoles));
-  if (rights.superuser) HELIUM_TRY(run_returned_statements(connection, fmt::format(kCreateReaderRole, pg::kReaderRole)));
+  if (rights.superuser)
+    HELIUM_TRY(run_returned_statements(connection, fmt::format(kCreateReaderRole, pg::kReaderRole)));
   HELIUM_TRY(set_member_attributes(connection, spec, "true", applied));
   HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET helium.owner_rights = '{}'; COMMIT", wanted)));
   return {};

@@ -2,7 +2,7 @@
 
 #include <strings.h>
 
-#include "control/api/access/restricted_keys.h"
+#include "control/api/access/authorize.h"
 #include "control/people/records.h"
 #include "control/people/sso.h"
 
@@ -32,39 +32,18 @@ control::ApiKey authenticate_key(const state::Cluster& cluster, const http::Requ
                  "Send one in the header 'Authorization: Bearer KEY'.");
 }
 
-// Sets the user of a personal key.
+// Sets the user of a personal key. It also rejects an organization's key whose creator is no longer an admin. Such a
+// key has not been revoked if a sign-in has changed the creator's groups.
 void identify_key_user(const state::Cluster& cluster, const control::ApiKey& key, Caller& caller) {
+  if (!key.source_user.empty() && !people::is_admin(cluster, {.user = key.source_user}, key.organization))
+    reject_request(control::kUnauthenticated, "the user who created this API key is no longer an admin",
+                   "Ask an admin of the organization for a new key.");
   if (key.user.empty()) return;
   caller.user = load_caller(cluster, key.user);
   if (caller.user->is_sso() && state::unix_millis() > caller.user->signed_in_at + people::kSsoKeyDays * people::kDayMs)
     reject_request(control::kUnauthenticated,
                    fmt::format("the user of this API key has not signed in for {} days", people::kSsoKeyDays),
                    "Sign in to the console to use the key again.");
-}
-
-void check_key_limits(const Call& call, const Route& route) {
-  using enum Permission;
-  const Permission permission = route.permission;
-  if (call.key.is_read_only && (route.method != "GET" || permission != kNone))
-    reject_request(control::kPermissionDenied, "this API key is read-only", "Use a key that is not read-only.");
-  if (!call.key.project.empty() && permission != kNone && permission != kPasswords && permission != kAnyWriter)
-    reject_request(control::kPermissionDenied, "this API key is limited to one project",
-                   "Use a key that is valid for all projects.");
-  // Otherwise the holder of an expiring key could give themselves an account that lasts.
-  if (call.key.expires_at != 0 && route.method != "GET" && (permission == kPeople || permission == kOperator))
-    reject_request(control::kPermissionDenied, "an API key that expires cannot make this request",
-                   "Use the console, or a key that does not expire.");
-}
-
-people::Role required_role(const Route& route) {
-  switch (route.permission) {
-    case Permission::kNone: return route.method == "GET" ? people::Role::kViewer : people::Role::kMember;
-    case Permission::kAccount: return people::Role::kViewer;
-    case Permission::kPasswords:
-    case Permission::kAnyWriter:
-    case Permission::kNewProject: return people::Role::kMember;
-    default: return people::Role::kAdmin;
-  }
 }
 
 }  // namespace
@@ -89,45 +68,13 @@ control::ApiKey authenticate_again(const state::Cluster& cluster, const std::str
     caller.user = load_caller(cluster, caller.session->user);
     return session_key(*caller.user);
   }
-  if (key_id == 0) return {.name = "operator"};
+  if (key_id == 0) return command_line_key();
   for (const control::ApiKey& key : or_throw(control::list_api_keys(cluster))) {
     if (key.id != key_id || key.has_expired(state::unix_millis())) continue;
     identify_key_user(cluster, key, caller);
     return key;
   }
   reject_request(control::kUnauthenticated, "the API key was revoked or has expired");
-}
-
-void check_access(Call& call, const Route& route) {
-  if (route.permission == Permission::kPublic) {
-    if (!call.caller.console_origin.empty()) return;
-    reject_request(control::kPermissionDenied, "this route is served only at the console's address");
-  }
-  check_restricted_key(call, route);
-  check_key_limits(call, route);
-  if (route.permission == Permission::kSession && !call.caller.session)
-    reject_request(control::kPermissionDenied, "this route needs a console session, not an API key");
-  if (route.permission == Permission::kOperator && !is_operator(call.key, call.caller))
-    reject_request(control::kPermissionDenied, "only the server's operator can make this request");
-  if (call.path.contains("organization")) require_role(call, path_organization(call).id, required_role(route));
-  if (call.path.contains("project") && !call.key.user.empty())
-    require_role(call, people::organization_of(call.project(true).project), required_role(route));
-}
-
-void require_role(const Call& call, const std::string& organization, people::Role role) {
-  const std::optional<people::Role> own = role_in(call.key, call.caller, organization);
-  if (!own) reject_request(control::kObjectNotFound, "organization not found");
-  if (*own < role)
-    reject_request(control::kPermissionDenied,
-                   fmt::format("this request needs the role {}, but you have the role {}", people::role_name(role),
-                               people::role_name(*own)),
-                   "Ask an admin of the organization.");
-}
-
-bool is_project_admin(Call& call) {
-  if (!call.key.project.empty()) return false;
-  return call.key.user.empty() ||
-         role_in(call.key, call.caller, people::organization_of(call.project(true).project)) == people::Role::kAdmin;
 }
 
 people::Organization path_organization(const Call& call) {
@@ -148,7 +95,7 @@ std::vector<people::Organization> visible_organizations(const Call& call) {
   return visible;
 }
 
-std::string choose_organization(const Call& call, const Input& requested) {
+std::string choose_organization(Call& call, const Input& requested) {
   std::vector<people::Organization> candidates = visible_organizations(call);
   if (requested) std::erase_if(candidates, [&](const auto& each) { return each.id != requested.text(); });
   if (candidates.empty()) reject_request(control::kObjectNotFound, "organization not found");
@@ -156,7 +103,7 @@ std::string choose_organization(const Call& call, const Input& requested) {
     return role_in(call.key, call.caller, each.id) != people::Role::kViewer;
   });
   const std::string id = (writable != candidates.end() ? *writable : candidates.front()).id;
-  require_role(call, id, people::Role::kMember);
+  authorize(call, Permission::kNewProject, {.organization = id});
   return id;
 }
 

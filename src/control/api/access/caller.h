@@ -13,18 +13,17 @@ struct Caller {
   std::string console_origin;
 };
 
-// Returns the caller's role in an organization, or nullopt if the caller has none. A key without a user is an admin.
-// The limits of read-only keys and project keys apply in addition.
+// Returns the caller's role in an organization, or nullopt if the caller has none. A key of the cluster or of the
+// organization is an admin. The limits of read-only keys and project keys apply in addition.
 inline std::optional<people::Role> role_in(const control::ApiKey& key, const Caller& caller,
                                            const std::string& organization) {
-  if (!key.organization.empty() && key.organization != organization) return std::nullopt;
-  if (key.user.empty()) return people::Role::kAdmin;
+  if (key.belongs_to_cluster || (!key.organization.empty() && key.organization == organization))
+    return people::Role::kAdmin;
   return caller.user ? caller.user->role_in(organization) : std::nullopt;
 }
 
 inline bool is_operator(const control::ApiKey& key, const Caller& caller) {
-  return key.project.empty() && key.organization.empty() &&
-         (key.user.empty() || (caller.user && caller.user->is_operator));
+  return key.project.empty() && (key.belongs_to_cluster || (caller.user && caller.user->is_operator));
 }
 
 }  // namespace helium::api

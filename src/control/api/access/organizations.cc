@@ -1,4 +1,5 @@
 // Handlers for organizations, their members and invitations, the list of all users, and the audit log.
+#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/access/user_view.h"
 #include "control/people/audit_log.h"
@@ -71,7 +72,7 @@ people::User set_member_role(Call& call, std::optional<people::Role> role) {
                   "Change the user's groups there.");
     HELIUM_ASSIGN(std::vector<people::User> admins, people::list_users(call.cluster));
     std::erase_if(admins, std::not_fn(is_admin));
-    if (admins.size() == 1 && admins[0].id == user.id && !is_admin(user) && !is_operator(call.key, call.caller))
+    if (admins.size() == 1 && admins[0].id == user.id && !is_admin(user) && !is_authorized(call, Permission::kOperator))
       return fail(control::kNotAllowed, "this user is the organization's last admin",
                   "Make another user an admin first.");
     call.audit_details = {{"email", user.email}, {"role", role ? people::role_name(*role) : "none"}};
@@ -105,7 +106,8 @@ json invite(Call& call) {
     invitations.push_back({.email = or_throw(people::normalize_email(each["email"].required().text())),
                            .organization = call.path["organization"],
                            .role = or_throw(people::parse_role(each["role"].required().text())),
-                           .invited_by = call.key.user});
+                           .invited_by = call.key.user,
+                           .invited_by_key = call.key.id});
   }
   const std::string& origin = call.caller.console_origin;
   json views = json::array();
@@ -181,23 +183,24 @@ json list_audit_entries(Call& call) {
 }  // namespace
 
 Routes organization_routes() {
+  using enum Permission;
   return {
-      {"GET", "users/me/organizations", list_own_organizations},
-      {"POST", "organizations", save_organization, nullptr, 201, Permission::kOperator},
-      {"GET", "organizations/:organization", [](Call& call) { return organization_view(path_organization(call)); }},
-      {"PATCH", "organizations/:organization", save_organization, nullptr, 200, Permission::kPeople},
-      {"DELETE", "organizations/:organization", delete_organization, nullptr, 204, Permission::kOperator},
-      {"GET", "organizations/:organization/members", list_members, nullptr, 200, Permission::kAccount},
-      {"PATCH", "organizations/:organization/members/:member", update_member, nullptr, 200, Permission::kPeople},
-      {"DELETE", "organizations/:organization/members/:member", remove_member, nullptr, 200, Permission::kPeople},
-      {"GET", "organizations/:organization/invitations", list_open_invitations, nullptr, 200, Permission::kPeople},
-      {"POST", "organizations/:organization/invitations", invite, nullptr, 200, Permission::kPeople},
-      {"DELETE", "organizations/:organization/invitations/:invitation", withdraw_invitation, nullptr, 204,
-       Permission::kPeople},
-      {"GET", "organizations/:organization/audit_log", list_audit_entries, nullptr, 200, Permission::kPeople},
-      {"GET", "audit_log", list_audit_entries, nullptr, 200, Permission::kOperator},
-      {"GET", "users", list_all_users, nullptr, 200, Permission::kOperator},
-      {"DELETE", "users/:user", delete_user, nullptr, 204, Permission::kOperator},
+      {"GET", "users/me/organizations", kRead, list_own_organizations},
+      {"POST", "organizations", kOperator, save_organization, nullptr, 201},
+      {"GET", "organizations/:organization", kRead,
+       [](Call& call) { return organization_view(path_organization(call)); }},
+      {"PATCH", "organizations/:organization", kPeople, save_organization},
+      {"DELETE", "organizations/:organization", kOperator, delete_organization, nullptr, 204},
+      {"GET", "organizations/:organization/members", kAccount, list_members},
+      {"PATCH", "organizations/:organization/members/:member", kPeople, update_member},
+      {"DELETE", "organizations/:organization/members/:member", kPeople, remove_member},
+      {"GET", "organizations/:organization/invitations", kPeople, list_open_invitations},
+      {"POST", "organizations/:organization/invitations", kPeople, invite},
+      {"DELETE", "organizations/:organization/invitations/:invitation", kPeople, withdraw_invitation, nullptr, 204},
+      {"GET", "organizations/:organization/audit_log", kPeople, list_audit_entries},
+      {"GET", "audit_log", kOperator, list_audit_entries},
+      {"GET", "users", kOperator, list_all_users},
+      {"DELETE", "users/:user", kOperator, delete_user, nullptr, 204},
   };
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "control/api/access/authorize.h"
 #include "control/api/views.h"
 
 namespace helium::api {
@@ -13,65 +14,7 @@ constexpr int64_t kDefaultLifetimeMs = 24 * kHourMs, kLifetimeDaysMax = 7;
 constexpr ptrdiff_t kBranchesPerKey = 10;
 constexpr size_t kEndpointsPerKeyBranch = 2;
 
-// Before you add a route, check that its handler finds every branch and endpoint through Call, and that it filters what
-// it lists. test_restricted_keys.py has the same list, and tries every route against objects of others.
-constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] = {
-    {"GET", "auth"},
-    {"GET", "users/me"},
-    {"GET", "regions"},
-    {"GET", "projects"},
-    {"GET", "P"},
-    {"GET", "P/operations"},
-    {"GET", "P/operations/:operation"},
-    {"GET", "P/branches"},
-    {"GET", "P/branches/count"},
-    {"POST", "P/branches"},
-    {"GET", "B"},
-    {"PATCH", "B"},
-    {"DELETE", "B"},
-    {"GET", "P/endpoints"},
-    {"GET", "B/endpoints"},
-    {"POST", "P/endpoints"},
-    {"GET", "P/endpoints/:endpoint"},
-    {"DELETE", "P/endpoints/:endpoint"},
-    {"POST", "P/endpoints/:endpoint/start"},
-    {"POST", "P/endpoints/:endpoint/suspend"},
-    {"POST", "P/endpoints/:endpoint/restart"},
-    {"GET", "P/endpoints/:endpoint/sessions"},
-    {"GET", "P/endpoints/:endpoint/slow_queries"},
-    {"GET", "B/roles"},
-    {"POST", "B/roles"},
-    {"GET", "B/roles/:role"},
-    {"DELETE", "B/roles/:role"},
-    {"POST", "B/roles/:role/reset_password"},
-    {"GET", "B/roles/:role/reveal_password"},
-    {"GET", "B/databases"},
-    {"POST", "B/databases"},
-    {"GET", "B/databases/:database"},
-    {"PATCH", "B/databases/:database"},
-    {"DELETE", "B/databases/:database"},
-    {"GET", "P/connection_uri"},
-    {"GET", "B/schema"},
-    {"GET", "B/sql_access"},
-    {"POST", "B/sql_tickets"},
-    {"POST", "P/diffs"},
-    {"GET", "P/diffs/:diff"},
-    {"DELETE", "P/diffs/:diff"},
-    {"GET", "P/diffs/:diff/rows"},
-    {"GET", "P/diffs/:diff/sql"},
-    {"POST", "P/row_histories"},
-    {"GET", "P/row_histories/:row_history"},
-    {"DELETE", "P/row_histories/:row_history"},
-    {"GET", "P/merge_requests"},
-    {"POST", "P/merge_requests"},
-    {"GET", "P/merge_requests/:merge_request"},
-    {"PATCH", "P/merge_requests/:merge_request"},
-    {"GET", "P/merge_requests/:merge_request/conflicts"},
-    {"GET", "P/merge_requests/:merge_request/equal_changes"},
-    {"POST", "P/merge_requests/:merge_request/update"},
-    {"POST", "P/merge_requests/:merge_request/cancel"},
-    {"POST", "P/merge_requests/:merge_request/close"},
-};
+}  // namespace
 
 std::vector<std::string> created_branches(const Call& call) {
   return or_throw(control::load_document<std::vector<std::string>>(call.cluster, control::kKeyBranchesKind,
@@ -80,7 +23,8 @@ std::vector<std::string> created_branches(const Call& call) {
 
 // Other options of a new branch, such as reserved ids, may change its parent. The parent's past may hold data that was
 // removed on purpose.
-void check_branch_request(const Call& call, const Input& branch) {
+void check_restricted_branch_options(const Call& call, const Input& branch) {
+  if (!call.key.is_restricted()) return;
   if (branch["parent_id"].text(call.key.branches_of) != call.key.branches_of || branch["parent_lsn"] ||
       branch["parent_timestamp"])
     reject_request(
@@ -88,34 +32,6 @@ void check_branch_request(const Call& call, const Input& branch) {
         fmt::format("this API key can create branches only from the current state of {}", call.key.branches_of));
   if (branch) branch.check_known_fields({"name", "parent_id", "expires_at", "protected", "init_source"});
   branch["init_source"].one_of({"parent-data"});
-}
-
-}  // namespace
-
-void check_restricted_key(Call& call, const Route& route) {
-  if (!call.key.is_restricted()) return;
-  if (std::ranges::count(kRestrictedKeyRoutes, std::pair(route.method, route.pattern)) == 0)
-    reject_request(control::kPermissionDenied,
-                   "this API key is restricted to its own branches and cannot make this request",
-                   "Ask a person to do it.");
-  if (route.method == "POST" && route.pattern == "P/branches") check_branch_request(call, call.body["branch"]);
-  // Clients read the parent's description to find its name.
-  const bool reads_parent =
-      route.method == "GET" && route.pattern == "B" && call.path.at("branch") == call.key.branches_of;
-  if (call.path.contains("branch") && !reads_parent) check_may_use_branch(call, call.path.at("branch"));
-}
-
-bool may_use_branch(Call& call, const std::string& branch_id) {
-  if (!call.key.is_restricted()) return true;
-  if (std::ranges::count(created_branches(call), branch_id) == 0) return false;
-  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(true), branch_id);
-  return timeline != nullptr && timeline->branch.expires_at != 0;
-}
-
-void check_may_use_branch(Call& call, const std::string& branch_id) {
-  if (!may_use_branch(call, branch_id))
-    reject_request(control::kPermissionDenied, "this API key can use only the expiring branches that it has created",
-                   "Create a branch, and work on that.");
 }
 
 state::TimelineConfig& branch_or_key_parent(Call& call, const std::string& branch_id) {
@@ -131,7 +47,8 @@ void claim_branch(Call& call, state::TimelineConfig& timeline, state::UnixMillis
   state::TenantConfig& tenant = call.project();
   std::vector<std::string> ids = created_branches(call);
   // A branch that has lost its expiry time is not the key's any longer, even if it gets one again later.
-  std::erase_if(ids, [&](const std::string& id) { return !may_use_branch(call, id); });
+  std::erase_if(ids,
+                [&](const std::string& id) { return !is_authorized(call, Permission::kUseBranch, {.branch_id = id}); });
   const auto is_live = [&](const std::string& id) { return !control::find_branch_by_id(tenant, id)->branch.deleted; };
   if (std::ranges::count_if(ids, is_live) >= kBranchesPerKey)
     reject_request(control::kNotAllowed,

@@ -176,17 +176,18 @@ json update_own_user(Call& call) {
 }  // namespace
 
 Routes sign_in_routes() {
+  using enum Permission;
   return {
-      {"GET", "console/config", console_config, nullptr, 200, Permission::kPublic},
-      {"POST", "console/sign_in", sign_in, nullptr, 200, Permission::kPublic},
-      {"POST", "console/sso/start", start_sso, nullptr, 200, Permission::kPublic},
-      {"POST", "console/sso/finish", finish_sso, nullptr, 200, Permission::kPublic},
-      {"POST", "console/invitation", show_invitation, nullptr, 200, Permission::kPublic},
-      {"POST", "console/invitation/accept", accept_and_sign_in, nullptr, 200, Permission::kPublic},
-      {"GET", "console/me", own_user_view, nullptr, 200, Permission::kSession},
-      {"POST", "console/sign_out", sign_out, nullptr, 204, Permission::kSession},
-      {"PATCH", "users/me", update_own_user, nullptr, 200, Permission::kSession},
-      {"POST", "users/me/invitations", accept_as_current_user, nullptr, 200, Permission::kSession},
+      {"GET", "console/config", kPublic, console_config},
+      {"POST", "console/sign_in", kPublic, sign_in},
+      {"POST", "console/sso/start", kPublic, start_sso},
+      {"POST", "console/sso/finish", kPublic, finish_sso},
+      {"POST", "console/invitation", kPublic, show_invitation},
+      {"POST", "console/invitation/accept", kPublic, accept_and_sign_in},
+      {"GET", "console/me", kSession, own_user_view},
+      {"POST", "console/sign_out", kSession, sign_out, nullptr, 204},
+      {"PATCH", "users/me", kSession, update_own_user},
+      {"POST", "users/me/invitations", kSession, accept_as_current_user},
   };
 }
 

@@ -54,10 +54,11 @@ json disable_sso(Call& call) {
 }  // namespace
 
 Routes sso_routes() {
+  using enum Permission;
   return {
-      {"GET", "sso", show_sso_settings, nullptr, 200, Permission::kOperator},
-      {"PUT", "sso", put_sso_settings, nullptr, 200, Permission::kOperator},
-      {"DELETE", "sso", disable_sso, nullptr, 204, Permission::kOperator},
+      {"GET", "sso", kOperator, show_sso_settings},
+      {"PUT", "sso", kOperator, put_sso_settings},
+      {"DELETE", "sso", kOperator, disable_sso, nullptr, 204},
   };
 }
 

@@ -131,8 +131,9 @@ void upload_audit_log(const state::Cluster& cluster) {
 }
 
 Routes cluster_routes() {
+  using enum Permission;
   return {
-      {"GET", "cluster", describe_cluster, nullptr, 200, Permission::kOperator},
+      {"GET", "cluster", kOperator, describe_cluster},
   };
 }
 

@@ -5,6 +5,7 @@
 #include "common/base/quantity.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
+#include "control/api/access/authorize.h"
 #include "control/api/console/background.h"
 #include "control/api/console/time_series.h"
 #include "control/api/views.h"
@@ -115,8 +116,9 @@ void hide_passwords_in_queries(json& rows) {
 
 // Returns the agent's lists for `topic`. `empty` has the same fields, for an endpoint that is not running.
 json statistics_response(Call& call, const std::string& topic, json empty) {
-  const std::optional<json> found =
-      or_throw(fetch_statistics(call.cluster, call.endpoint(call.path["endpoint"]), topic));
+  const control::Endpoint endpoint = call.endpoint(call.path["endpoint"]);
+  authorize(call, Permission::kReadRows, {.timeline = &call.branch(endpoint.branch_id)});  // Statements quote values.
+  const std::optional<json> found = or_throw(fetch_statistics(call.cluster, endpoint, topic));
   empty["state"] = found ? "ok" : "asleep";
   if (found) empty.update(*found);
   hide_passwords_in_queries(empty[topic]);
@@ -158,12 +160,13 @@ void sample_running_endpoints(const state::Cluster& cluster, control::RunningEnd
 
 // Sessions and slow queries need the permission to read passwords, because the text of a query can contain any data.
 Routes monitoring_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/endpoints/:endpoint/metrics", endpoint_metrics},
-      {"GET", "P/endpoints/:endpoint/sessions", list_sessions, nullptr, 200, Permission::kPasswords},
-      {"GET", "P/endpoints/:endpoint/slow_queries", list_slow_queries, nullptr, 200, Permission::kPasswords},
-      {"POST", "P/endpoints/:endpoint/slow_queries/enable", enabled_slow_queries_response, enable_slow_queries, 200,
-       Permission::kAllProjects},
+      {"GET", "P/endpoints/:endpoint/metrics", kRead, endpoint_metrics},
+      {"GET", "P/endpoints/:endpoint/sessions", kPasswords, list_sessions},
+      {"GET", "P/endpoints/:endpoint/slow_queries", kPasswords, list_slow_queries},
+      {"POST", "P/endpoints/:endpoint/slow_queries/enable", kAllProjects, enabled_slow_queries_response,
+       enable_slow_queries},
   };
 }
 

@@ -2,9 +2,9 @@
 #include "control/api/console/sql_access.h"
 
 #include "common/auth/base64.h"
+#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
 #include "control/core/catalog/password_encryption.h"
@@ -21,7 +21,7 @@ constexpr const char* kEditorRole = "editor";
 
 people::SqlTickets issued_tickets;
 
-bool must_only_read(Call& call) { return call.branch().branch.is_protected && !is_project_admin(call); }
+bool must_only_read(Call& call) { return !is_authorized(call, Permission::kChange, {.timeline = &call.branch()}); }
 
 control::Catalog known_catalog(Call& call) {
   return or_throw(control::observe_catalog(call.cluster, {call.project().id, call.branch().id}));
@@ -41,9 +41,7 @@ json connection_parts(Call& call) {
 
 json describe_sql_access(Call& call) {
   const control::Catalog catalog = known_catalog(call);
-  const bool is_viewer =
-      call.key.is_read_only ||
-      role_in(call.key, call.caller, people::organization_of(call.project().project)) == people::Role::kViewer;
+  const bool is_viewer = !is_authorized(call, Permission::kAnyWriter);
   json view{{"access", is_viewer              ? "none"
                        : must_only_read(call) ? "read_only"
                                               : "read_write"},
@@ -51,7 +49,7 @@ json describe_sql_access(Call& call) {
             {"databases", json::array()},
             {"default_role", nullptr},
             {"default_database", "postgres"},
-            {"can_create_editor_role", !is_viewer && is_operator(call.key, call.caller)},
+            {"can_create_editor_role", is_authorized(call, Permission::kOperator)},
             {"connection", connection_parts(call)}};
   // The defaults are the oldest database, and its owner or else a role whose password is stored.
   const auto oldest = std::ranges::min_element(catalog.databases, {}, [](const auto& each) { return each.second.oid; });
@@ -136,9 +134,9 @@ void check_grant(Call& call, const std::string& encoded) {
   call.key = authenticate_again(call.cluster, grant["session"].text(),
                                 grant["key"].required().integer(0, int64_t{1} << 53, 0), call.caller);
   call.path = {{"project", grant["project"].required().text()}, {"branch", grant["branch"].required().text()}};
-  check_access(call, {.method = "POST", .pattern = "B/sql_tickets", .permission = Permission::kAnyWriter});
-  check_may_copy(call, call.branch(), call.branch().start_lsn);
-  if (!grant["read_only"].flag()) require_owner_if_protected(call, call.branch());
+  authorize(call, Route{.method = "POST", .pattern = "B/sql_tickets", .permission = Permission::kAnyWriter});
+  authorize(call, Permission::kCopyBranch, {.timeline = &call.branch()});
+  if (!grant["read_only"].flag()) authorize(call, Permission::kChange, {.timeline = &call.branch()});
 }
 
 json issue_sql_ticket(Call& call) {
@@ -146,7 +144,7 @@ json issue_sql_ticket(Call& call) {
                          .database = call.body["database_name"].required().text(),
                          .password = call.body["password"].text()};
   // Reading a protected branch gives the same data as copying it.
-  check_may_copy(call, call.branch(), call.branch().start_lsn);
+  authorize(call, Permission::kCopyBranch, {.timeline = &call.branch()});
   if (login.database.size() > 63) call.body["database_name"].reject("must not be longer than 63 bytes");
   if (login.password.size() > 1024) call.body["password"].reject("must not be longer than 1024 bytes");
   if (login.password.empty()) login.password = stored_password(call, login.role);
@@ -214,10 +212,11 @@ json redeem_sql_ticket(Call& call) {
 void recheck_sql_grant(Call& call) { check_grant(call, call.body["grant"].required().text()); }
 
 Routes sql_access_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/sql_access", describe_sql_access},
-      {"POST", "B/sql_tickets", issue_sql_ticket, nullptr, 201, Permission::kAnyWriter},
-      {"POST", "B/editor_role", editor_role_response, create_editor_role, 201, Permission::kOperator},
+      {"GET", "B/sql_access", kRead, describe_sql_access},
+      {"POST", "B/sql_tickets", kAnyWriter, issue_sql_ticket, nullptr, 201},
+      {"POST", "B/editor_role", kOperator, editor_role_response, create_editor_role, 201},
   };
 }
 

@@ -78,9 +78,10 @@ json project_storage(Call& call) {
 }  // namespace
 
 Routes storage_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/history", branch_history},
-      {"GET", "P/storage", project_storage},
+      {"GET", "B/history", kRead, branch_history},
+      {"GET", "P/storage", kRead, project_storage},
   };
 }
 

@@ -1,4 +1,5 @@
 // Handlers for the account and for API keys. All keys without a user appear as one user, in one region.
+#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/views.h"
 
@@ -43,6 +44,8 @@ json key_view(const Call& call, const control::ApiKey& key, const char* extra, j
   if (key.expires_at != 0) view["expires_at"] = rfc3339(key.expires_at);
   if (!key.project.empty()) view["project_id"] = key.project;
   if (key.is_restricted()) view["branches_of"] = key.branches_of;
+  if (key.source_key != 0) view["source_key_id"] = key.source_key;
+  if (!key.source_user.empty()) view["source_user_id"] = key.source_user;
   view[extra] = std::move(value);
   return view;
 }
@@ -54,11 +57,11 @@ std::vector<control::ApiKey> managed_keys(Call& call) {
   const std::string organization = is_of_organization ? call.path["organization"] : call.key.organization;
   std::vector<control::ApiKey> keys = or_throw(control::list_api_keys(call.cluster));
   std::erase_if(keys, [&](const control::ApiKey& key) {
-    // Keys from before there were organizations appear in the default one, but only to the operator.
-    if (organization == people::kDefaultOrganization && key.organization.empty() && key.user.empty())
-      return !is_operator(call.key, call.caller);
+    // The keys of the cluster appear in the default organization, but only to the operator.
+    if (organization == people::kDefaultOrganization && key.belongs_to_cluster)
+      return !is_authorized(call, Permission::kOperator);
     return !organization.empty() ? key.organization != organization
-                                 : !call.key.user.empty() && key.user != call.key.user;
+                                 : !call.key.belongs_to_cluster && key.user != call.key.user;
   });
   return keys;
 }
@@ -74,6 +77,9 @@ json create_key(Call& call) {
   control::ApiKey key{.name = call.body["key_name"].required().text(), .is_read_only = call.body["read_only"].flag()};
   key.organization = call.path.contains("organization") ? call.path["organization"] : call.key.organization;
   if (key.organization.empty()) key.user = call.key.user;
+  key.belongs_to_cluster = key.organization.empty() && call.key.belongs_to_cluster;
+  key.source_key = call.key.id;
+  if (!key.organization.empty()) key.source_user = call.key.user.empty() ? call.key.source_user : call.key.user;
   if (const Input project = call.body["project_id"]) {
     call.path["project"] = project.text();
     key.project = to_string(call.project().id);
@@ -86,7 +92,7 @@ json create_key(Call& call) {
   }
   // These limits keep one user or organization from using up the keys of the whole cluster.
   const size_t limit = key.user.empty() ? 200 : 20;
-  if (!is_operator(call.key, call.caller) && managed_keys(call).size() >= limit)
+  if (!is_authorized(call, Permission::kOperator) && managed_keys(call).size() >= limit)
     reject_request(control::kNotAllowed, fmt::format("the limit of {} API keys is reached", limit),
                    "Revoke keys that you no longer need.");
   // The new key must not expire later than the caller's key. Otherwise the holder of an expiring key could replace it
@@ -113,17 +119,18 @@ json revoke_key(Call& call) {
 }  // namespace
 
 Routes account_routes() {
+  using enum Permission;
   return {
-      {"GET", "auth",
+      {"GET", "auth", kRead,
        [](Call& call) { return json{{"account_id", account_id(call)}, {"auth_method", "api_key_user"}}; }},
-      {"GET", "users/me", user_response},
-      {"GET", "regions", regions_response},
-      {"GET", "api_keys", list_keys, nullptr, 200, Permission::kAccount},
-      {"POST", "api_keys", create_key, nullptr, 200, Permission::kAccount},
-      {"DELETE", "api_keys/:key", revoke_key, nullptr, 200, Permission::kAccount},
-      {"GET", "organizations/:organization/api_keys", list_keys, nullptr, 200, Permission::kAllProjects},
-      {"POST", "organizations/:organization/api_keys", create_key, nullptr, 200, Permission::kAllProjects},
-      {"DELETE", "organizations/:organization/api_keys/:key", revoke_key, nullptr, 200, Permission::kAllProjects},
+      {"GET", "users/me", kRead, user_response},
+      {"GET", "regions", kRead, regions_response},
+      {"GET", "api_keys", kAccount, list_keys},
+      {"POST", "api_keys", kAccount, create_key},
+      {"DELETE", "api_keys/:key", kAccount, revoke_key},
+      {"GET", "organizations/:organization/api_keys", kAllProjects, list_keys},
+      {"POST", "organizations/:organization/api_keys", kAllProjects, create_key},
+      {"DELETE", "organizations/:organization/api_keys/:key", kAllProjects, revoke_key},
   };
 }
 

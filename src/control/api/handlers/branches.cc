@@ -1,12 +1,12 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
+#include "control/api/access/authorize.h"
 #include "control/api/merges/id_reservation.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/copies.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/pageserver_call.h"
@@ -21,7 +21,8 @@ std::vector<const state::TimelineConfig*> matching_branches(Call& call) {
   for (const state::TimelineConfig& each : call.project().timelines) {
     const state::Branch& branch = each.branch;
     if (branch.is_snapshot() || branch.is_history() || branch.is_purging || (branch.deleted && !with_deleted)) continue;
-    if (branch.id != call.key.branches_of && !may_use_branch(call, branch.id)) continue;
+    if (branch.id != call.key.branches_of && !is_authorized(call, Permission::kUseBranch, {.branch_id = branch.id}))
+      continue;
     if (each.branch_name.contains(search) || branch.id.contains(search) || branch.label.contains(search))
       found.push_back(&each);
   }
@@ -79,6 +80,7 @@ void read_branch_options(state::TenantConfig& tenant, state::TimelineConfig& tim
 
 void submit_branch_creation(Call& call) {
   const Input input = call.body["branch"];
+  check_restricted_branch_options(call, input);
   if (input["init_source"].one_of({"parent-data", "schema-only"}) == "schema-only")
     return submit_schema_only_branch(call);
   input["archived"].reject_if_set();
@@ -121,7 +123,7 @@ void make_default(Call& call) {
     operation.shares = {operation.branch_id = call.branch().branch.id};
     // If the current default branch is protected, only an owner key may choose another one, because that redirects the
     // protected branch's clients to the new default.
-    require_owner_if_protected(call, control::default_branch(call.project()));
+    authorize(call, Permission::kChange, {.timeline = &control::default_branch(call.project())});
     or_throw(control::set_default_branch(call.project(), call.branch()));
   });
 }
@@ -191,7 +193,7 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
   if (ancestor.creation || ancestor.branch.is_closed)
     reject_request(control::kObjectLocked, "the source branch is being created or restored", "Try again later.");
   // Check the API key's permission before sending any request to storage.
-  check_may_copy(call, ancestor, ancestor.start_lsn);
+  authorize(call, Permission::kCopyBranch, {.timeline = &ancestor});
   // Load the roles and databases before choosing the branch point, so that every change that they record as applied
   // lies before that point.
   control::Catalog stored = or_throw(control::load_catalog(call.cluster, ancestor.id));
@@ -214,12 +216,14 @@ BranchSource choose_source(Call& call, const state::TimelineConfig& ancestor, co
 state::TimelineConfig& initialize_new_timeline(Call& call, const BranchSource& source,
                                                std::optional<TimelineId> replaced) {
   state::TenantConfig& tenant = call.project();
-  check_may_copy(call, *tenant.find_timeline(source.spec.ancestor), source.spec.creation.ancestor_lsn);
+  authorize(call, Permission::kCopyBranch,
+            {.timeline = tenant.find_timeline(source.spec.ancestor), .lsn = source.spec.creation.ancestor_lsn});
   const TimelineId ancestor = source.spec.ancestor;
   if (source.catalog != source.stored && or_throw(control::load_catalog(call.cluster, ancestor)) == source.stored)
     control::stage_catalog(call.cluster, tenant.id, *tenant.find_timeline(ancestor), source.catalog);
-  or_throw(control::inherit_catalog(call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced,
-                                    call.key.is_restricted() ? control::TimelineUser::kRestrictedKey : control::TimelineUser::kSameAsAncestor));
+  or_throw(control::inherit_catalog(
+      call.cluster, tenant, tenant.timelines.back(), source.catalog, replaced,
+      call.key.is_restricted() ? control::TimelineUser::kRestrictedKey : control::TimelineUser::kSameAsAncestor));
   if (source.time != 0) tenant.timelines.back().forked_at = source.time;
   return tenant.timelines.back();
 }
@@ -242,16 +246,17 @@ json new_branch_response(Call& call) {
 }
 
 Routes branch_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/branches", list_branches},
-      {"GET", "P/branches/count", [](Call& call) { return json{{"count", matching_branches(call).size()}}; }},
-      {"POST", "P/branches", created_branch_response, submit_branch_creation, 201},
-      {"GET", "B", get_branch},
-      {"PATCH", "B", changed_branch_response, update_branch},
-      {"DELETE", "B", changed_branch_response, delete_branch},
-      {"POST", "B/set_as_default", changed_branch_response, make_default},
-      {"POST", "B/restore", changed_branch_response, restore_branch},
-      {"POST", "B/recover", recovered_branch_response, recover_branch},
+      {"GET", "P/branches", kRead, list_branches},
+      {"GET", "P/branches/count", kRead, [](Call& call) { return json{{"count", matching_branches(call).size()}}; }},
+      {"POST", "P/branches", kChange, created_branch_response, submit_branch_creation, 201},
+      {"GET", "B", kRead, get_branch},
+      {"PATCH", "B", kChange, changed_branch_response, update_branch},
+      {"DELETE", "B", kChange, changed_branch_response, delete_branch},
+      {"POST", "B/set_as_default", kChange, changed_branch_response, make_default},
+      {"POST", "B/restore", kChange, changed_branch_response, restore_branch},
+      {"POST", "B/recover", kChange, recovered_branch_response, recover_branch},
   };
 }
 

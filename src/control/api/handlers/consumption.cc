@@ -1,4 +1,5 @@
 // Handlers for the consumption history. The only supported metric is compute_unit_seconds.
+#include "control/api/access/authorize.h"
 #include "control/api/views.h"
 
 namespace helium::api {
@@ -43,7 +44,8 @@ json consumption(Call& call, bool by_branch) {
   const std::string cursor = call.query["cursor"].text();
   std::map<std::string, TenantId> tenants;
   for (const state::TenantConfig& each : call.cluster.config.tenants) {
-    if (call.can_access(each) && is_requested("project_ids", to_string(each.id))) tenants[to_string(each.id)] = each.id;
+    if (role_in_project(call, each) && is_requested("project_ids", to_string(each.id)))
+      tenants[to_string(each.id)] = each.id;
   }
   json response;
   json& list = response[by_branch ? "branches" : "projects"] = json::array();
@@ -68,8 +70,9 @@ json consumption(Call& call, bool by_branch) {
 }  // namespace
 
 Routes consumption_routes() {
-  return {{"GET", "consumption_history/v2/projects", [](Call& call) { return consumption(call, false); }},
-          {"GET", "consumption_history/v2/branches", [](Call& call) { return consumption(call, true); }}};
+  using enum Permission;
+  return {{"GET", "consumption_history/v2/projects", kRead, [](Call& call) { return consumption(call, false); }},
+          {"GET", "consumption_history/v2/branches", kRead, [](Call& call) { return consumption(call, true); }}};
 }
 
 }  // namespace helium::api

@@ -2,8 +2,8 @@
 
 #include <set>
 
+#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/core/copies/copy.h"
 #include "control/core/copies/copy_records.h"
@@ -48,7 +48,7 @@ void check_may_use_rules(Call& call) {
       or_throw(control::load_copy(call.cluster, call.project().id, call.branch().branch.id));
   if (!still_awaits_rows(record)) return;
   if (const state::TimelineConfig* source = control::find_branch_by_id(call.project(), record.source_branch_id))
-    check_may_copy(call, *source, source->start_lsn);
+    authorize(call, Permission::kCopyBranch, {.timeline = source});
 }
 
 MaskingRules stored_masking_rules(Call& call) {
@@ -133,7 +133,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
   if (request.is_anonymized) annotation["anonymized"] = "true";  // Neon's clients look for this.
   Call source_call = call;  // The caller needs the same rights in the source's project.
   source_call.path = {{"project", request.source_project.text(call.path["project"])}};
-  check_access(source_call, {.method = "POST", .pattern = "P/branch_copies"});
+  authorize(source_call, Permission::kChange);
   const bool is_same_project = source_call.project().id == call.project().id;
   const std::string source_id = request.source_branch.text().empty()
                                     ? control::default_branch(source_call.project()).branch.id
@@ -146,7 +146,9 @@ void submit_copy(Call& call, const CopyRequest& request) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     const state::TimelineConfig from = source_call.branch(source_id);
     if (const state::TimelineConfig* ancestor = source_call.project().find_timeline(source.spec.ancestor))
-      check_may_copy(source_call, *ancestor, source.spec.creation.ancestor_lsn);
+      // Another project may allow other addresses.
+      authorize(source_call, is_same_project ? Permission::kCopyBranch : Permission::kReadRows,
+                {.timeline = ancestor, .lsn = source.spec.creation.ancestor_lsn});
     const control::CopyStep step{.source_project_id = to_string(source_call.project().id),
                                  .source_branch_id = source_id,
                                  .source_lsn = request.lsn.text(),
@@ -334,9 +336,10 @@ void start_anonymization(Call& call) {
     record.awaits_rows = still_awaits_rows(record);
     const TimelineId target = call.branch().id;
     const state::TimelineConfig source = record.awaits_rows ? call.branch(record.source_branch_id) : call.branch();
-    check_may_copy(call, source,
-                   record.awaits_rows && !record.source_lsn.empty() ? parse_lsn(record.source_lsn).value_or(Lsn())
-                                                                    : source.start_lsn);
+    authorize(call, Permission::kCopyBranch,
+              {.timeline = &source,
+               .lsn = record.awaits_rows && !record.source_lsn.empty() ? parse_lsn(record.source_lsn).value_or(Lsn())
+                                                                       : source.start_lsn});
     or_throw(control::plan_replacing_copy(call.project(), operation, target, source.pg_version,
                                           {.source_project_id = to_string(operation.tenant),
                                            .source_branch_id = source.branch.id,
@@ -356,17 +359,18 @@ void start_anonymization(Call& call) {
 void submit_schema_only_branch(Call& call) { submit_copy(call, read_neon_request(call, call.body)); }
 
 Routes copy_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/masking_rules", get_masking_rules, nullptr, 200, Permission::kPasswords},
-      {"PATCH", "B/masking_rules", get_masking_rules, replace_masking_rules},
-      {"GET", "B/masking_columns", get_masking_columns, nullptr, 200, Permission::kPasswords},
-      {"GET", "P/branch_copies", list_branch_copies},
-      {"POST", "P/branch_copies", new_copy_response, create_copy, 201},
-      {"GET", "P/branch_copies/:copy", get_copy},
-      {"POST", "P/branch_copies/:copy/cancel", get_copy, cancel_copy},
-      {"POST", "P/branch_anonymized", new_branch_response, create_neon_anonymized_branch, 201},
-      {"POST", "B/anonymize", anonymized_status, start_anonymization},
-      {"GET", "B/anonymized_status", anonymized_status},
+      {"GET", "B/masking_rules", kPasswords, get_masking_rules},
+      {"PATCH", "B/masking_rules", kChange, get_masking_rules, replace_masking_rules},
+      {"GET", "B/masking_columns", kPasswords, get_masking_columns},
+      {"GET", "P/branch_copies", kRead, list_branch_copies},
+      {"POST", "P/branch_copies", kChange, new_copy_response, create_copy, 201},
+      {"GET", "P/branch_copies/:copy", kRead, get_copy},
+      {"POST", "P/branch_copies/:copy/cancel", kChange, get_copy, cancel_copy},
+      {"POST", "P/branch_anonymized", kChange, new_branch_response, create_neon_anonymized_branch, 201},
+      {"POST", "B/anonymize", kChange, anonymized_status, start_anonymization},
+      {"GET", "B/anonymized_status", kRead, anonymized_status},
   };
 }
 

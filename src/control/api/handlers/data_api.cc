@@ -147,12 +147,14 @@ json delete_data_api(Call& call) {
 }  // namespace
 
 Routes data_api_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/data-api/:database", data_api_view},
-      {"POST", "B/data-api/:database", changed_data_api_response, [](Call& call) { submit_data_api(call, true); }, 201},
-      {"PATCH", "B/data-api/:database", changed_data_api_response, [](Call& call) { submit_data_api(call, false); },
-       201},
-      {"DELETE", "B/data-api/:database", delete_data_api},
+      {"GET", "B/data-api/:database", kRead, data_api_view},
+      {"POST", "B/data-api/:database", kChange, changed_data_api_response,
+       [](Call& call) { submit_data_api(call, true); }, 201},
+      {"PATCH", "B/data-api/:database", kChange, changed_data_api_response,
+       [](Call& call) { submit_data_api(call, false); }, 201},
+      {"DELETE", "B/data-api/:database", kChange, delete_data_api},
   };
 }
 

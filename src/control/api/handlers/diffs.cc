@@ -43,7 +43,7 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
   if (other == &branch) named.reject("must name another branch");
   const jobs::NamedState other_end{{call.project().id, other->id, Lsn::max()}, other->branch.id};
   const jobs::State fork = fork_or_reject(call, other_end, request.to);
-  check_may_read(call, fork);
+  authorize_state(call, Permission::kCopyBranch, fork);
   const state::TimelineConfig& owner =
       state::current_timeline_of(call.project(), *call.project().find_timeline(fork.timeline));
   request.from = {or_throw(jobs::lease_state(call.cluster, fork)), owner.branch.id};
@@ -190,12 +190,13 @@ json get_diff_sql(Call& call) {
 }  // namespace
 
 Routes diff_routes() {
+  using enum Permission;
   return {
-      {"POST", "P/diffs", create_diff, nullptr, 201, Permission::kAnyWriter},
-      {"GET", "P/diffs/:diff", get_diff, nullptr, 200, Permission::kAnyWriter},
-      {"DELETE", "P/diffs/:diff", delete_diff, nullptr, 204, Permission::kAnyWriter},
-      {"GET", "P/diffs/:diff/rows", list_diff_rows, nullptr, 200, Permission::kAnyWriter},
-      {"GET", "P/diffs/:diff/sql", get_diff_sql, nullptr, 200, Permission::kAnyWriter},
+      {"POST", "P/diffs", kAnyWriter, create_diff, nullptr, 201},
+      {"GET", "P/diffs/:diff", kAnyWriter, get_diff},
+      {"DELETE", "P/diffs/:diff", kAnyWriter, delete_diff, nullptr, 204},
+      {"GET", "P/diffs/:diff/rows", kAnyWriter, list_diff_rows},
+      {"GET", "P/diffs/:diff/sql", kAnyWriter, get_diff_sql},
   };
 }
 

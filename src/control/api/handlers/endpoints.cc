@@ -1,11 +1,11 @@
 // Handlers for endpoints. A read_only endpoint is a hot standby.
+#include "control/api/access/authorize.h"
 #include "control/state/names.h"
 #include "control/core/operations/effects.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
 #include "control/api/access/restricted_keys.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/http/client.h"
 #include "control/state/work_lock.h"
@@ -59,7 +59,7 @@ void create_endpoint(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     const Input input = call.body["endpoint"];
     const state::TimelineConfig& timeline = call.branch(input["branch_id"].required().text());
-    require_owner_if_protected(call, timeline);
+    authorize(call, Permission::kChange, {.timeline = &timeline});
     operation.action = "create_compute";
     operation.shares = {operation.branch_id = timeline.branch.id};
     plan_endpoint(call, operation, timeline, input);
@@ -120,7 +120,9 @@ json get_endpoint(Call& call) {
 json list_endpoints(Call& call) {
   const TimelineId only = call.path.contains("branch") ? call.branch().id : TimelineId();
   std::vector<control::Endpoint> endpoints = control::endpoints_on(call.cluster, {call.project().id, only});
-  std::erase_if(endpoints, [&](const control::Endpoint& each) { return !may_use_branch(call, each.branch_id); });
+  std::erase_if(endpoints, [&](const control::Endpoint& each) {
+    return !is_authorized(call, Permission::kUseBranch, {.branch_id = each.branch_id});
+  });
   return {{"endpoints", endpoint_views(call, endpoints)}};
 }
 
@@ -207,18 +209,19 @@ void plan_endpoint(Call& call, control::Operation& operation, const state::Timel
 }
 
 Routes endpoint_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/endpoints", list_endpoints},
-      {"GET", "B/endpoints", list_endpoints},
-      {"POST", "P/endpoints", changed_endpoint_response, create_endpoint, 201},
-      {"GET", "P/endpoints/:endpoint", get_endpoint},
-      {"PATCH", "P/endpoints/:endpoint", changed_endpoint_response, update_endpoint},
-      {"DELETE", "P/endpoints/:endpoint", changed_endpoint_response, delete_endpoint},
-      {"POST", "P/endpoints/:endpoint/start", changed_endpoint_response,
-       [](Call& call) { suspend_or_start_endpoint(call, false, true); }, 200, Permission::kAnyWriter},
-      {"POST", "P/endpoints/:endpoint/suspend", changed_endpoint_response,
+      {"GET", "P/endpoints", kRead, list_endpoints},
+      {"GET", "B/endpoints", kRead, list_endpoints},
+      {"POST", "P/endpoints", kChange, changed_endpoint_response, create_endpoint, 201},
+      {"GET", "P/endpoints/:endpoint", kRead, get_endpoint},
+      {"PATCH", "P/endpoints/:endpoint", kChange, changed_endpoint_response, update_endpoint},
+      {"DELETE", "P/endpoints/:endpoint", kChange, changed_endpoint_response, delete_endpoint},
+      {"POST", "P/endpoints/:endpoint/start", kAnyWriter, changed_endpoint_response,
+       [](Call& call) { suspend_or_start_endpoint(call, false, true); }},
+      {"POST", "P/endpoints/:endpoint/suspend", kChange, changed_endpoint_response,
        [](Call& call) { suspend_or_start_endpoint(call, true, false); }},
-      {"POST", "P/endpoints/:endpoint/restart", changed_endpoint_response,
+      {"POST", "P/endpoints/:endpoint/restart", kChange, changed_endpoint_response,
        [](Call& call) { suspend_or_start_endpoint(call, true, true); }},
   };
 }

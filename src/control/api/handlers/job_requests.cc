@@ -1,7 +1,6 @@
 #include "control/api/handlers/job_requests.h"
 
-#include "control/api/access/restricted_keys.h"
-#include "control/api/handlers/protection.h"
+#include "control/api/access/authorize.h"
 
 namespace helium::api {
 
@@ -11,25 +10,28 @@ jobs::NamedState read_state(Call& call, const Input& input) {
   if (lsn && !parse_lsn(lsn.text())) lsn.reject("must be an LSN such as 0/16F9A00");
   time.time();  // Rejects a value that is not RFC 3339.
   const state::TimelineConfig& branch = call.any_branch(input["branch_id"].required().text());
-  check_may_copy(call, branch, branch.start_lsn);
+  authorize(call, Permission::kReadRows, {.timeline = &branch});
   const jobs::State state =
       or_throw(jobs::resolve_state(call.cluster, call.project().id, branch.branch.id, {lsn.text(), time.text()}));
   return {state, branch.branch.id, time.text()};
 }
 
-void check_may_read(Call& call, const jobs::State& state) {
+void authorize_state(Call& call, Permission permission, const jobs::State& state) {
   if (const state::TimelineConfig* timeline = call.project().find_timeline(state.timeline))
-    check_may_copy(call, *timeline, state.lsn);
+    authorize(call, permission, {.timeline = timeline, .lsn = state.lsn});
 }
 
 void check_may_read(Call& call, const json& described, std::optional<Lsn> oldest_lsn) {
   const Lsn lsn = oldest_lsn.value_or(or_throw(parse_lsn(described.at("lsn").get<std::string>())));
   const TimelineId timeline = or_throw(parse_timeline_id(described.at("timeline_id").get<std::string>()));
-  check_may_read(call, jobs::State{call.project().id, timeline, lsn});
+  // A merge base has only rows that the other state's branch has had too.
+  const Permission permission =
+      described.value("is_merge_base", false) ? Permission::kCopyBranch : Permission::kReadRows;
+  authorize_state(call, permission, jobs::State{call.project().id, timeline, lsn});
   // A restore may have moved the branch to another timeline since.
   const std::string branch_id = described.at("branch_id").get<std::string>();
   if (const state::TimelineConfig* branch = control::find_branch_by_id(call.project(), branch_id))
-    check_may_copy(call, *branch, branch->start_lsn);
+    authorize(call, permission, {.timeline = branch});
 }
 
 jobs::Login read_login(Call& call) {
@@ -49,7 +51,7 @@ Timeout read_wait(const Call& call) {
 
 jobs::JobRecord find_visible_job(Call& call, const std::string& kind, const std::string& id, Timeout wait) {
   Result<jobs::JobRecord> record = jobs::find_job(call.project().id, id, wait);
-  if (record ? record->kind != kind || !may_see_object_of(call, record->key_id)
+  if (record ? record->kind != kind || !is_authorized(call, Permission::kSeeResult, {.creator_key_id = record->key_id})
              : record.error().code == control::kObjectNotFound)
     reject_request(control::kObjectNotFound, kind + " not found",
                    call.cluster.config.control_addresses().size() > 1

@@ -12,8 +12,8 @@ Routes row_history_routes();
 
 // Resolves the fields "branch_id", "timestamp" and "lsn" of `input`, and checks that the caller may read that state.
 jobs::NamedState read_state(Call& call, const Input& input);
-// Reading a state gives the same data as copying it, so this applies check_may_copy().
-void check_may_read(Call& call, const jobs::State& state);
+// Calls authorize() for the timeline and the LSN of a state.
+void authorize_state(Call& call, Permission permission, const jobs::State& state);
 // Does the same for the result of jobs::describe_state(). With `oldest_lsn`, it checks the history back to that LSN.
 void check_may_read(Call& call, const json& described, std::optional<Lsn> oldest_lsn = std::nullopt);
 // Reads "database_name" and "role_name" from the body, and adds them to the audit entry.

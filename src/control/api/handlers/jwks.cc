@@ -3,7 +3,7 @@
 
 #include <regex>
 
-#include "control/api/handlers/protection.h"
+#include "control/api/access/authorize.h"
 #include "control/api/views.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/tokens/token_records.h"
@@ -58,7 +58,8 @@ json load_jwks(Call& call, const std::string& id) {
 // Requires an owner key if the JWKS applies to a protected branch. A JWKS without a branch applies to all branches.
 void check_jwks_permissions(Call& call, const json& view) {
   for (const state::TimelineConfig& each : call.project().timelines) {
-    if (view.value("branch_id", each.branch.id) == each.branch.id) require_owner_if_protected(call, each);
+    if (view.value("branch_id", each.branch.id) == each.branch.id)
+      authorize(call, Permission::kChange, {.timeline = &each});
   }
 }
 
@@ -158,10 +159,11 @@ void check_token_role(Call& call, const std::string& branch_id, const std::strin
 }
 
 Routes jwks_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/jwks", list_jwks},
-      {"POST", "P/jwks", added_jwks_response, add_jwks, 201},
-      {"DELETE", "P/jwks/:jwks", delete_jwks},
+      {"GET", "P/jwks", kRead, list_jwks},
+      {"POST", "P/jwks", kChange, added_jwks_response, add_jwks, 201},
+      {"DELETE", "P/jwks/:jwks", kChange, delete_jwks},
   };
 }
 

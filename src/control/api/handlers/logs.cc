@@ -4,6 +4,7 @@
 
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
+#include "control/api/access/authorize.h"
 #include "control/core/computes/remote_computes.h"
 #include "control/core/endpoints/postgres_log.h"
 #include "control/core/operations/named_lock.h"
@@ -95,6 +96,7 @@ json log_page_view(const LogPage& page, bool is_truncated) {
 }
 
 json query_logs(Call& call) {
+  authorize(call, Permission::kReadRows, {.timeline = &call.branch()});  // Errors and statements quote values.
   const Input input = call.body;
   for (const char* name : {"logql", "scope_name", "trace_id"}) input[name].reject_if_set();
   const std::map<std::string, int> severity_numbers{{"trace", 1}, {"debug", 5},  {"info", 9},
@@ -153,10 +155,11 @@ json list_log_values(Call& call) {
 // Reading log contents needs an owner key, because logs quote the cluster owner's statements and settings, including
 // passwords.
 Routes log_routes() {
+  using enum Permission;
   return {
-      {"POST", "B/logs/query", query_logs, nullptr, 200, Permission::kAllProjects},
-      {"GET", "B/logs/fields", list_log_fields},
-      {"GET", "B/logs/fields/:field/values", list_log_values, nullptr, 200, Permission::kAllProjects},
+      {"POST", "B/logs/query", kAllProjects, query_logs},
+      {"GET", "B/logs/fields", kRead, list_log_fields},
+      {"GET", "B/logs/fields/:field/values", kAllProjects, list_log_values},
   };
 }
 

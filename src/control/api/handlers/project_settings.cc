@@ -1,5 +1,6 @@
 #include "control/api/handlers/project_settings.h"
 
+#include "control/api/access/authorize.h"
 #include "control/api/views.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
@@ -12,22 +13,17 @@ namespace {
 
 constexpr size_t kProjectSettingsMax = 200;
 
-// Superusers and some settings can run programs on the server. No API key may grant that, not even the operator's.
-bool is_server_command(const Call& call) {
-  return call.key.id == 0 && !call.caller.session && is_operator(call.key, call.caller);
-}
-
 // Changes only the named settings, because the caller may not see all of them. An empty value removes a setting.
-void read_project_pg_settings(const Call& call, const Input& input, json& stored) {
+void read_project_pg_settings(Call& call, const Input& input, json& stored) {
   if (stored.is_null()) stored = json::object();
   for (const auto& [given_name, value] : input.string_map()) {
     const std::string name = control::normalize_setting_name(given_name);
-    if (!is_api_setting(name) && !is_server_command(call))
+    if (!is_api_setting(name) && !is_authorized(call, Permission::kServerCommand))
       input[name].reject("cannot be set through the API",
                          "The operator can set it with 'helium project set -c' on the server.");
     if (value.empty()) {
       stored.erase(name);
-    } else if (!is_server_command(call) && !state::check_label("", value)) {
+    } else if (!is_authorized(call, Permission::kServerCommand) && !state::check_label("", value)) {
       input[name].reject("must be a short value without control characters");
     } else {
       stored[name] = value;
@@ -37,8 +33,8 @@ void read_project_pg_settings(const Call& call, const Input& input, json& stored
     input.reject(fmt::format("must not have more than {} settings", kProjectSettingsMax));
 }
 
-void check_egress(const Call& call, const Input& input) {
-  if (!is_server_command(call))
+void check_egress(Call& call, const Input& input) {
+  if (!is_authorized(call, Permission::kServerCommand))
     reject_request(control::kPermissionDenied, "settings.egress cannot be changed through the API",
                    "The operator can change it with 'helium project set --egress' on the server.");
   if (const auto parsed = sandbox::parse_egress(input.text()); !parsed)
@@ -90,7 +86,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
     settings["enable_logical_replication"] = logical.flag();
   }
   if (const Input superuser = input["superuser"]) {
-    if (is_server_command(call))
+    if (is_authorized(call, Permission::kServerCommand))
       settings["superuser"] = superuser.flag();
     else if (superuser.flag() != before.superuser)  // A client may send back what it has read.
       reject_request(control::kPermissionDenied, "settings.superuser cannot be changed through the API",
@@ -115,14 +111,14 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
     restart_running_endpoints(call, tenant.id, operation);
 }
 
-void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings) {
+void show_postgres_settings(Call& call, const state::TenantConfig& tenant, json& settings) {
   const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
   settings["enable_logical_replication"] = effective.logical_replication;
   settings["superuser"] = effective.superuser;
   if (call.cluster.config.isolation.enabled) settings["egress"] = effective.egress;
   json visible = json::object();
   for (const auto& [name, value] : settings["pg_settings"].items()) {
-    if (is_api_setting(name) || is_server_command(call)) visible[name] = value;
+    if (is_api_setting(name) || is_authorized(call, Permission::kServerCommand)) visible[name] = value;
   }
   settings["pg_settings"] = std::move(visible);
 }

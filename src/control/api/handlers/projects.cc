@@ -1,11 +1,10 @@
 // Handlers for projects and their operations.
+#include "control/api/access/authorize.h"
 #include "control/state/names.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/access/access.h"
-#include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/project_settings.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/io/pg_distribution.h"
 #include "control/state/postgres_builds.h"
@@ -103,7 +102,8 @@ json list_projects(Call& call) {
   std::map<std::string, const state::TenantConfig*> found;
   for (const state::TenantConfig& tenant : call.cluster.config.tenants) {
     const state::Project& project = tenant.project;
-    if (!call.can_access(tenant) || project.is_purging || bool(project.deleted) != call.query["recoverable"].flag())
+    if (!role_in_project(call, tenant) || project.is_purging ||
+        bool(project.deleted) != call.query["recoverable"].flag())
       continue;
     if (call.query["org_id"] && call.query["org_id"].text() != people::organization_of(project)) continue;
     if (project.name.contains(search) || to_string(tenant.id).contains(search))
@@ -168,7 +168,7 @@ void create_project(Call& call) {
 
 json new_project_response(Call& call) {
   // A repeated request skips create_project(), and its caller may have become a viewer who must not see the password.
-  require_role(call, people::organization_of(call.project().project), people::Role::kMember);
+  authorize(call, Permission::kNewProject);
   json response = new_branch_response(call);
   response["project"] = full_project_view(call, false);
   for (const json& connection : response.emplace("connection_uris", json::array()).first.value()) {
@@ -217,7 +217,8 @@ json list_operations(Call& call) {
   for (const state::Document& each :
        or_throw(call.cluster.state().list(control::kOperationKind, to_string(call.project().id), limit, cursor))) {
     const control::Operation operation = or_throw(control::decode_operation(each.body));
-    if (may_use_branch(call, operation.branch_id)) response["operations"].push_back(operation_view(operation));
+    if (is_authorized(call, Permission::kUseBranch, {.branch_id = operation.branch_id}))
+      response["operations"].push_back(operation_view(operation));
     response["pagination"]["cursor"] = std::to_string(each.number);
   }
   return response;
@@ -228,7 +229,7 @@ json get_operation(Call& call) {
   const Result<control::Operation> found = control::load_operation(call.cluster, call.path["operation"]);
   const control::Operation operation =
       !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
-  if (operation.tenant != tenant || !may_use_branch(call, operation.branch_id))
+  if (operation.tenant != tenant || !is_authorized(call, Permission::kUseBranch, {.branch_id = operation.branch_id}))
     reject_request(control::kObjectNotFound, "operation not found");
   return {{"operation", operation_view(operation)}};
 }
@@ -236,16 +237,17 @@ json get_operation(Call& call) {
 }  // namespace
 
 Routes project_routes() {
+  using enum Permission;
   return {
-      {"GET", "projects", list_projects},
-      {"GET", "projects/shared", [](Call&) { return json{{"projects", json::array()}}; }},
-      {"POST", "projects", new_project_response, create_project, 201, Permission::kNewProject},
-      {"GET", "P", [](Call& call) { return json{{"project", full_project_view(call, false)}}; }},
-      {"PATCH", "P", changed_project_response, update_project, 200, Permission::kAllProjects},
-      {"DELETE", "P", changed_project_response, delete_project, 200, Permission::kAllProjects},
-      {"POST", "P/recover", recovered_project_response, recover_project, 200, Permission::kAllProjects},
-      {"GET", "P/operations", list_operations},
-      {"GET", "P/operations/:operation", get_operation},
+      {"GET", "projects", kRead, list_projects},
+      {"GET", "projects/shared", kRead, [](Call&) { return json{{"projects", json::array()}}; }},
+      {"POST", "projects", kNewProject, new_project_response, create_project, 201},
+      {"GET", "P", kRead, [](Call& call) { return json{{"project", full_project_view(call, false)}}; }},
+      {"PATCH", "P", kAllProjects, changed_project_response, update_project},
+      {"DELETE", "P", kAllProjects, changed_project_response, delete_project},
+      {"POST", "P/recover", kAllProjects, recovered_project_response, recover_project},
+      {"GET", "P/operations", kRead, list_operations},
+      {"GET", "P/operations/:operation", kRead, get_operation},
   };
 }
 

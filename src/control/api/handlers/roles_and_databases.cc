@@ -1,5 +1,6 @@
 // Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
 // but changing them does.
+#include "control/api/access/authorize.h"
 #include "control/state/names.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
@@ -7,7 +8,6 @@
 #include "control/core/catalog/schema_dump.h"
 #include "control/core/tokens/token_records.h"
 #include "control/api/access/access.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "common/wire/proxy_link.h"
 
@@ -170,7 +170,7 @@ json connection_uri(Call& call) {
   if (branch.text(endpoint.branch_id) != endpoint.branch_id)
     endpoint_id.reject("names an endpoint that does not belong to branch_id");
   call.path["branch"] = endpoint.branch_id;
-  require_owner_if_protected(call, call.branch());
+  authorize(call, Permission::kChange, {.timeline = &call.branch()});
   const control::Catalog catalog = current_catalog(call);
   if (database != "postgres") get_entry(catalog.databases, database);
   const control::Role found = get_entry(catalog.roles, role);
@@ -222,10 +222,10 @@ json compare_schema(Call& call) {
   const state::TimelineConfig* parent = control::parent_of(call.project(), call.branch());
   if (!named && parent == nullptr) named.reject("is required, because the branch has no parent");
   const std::string base_id = named ? named.text() : parent->branch.id;
-  check_may_copy(call, call.branch(base_id), call.branch(base_id).start_lsn);
+  authorize(call, Permission::kCopyBranch, {.timeline = &call.branch(base_id)});
   std::string base = schema_of(call, base_id, call.query["base_lsn"], call.query["base_timestamp"]);
   std::string own = schema_of(call, branch_id, call.query["lsn"], call.query["timestamp"]);
-  if (!is_project_admin(call)) {
+  if (!is_authorized(call, Permission::kAllProjects)) {
     for (std::string* dump : {&base, &own}) *dump = control::without_foreign_options(*dump);
   }
   return {{"diff", or_throw(control::diff_schema_dumps(base, own, call.query["db_name"].text()))}};
@@ -271,21 +271,22 @@ std::string read_database_name(const Input& input, const std::string& default_va
 }
 
 Routes catalog_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/roles", [](Call& call) { return list_catalog_entries(call, "roles"); }},
-      {"POST", "B/roles", changed_role_response, create_role, 201},
-      {"GET", "B/roles/:role", get_role},
-      {"DELETE", "B/roles/:role", changed_role_response, delete_role},
-      {"POST", "B/roles/:role/reset_password", changed_role_response, reset_password},
-      {"GET", "B/roles/:role/reveal_password", reveal_password, nullptr, 200, Permission::kPasswords},
-      {"GET", "B/databases", [](Call& call) { return list_catalog_entries(call, "databases"); }},
-      {"POST", "B/databases", changed_database_response, create_database, 201},
-      {"GET", "B/databases/:database", get_database},
-      {"PATCH", "B/databases/:database", changed_database_response, update_database},
-      {"DELETE", "B/databases/:database", changed_database_response, delete_database},
-      {"GET", "P/connection_uri", connection_uri, nullptr, 200, Permission::kPasswords},
-      {"GET", "B/schema", dump_schema, nullptr, 200, Permission::kPasswords},
-      {"GET", "B/compare_schema", compare_schema, nullptr, 200, Permission::kPasswords},
+      {"GET", "B/roles", kRead, [](Call& call) { return list_catalog_entries(call, "roles"); }},
+      {"POST", "B/roles", kChange, changed_role_response, create_role, 201},
+      {"GET", "B/roles/:role", kRead, get_role},
+      {"DELETE", "B/roles/:role", kChange, changed_role_response, delete_role},
+      {"POST", "B/roles/:role/reset_password", kChange, changed_role_response, reset_password},
+      {"GET", "B/roles/:role/reveal_password", kPasswords, reveal_password},
+      {"GET", "B/databases", kRead, [](Call& call) { return list_catalog_entries(call, "databases"); }},
+      {"POST", "B/databases", kChange, changed_database_response, create_database, 201},
+      {"GET", "B/databases/:database", kRead, get_database},
+      {"PATCH", "B/databases/:database", kChange, changed_database_response, update_database},
+      {"DELETE", "B/databases/:database", kChange, changed_database_response, delete_database},
+      {"GET", "P/connection_uri", kPasswords, connection_uri},
+      {"GET", "B/schema", kPasswords, dump_schema},
+      {"GET", "B/compare_schema", kPasswords, compare_schema},
   };
 }
 

@@ -13,7 +13,8 @@ bool may_read_before(Call& call, const state::TimelineConfig& timeline) {
   const state::TimelineConfig* ancestor = call.project().find_timeline(*timeline.ancestor_id);
   if (call.key.is_restricted() || ancestor == nullptr || ancestor->branch.is_purging) return false;
   try {
-    check_may_read(call, jobs::State{call.project().id, timeline.id, Lsn(timeline.start_lsn.bytes() - 1)});
+    authorize_state(call, Permission::kReadRows,
+                    jobs::State{call.project().id, timeline.id, Lsn(timeline.start_lsn.bytes() - 1)});
     return true;
   } catch (const Error& error) {
     if (error.code != control::kPermissionDenied) throw;
@@ -84,10 +85,11 @@ json delete_row_history(Call& call) {
 }  // namespace
 
 Routes row_history_routes() {
+  using enum Permission;
   return {
-      {"POST", "P/row_histories", create_row_history, nullptr, 201, Permission::kAnyWriter},
-      {"GET", "P/row_histories/:row_history", get_row_history, nullptr, 200, Permission::kAnyWriter},
-      {"DELETE", "P/row_histories/:row_history", delete_row_history, nullptr, 204, Permission::kAnyWriter},
+      {"POST", "P/row_histories", kAnyWriter, create_row_history, nullptr, 201},
+      {"GET", "P/row_histories/:row_history", kAnyWriter, get_row_history},
+      {"DELETE", "P/row_histories/:row_history", kAnyWriter, delete_row_history, nullptr, 204},
   };
 }
 

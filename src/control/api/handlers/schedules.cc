@@ -2,6 +2,7 @@
 #include "control/api/handlers/schedules.h"
 
 #include "common/base/log.h"
+#include "control/api/access/access.h"
 #include "control/api/views.h"
 
 namespace helium::control {
@@ -130,7 +131,8 @@ void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& proje
   std::optional<std::string> failure;
   try {
     or_throw(cluster.refresh());
-    Call call{engine_, cluster, {}, {{"project", project}, {"branch", branch}}, {nullptr, ""}, {nullptr, ""}};
+    Call call{engine_,       cluster,      command_line_key(), {{"project", project}, {"branch", branch}},
+              {nullptr, ""}, {nullptr, ""}};
     const bool is_done = take_if_due(call);
     const MutexLock lock(mutex_);
     if (is_done && hour == scanned_hour_) pending_.erase(branch);
@@ -147,9 +149,10 @@ void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& proje
 }
 
 Routes schedule_routes() {
+  using enum Permission;
   return {
-      {"GET", "B/backup_schedule", get_schedule},
-      {"PUT", "B/backup_schedule", [](Call&) { return json::object(); }, put_schedule},
+      {"GET", "B/backup_schedule", kRead, get_schedule},
+      {"PUT", "B/backup_schedule", kChange, [](Call&) { return json::object(); }, put_schedule},
   };
 }
 

@@ -1,7 +1,7 @@
 // Handlers for snapshots, which are unlisted branches without endpoints. Restoring a snapshot creates a branch from it.
 // Finalizing the restore swaps that branch with the one that it is meant to replace.
+#include "control/api/access/authorize.h"
 #include "control/state/names.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/views.h"
 #include "control/core/hidden_snapshots.h"
 
@@ -89,7 +89,7 @@ void restore_snapshot(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant now) {
     if (call.body["finalize_restore"].flag()) {
       const state::TimelineConfig target = call.branch(target_id);
-      require_owner_if_protected(call, target);
+      authorize(call, Permission::kChange, {.timeline = &target});
       or_throw(control::make_public(control::plan_restore(call.project(), operation, target.id, source.spec,
                                                           backup_branch_name(target, now), now)));
       initialize_new_timeline(call, source, target.id);
@@ -119,7 +119,7 @@ void finalize_restore(Call& call) {
       reject_request(control::kNotAllowed,
                      "this branch was not restored from a snapshot, or its restore is already finalized");
     const state::TimelineConfig& target = call.branch(std::exchange(restored.branch.source_branch_id, ""));
-    require_owner_if_protected(call, target);
+    authorize(call, Permission::kChange, {.timeline = &target});
     or_throw(control::plan_swap(operation, target, restored));
     or_throw(control::make_public(
         control::rename_branch(call.project(), restored, call.body["name"].text(backup_branch_name(target, now)))));
@@ -150,13 +150,14 @@ state::TimelineConfig& plan_snapshot(Call& call, control::Operation& operation, 
 }
 
 Routes snapshot_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/snapshots", list_snapshots},
-      {"POST", "B/snapshot", changed_snapshot_response, create_snapshot, 200, Permission::kAnyWriter},
-      {"PATCH", "P/snapshots/:snapshot", changed_snapshot_response, update_snapshot},
-      {"DELETE", "P/snapshots/:snapshot", operations_response, delete_snapshot, 202},
-      {"POST", "P/snapshots/:snapshot/restore", new_branch_response, restore_snapshot, 200, Permission::kAnyWriter},
-      {"POST", "B/finalize_restore", operations_response, finalize_restore},
+      {"GET", "P/snapshots", kRead, list_snapshots},
+      {"POST", "B/snapshot", kAnyWriter, changed_snapshot_response, create_snapshot},
+      {"PATCH", "P/snapshots/:snapshot", kChange, changed_snapshot_response, update_snapshot},
+      {"DELETE", "P/snapshots/:snapshot", kChange, operations_response, delete_snapshot, 202},
+      {"POST", "P/snapshots/:snapshot/restore", kAnyWriter, new_branch_response, restore_snapshot},
+      {"POST", "B/finalize_restore", kChange, operations_response, finalize_restore},
   };
 }
 

@@ -178,15 +178,16 @@ json list_deliveries(Call& call) {
 }  // namespace
 
 Routes webhook_routes() {
+  using enum Permission;
   return {
-      {"GET", "P/webhooks", list_webhooks, nullptr, 200, Permission::kAllProjects},
-      {"POST", "P/webhooks", create_webhook, nullptr, 201, Permission::kAllProjects},
-      {"GET", "P/webhooks/:webhook", get_webhook, nullptr, 200, Permission::kAllProjects},
-      {"PATCH", "P/webhooks/:webhook", update_webhook, nullptr, 200, Permission::kAllProjects},
-      {"DELETE", "P/webhooks/:webhook", delete_webhook, nullptr, 200, Permission::kAllProjects},
-      {"POST", "P/webhooks/:webhook/rotate_secret", rotate_webhook_secret, nullptr, 200, Permission::kAllProjects},
-      {"POST", "P/webhooks/:webhook/test", send_test_event, nullptr, 202, Permission::kAllProjects},
-      {"GET", "P/webhooks/:webhook/deliveries", list_deliveries, nullptr, 200, Permission::kAllProjects},
+      {"GET", "P/webhooks", kAllProjects, list_webhooks},
+      {"POST", "P/webhooks", kAllProjects, create_webhook, nullptr, 201},
+      {"GET", "P/webhooks/:webhook", kAllProjects, get_webhook},
+      {"PATCH", "P/webhooks/:webhook", kAllProjects, update_webhook},
+      {"DELETE", "P/webhooks/:webhook", kAllProjects, delete_webhook},
+      {"POST", "P/webhooks/:webhook/rotate_secret", kAllProjects, rotate_webhook_secret},
+      {"POST", "P/webhooks/:webhook/test", kAllProjects, send_test_event, nullptr, 202},
+      {"GET", "P/webhooks/:webhook/deliveries", kAllProjects, list_deliveries},
   };
 }
 

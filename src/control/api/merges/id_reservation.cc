@@ -1,6 +1,6 @@
 #include "control/api/merges/id_reservation.h"
 
-#include "control/api/handlers/protection.h"
+#include "control/api/access/authorize.h"
 #include "control/merges/merge_runner.h"
 #include "control/merges/reserved_ids.h"
 
@@ -27,7 +27,7 @@ void plan_id_reservation(Call& call, const control::Operation& operation, const 
   if (!count) return;
   or_throw(merges::check_merge_runner());
   const state::TimelineConfig& parent = call.branch(parent_id);
-  require_owner_if_protected(call, parent);  // The reservation advances the parent's sequences.
+  authorize(call, Permission::kChange, {.timeline = &parent});  // The reservation advances the parent's sequences.
   call.primary_of(parent);
   const auto is_primary = [](const Input& endpoint) { return endpoint["type"].text() == "read_write"; };
   if (std::ranges::none_of(call.body["endpoints"].items(10), is_primary))

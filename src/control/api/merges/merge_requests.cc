@@ -1,10 +1,10 @@
 // Handlers for merge requests.
 #include "control/api/merges/merge_requests.h"
 
+#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/job_requests.h"
-#include "control/api/handlers/protection.h"
 #include "control/api/merges/merge_views.h"
 #include "control/jobs/program.h"
 #include "control/merges/merge_program.h"
@@ -31,11 +31,11 @@ std::string bounded_text(const Input& input, size_t bytes_max, const std::string
 
 // A merge request shows the data of both branches, and its rehearsal is a copy of the target.
 void check_may_read_branches(Call& call, const MergeRequest& request) {
-  if (!may_see_object_of(call, request.creator_key_id))
+  if (!is_authorized(call, Permission::kSeeResult, {.creator_key_id = request.creator_key_id}))
     reject_request(control::kObjectNotFound, "merge request not found");
   for (const std::string& id : {request.source_branch_id, request.target_branch_id}) {
     if (const state::TimelineConfig* branch = control::find_branch_by_id(call.project(), id))
-      check_may_copy(call, *branch, branch->start_lsn);
+      authorize(call, Permission::kReadRows, {.timeline = branch});
   }
 }
 
@@ -51,7 +51,8 @@ json change_merge_request(Call& call, const std::function<Status(MergeRequest&)>
   const MergeRequest changed = or_throw(
       merges::change_request(call.cluster, call.project().id, call.path["merge_request"], [&](MergeRequest& request) {
         check_may_read_branches(call, request);
-        check_may_use_branch(call, request.source_branch_id);
+        authorize(call, Permission::kUseBranch, {.branch_id = request.source_branch_id});
+        if (has_lost_approval(call, request)) request.approved_revision = 0;
         return change(request);
       }));
   merges::advance_request(call.engine, changed.tenant, changed.id);
@@ -94,7 +95,8 @@ void read_merge_branches(Call& call, MergeRequest& request) {
                    fmt::format("branches '{}' and '{}' have no common history", source.branch_name, target.branch_name),
                    "A schema-only, anonymized, upgraded or promoted branch cannot be merged with its origin.");
   }
-  check_may_read(call, *fork);  // Conflicts show the base's values, and the fork may be a state of a third branch.
+  authorize_state(call, Permission::kCopyBranch, *fork);
+  // Conflicts show the base's values, and the fork may be a state of a third branch.
   request.source_branch_id = source.branch.id;
   request.target_branch_id = target.branch.id;
 }
@@ -120,7 +122,7 @@ void read_reverted_merge(Call& call, MergeRequest& request, jobs::Login& login) 
 }
 
 void read_undo(Call& call, MergeRequest& request, jobs::Login& login) {
-  if (call.key.is_restricted()) reject_request(control::kPermissionDenied, "a restricted key cannot request an undo");
+  authorize(call, Permission::kUndo);
   if (request.kind == RequestKind::kRevertMerge)
     read_reverted_merge(call, request, login);
   else
@@ -207,7 +209,7 @@ json list_merge_requests(Call& call) {
     if (page.empty()) return response;
     for (const auto& [number, request] : page) {
       const bool matches =
-          may_see_object_of(call, request.creator_key_id) &&
+          is_authorized(call, Permission::kSeeResult, {.creator_key_id = request.creator_key_id}) &&
           (branch_id.empty() || branch_id == request.source_branch_id || branch_id == request.target_branch_id);
       if (matches && std::ssize(response["merge_requests"]) == limit) {
         response["pagination"]["next"] = std::to_string(below);
@@ -321,17 +323,15 @@ json patch_merge_request(Call& call) {
 int64_t read_revision(Call& call) { return call.body["revision"].required().integer(1, kExactIntegerMax, 0); }
 
 json approve_merge_request(Call& call) {
-  if (!is_project_admin(call))
-    reject_request(control::kPermissionDenied, "only an admin can approve a merge request", "Ask an admin.");
   return change_merge_request(call, [&](MergeRequest& request) {
     if (call.body["digest"].text(request.digest()) != request.digest())
       reject_request(control::kObjectConflict, "the merge request has another digest now", "Review it again.");
-    return merges::approve(request, read_revision(call), {caller_label(call), state::unix_millis()});
+    return merges::approve(request, read_revision(call),
+                           {caller_label(call), state::unix_millis(), call.key.user, call.key.id});
   });
 }
 
 json apply_merge_request(Call& call) {
-  if (call.key.is_restricted()) reject_request(control::kPermissionDenied, "a restricted key cannot merge");
   return change_merge_request(call, [&](MergeRequest& request) -> Status {
     HELIUM_ASSIGN(const state::TimelineConfig* target,
                   merges::find_listed_branch(call.cluster, request.tenant, request.target_branch_id));
@@ -349,20 +349,17 @@ json change_without_body(Call& call) {
 Routes merge_request_routes() {
   using enum Permission;
   return {
-      {"GET", "P/merge_requests", list_merge_requests},
-      {"POST", "P/merge_requests", create_merge_request, nullptr, 201, kAnyWriter},
-      {"GET", "P/merge_requests/:merge_request", get_merge_request, nullptr, 200, kPasswords},
-      {"PATCH", "P/merge_requests/:merge_request", patch_merge_request, nullptr, 200, kAnyWriter},
-      {"GET", "P/merge_requests/:merge_request/conflicts", list_report_entries<true>, nullptr, 200, kPasswords},
-      {"GET", "P/merge_requests/:merge_request/equal_changes", list_report_entries<false>, nullptr, 200, kPasswords},
-      {"POST", "P/merge_requests/:merge_request/update", change_without_body<merges::request_update>, nullptr, 200,
-       kAnyWriter},
-      {"POST", "P/merge_requests/:merge_request/approve", approve_merge_request, nullptr, 200, kAllProjects},
-      {"POST", "P/merge_requests/:merge_request/merge", apply_merge_request, nullptr, 200, kAnyWriter},
-      {"POST", "P/merge_requests/:merge_request/cancel", change_without_body<merges::request_cancel>, nullptr, 200,
-       kAnyWriter},
-      {"POST", "P/merge_requests/:merge_request/close", change_without_body<merges::request_close>, nullptr, 200,
-       kAnyWriter},
+      {"GET", "P/merge_requests", kRead, list_merge_requests},
+      {"POST", "P/merge_requests", kAnyWriter, create_merge_request, nullptr, 201},
+      {"GET", "P/merge_requests/:merge_request", kPasswords, get_merge_request},
+      {"PATCH", "P/merge_requests/:merge_request", kAnyWriter, patch_merge_request},
+      {"GET", "P/merge_requests/:merge_request/conflicts", kPasswords, list_report_entries<true>},
+      {"GET", "P/merge_requests/:merge_request/equal_changes", kPasswords, list_report_entries<false>},
+      {"POST", "P/merge_requests/:merge_request/update", kAnyWriter, change_without_body<merges::request_update>},
+      {"POST", "P/merge_requests/:merge_request/approve", kAllProjects, approve_merge_request},
+      {"POST", "P/merge_requests/:merge_request/merge", kAnyWriter, apply_merge_request},
+      {"POST", "P/merge_requests/:merge_request/cancel", kAnyWriter, change_without_body<merges::request_cancel>},
+      {"POST", "P/merge_requests/:merge_request/close", kAnyWriter, change_without_body<merges::request_close>},
   };
 }
 

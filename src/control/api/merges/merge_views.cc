@@ -5,11 +5,11 @@
 namespace helium::api {
 namespace {
 
-json approval_view(const merges::MergeRequest& request, const state::TimelineConfig* target) {
+json approval_view(Call& call, const merges::MergeRequest& request, const state::TimelineConfig* target) {
+  const bool is_approved = request.is_approved() && !has_lost_approval(call, request);
   json view{{"required", request.is_open() && target != nullptr && target->branch.is_protected},
-            {"approved", request.is_approved()}};
-  if (request.is_approved())
-    view.update({{"approved_by", request.approved.by}, {"approved_at", rfc3339(request.approved.at)}});
+            {"approved", is_approved}};
+  if (is_approved) view.update({{"approved_by", request.approved.by}, {"approved_at", rfc3339(request.approved.at)}});
   return view;
 }
 
@@ -26,6 +26,12 @@ void add_plan_view(const merges::MergeRequest& request, json& view) {
 }
 
 }  // namespace
+
+bool has_lost_approval(Call& call, const merges::MergeRequest& request) {
+  return request.approved_revision != 0 && request.is_open() && request.status != merges::RequestStatus::kMerging &&
+         !people::is_admin(call.cluster, {request.approved.user_id, request.approved.key_id},
+                           people::organization_of(call.project().project));
+}
 
 json merge_request_summary(Call& call, const merges::MergeRequest& request) {
   const state::TimelineConfig* source = control::find_branch_by_id(call.project(), request.source_branch_id);
@@ -48,7 +54,7 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
             {"revision", request.revision},
             {"conflict_count", request.conflict_count()},
             {"resolution_count", request.choices.resolutions.size()},
-            {"approval", approval_view(request, target)},
+            {"approval", approval_view(call, request, target)},
             {"created_by", request.created.by},
             {"created_at", rfc3339(request.created.at)},
             {"updated_at", rfc3339(request.updated_at)}};

@@ -6,6 +6,9 @@
 
 namespace helium::api {
 
+// Returns true if the request waits for its merge, and whoever approved it is no longer an admin.
+bool has_lost_approval(Call& call, const merges::MergeRequest& request);
+
 // Returns the fields that a viewer may read. They contain no data of the database.
 json merge_request_summary(Call& call, const merges::MergeRequest& request);
 // Returns {"merge_request": …} with all fields.

@@ -264,8 +264,7 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 }
 
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
-                       Catalog catalog, std::optional<TimelineId> replaced, TimelineUser user,
-                       bool has_own_history) {
+                       Catalog catalog, std::optional<TimelineId> replaced, TimelineUser user, bool has_own_history) {
   HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
   catalog.forbids_superusers = user == TimelineUser::kRestrictedKey ||
                                (in_use.forbids_superusers && tenant.find_timeline(*replaced)->branch.expires_at != 0);

@@ -100,10 +100,10 @@ enum class TimelineUser {
 // Derives the catalog of `child` from its ancestor's `catalog`, and adds it to the next commit. The child gets the
 // ancestor's current passwords even if it branches from a past point, except that no password of a protected branch is
 // valid on its child. If `child` will replace the timeline `replaced`, the passwords of that timeline stay valid where
-// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. A branch of
-// a restricted key stays one as long as it has an expiry time. A child that gets new passwords
-// also loses its ancestor's secrets, unless it is a snapshot, which is a backup, or `has_own_history` says that it is
-// already in use, so that the secrets may be its own.
+// keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. A branch
+// of a restricted key stays one as long as it has an expiry time. A child that gets new passwords also loses its
+// ancestor's secrets, unless it is a snapshot, which is a backup, or `has_own_history` says that it is already in use,
+// so that the secrets may be its own.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt,
                        TimelineUser user = TimelineUser::kSameAsAncestor, bool has_own_history = false);

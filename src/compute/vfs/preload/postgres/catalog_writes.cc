@@ -24,7 +24,7 @@ namespace {
 
 constexpr uint32_t kFirstGenbkiObjectId = 10000;  // The catalogs have lower OIDs, and the system views higher ones.
 constexpr uint32_t kPgAuthid = 1260;
-constexpr uint32_t kAclWrite = 1 | 4 | 8;         // ACL_INSERT | ACL_UPDATE | ACL_DELETE
+constexpr uint32_t kAclWrite = 1 | 4 | 8;  // ACL_INSERT | ACL_UPDATE | ACL_DELETE
 
 // The start of PostgreSQL's List of pointers.
 struct List {

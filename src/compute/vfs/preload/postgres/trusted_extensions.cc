@@ -214,8 +214,7 @@ FILE* open_extension_file(const char* name) {
 }
 
 size_t extension_script_growth(const char* name) {
-  return name != nullptr && is_extension_script(name) && is_elevated_script() ? strlen(grants_after_script(name))
-                                                                                  : 0;
+  return name != nullptr && is_extension_script(name) && is_elevated_script() ? strlen(grants_after_script(name)) : 0;
 }
 
 bool is_in_elevated_script() {

@@ -1,0 +1,197 @@
+#include "control/api/access/authorize.h"
+
+#include <algorithm>
+
+#include "common/wire/route.h"
+#include "control/api/access/access.h"
+#include "control/api/access/restricted_keys.h"
+#include "control/api/views.h"
+#include "control/state/history_timelines.h"
+
+namespace helium::api {
+namespace {
+
+// Before you add a route, check that its handler finds every branch and endpoint through Call, and that it filters what
+// it lists. test_restricted_keys.py has the same list, and tries every route against objects of others.
+constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] = {
+    {"GET", "auth"},
+    {"GET", "users/me"},
+    {"GET", "regions"},
+    {"GET", "projects"},
+    {"GET", "P"},
+    {"GET", "P/operations"},
+    {"GET", "P/operations/:operation"},
+    {"GET", "P/branches"},
+    {"GET", "P/branches/count"},
+    {"POST", "P/branches"},
+    {"GET", "B"},
+    {"PATCH", "B"},
+    {"DELETE", "B"},
+    {"GET", "P/endpoints"},
+    {"GET", "B/endpoints"},
+    {"POST", "P/endpoints"},
+    {"GET", "P/endpoints/:endpoint"},
+    {"DELETE", "P/endpoints/:endpoint"},
+    {"POST", "P/endpoints/:endpoint/start"},
+    {"POST", "P/endpoints/:endpoint/suspend"},
+    {"POST", "P/endpoints/:endpoint/restart"},
+    {"GET", "P/endpoints/:endpoint/sessions"},
+    {"GET", "P/endpoints/:endpoint/slow_queries"},
+    {"GET", "B/roles"},
+    {"POST", "B/roles"},
+    {"GET", "B/roles/:role"},
+    {"DELETE", "B/roles/:role"},
+    {"POST", "B/roles/:role/reset_password"},
+    {"GET", "B/roles/:role/reveal_password"},
+    {"GET", "B/databases"},
+    {"POST", "B/databases"},
+    {"GET", "B/databases/:database"},
+    {"PATCH", "B/databases/:database"},
+    {"DELETE", "B/databases/:database"},
+    {"GET", "P/connection_uri"},
+    {"GET", "B/schema"},
+    {"GET", "B/sql_access"},
+    {"POST", "B/sql_tickets"},
+    {"POST", "P/diffs"},
+    {"GET", "P/diffs/:diff"},
+    {"DELETE", "P/diffs/:diff"},
+    {"GET", "P/diffs/:diff/rows"},
+    {"GET", "P/diffs/:diff/sql"},
+    {"POST", "P/row_histories"},
+    {"GET", "P/row_histories/:row_history"},
+    {"DELETE", "P/row_histories/:row_history"},
+    {"GET", "P/merge_requests"},
+    {"POST", "P/merge_requests"},
+    {"GET", "P/merge_requests/:merge_request"},
+    {"PATCH", "P/merge_requests/:merge_request"},
+    {"GET", "P/merge_requests/:merge_request/conflicts"},
+    {"GET", "P/merge_requests/:merge_request/equal_changes"},
+    {"POST", "P/merge_requests/:merge_request/update"},
+    {"POST", "P/merge_requests/:merge_request/cancel"},
+    {"POST", "P/merge_requests/:merge_request/close"},
+};
+
+// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
+const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  const state::TimelineConfig& current = state::current_timeline_of(tenant, timeline);
+  const state::TimelineConfig* origin =
+      current.branch.is_snapshot() ? control::find_branch_by_id(tenant, current.branch.source_branch_id) : &current;
+  return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
+}
+
+const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const AccessTarget& target) {
+  for (const state::TimelineConfig* each = target.timeline; each != nullptr;) {
+    if (const state::TimelineConfig* origin = protected_origin(tenant, *each)) return origin;
+    const bool is_earlier = each->ancestor_id && target.lsn && *target.lsn < each->start_lsn;
+    each = is_earlier ? tenant.find_timeline(*each->ancestor_id) : nullptr;
+  }
+  return nullptr;
+}
+
+// Applies the rule that the proxy gets in a route (control/core/endpoints/routes.cc).
+bool is_address_allowed(json rule, bool is_protected, const std::string& peer) {
+  if (rule["ips"].empty() || (rule["protected_branches_only"] == true && !is_protected)) return true;
+  const Result<wire::IpRange> address = wire::parse_ip_range(peer);
+  return address && wire::Route{.allowed_ips = rule["ips"].get<std::vector<std::string>>()}.allows(address->first);
+}
+
+// A person takes a branch away from a restricted key by removing its expiry time.
+bool is_own_branch(Call& call, const std::string& branch_id) {
+  if (std::ranges::count(created_branches(call), branch_id) == 0) return false;
+  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(true), branch_id);
+  return timeline != nullptr && timeline->branch.expires_at != 0;
+}
+
+AccessFacts facts_about_caller(const Call& call) {
+  const control::ApiKey& key = call.key;
+  return {.is_authenticated = key.belongs_to_cluster || !key.organization.empty() || call.caller.user,
+          .is_operator = is_operator(key, call.caller),
+          .is_command_line = key.belongs_to_cluster && key.id == 0,
+          .is_at_console = !call.caller.console_origin.empty(),
+          .has_session = call.caller.session.has_value(),
+          .is_read_only_key = key.is_read_only,
+          .is_project_key = !key.project.empty(),
+          .is_restricted_key = key.is_restricted(),
+          .is_expiring_key = key.expires_at != 0,
+          .is_get = true,
+          .is_open_to_restricted_keys = true};
+}
+
+// Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
+state::TenantConfig* project_of(Call& call) {
+  const Result<TenantId> id =
+      call.path.contains("project") ? parse_tenant_id(call.path["project"]) : call.operation.tenant;
+  return id ? call.cluster.config.find_tenant(*id) : nullptr;
+}
+
+AccessFacts collect_facts(Call& call, Permission permission, const AccessTarget& target) {
+  AccessFacts facts = facts_about_caller(call);
+  if (permission == Permission::kUseBranch || permission == Permission::kSeeResult) {
+    facts.is_own =
+        facts.is_restricted_key && (permission == Permission::kUseBranch ? is_own_branch(call, target.branch_id)
+                                                                         : target.creator_key_id == call.key.id);
+    return facts;
+  }
+  if (!target.organization.empty()) {
+    facts.scope = "organization";
+    if (std::ranges::count(visible_organizations(call), target.organization, &people::Organization::id) > 0)
+      facts.role = role_in(call.key, call.caller, target.organization);
+    return facts;
+  }
+  state::TenantConfig* const tenant = project_of(call);
+  if (tenant != nullptr || call.path.contains("project")) facts.scope = "project";
+  if (tenant != nullptr) facts.role = role_in_project(call, *tenant);
+  if (tenant == nullptr || target.timeline == nullptr) return facts;
+  const state::TimelineConfig* const origin = protected_origin(*tenant, target);
+  if (origin != nullptr) facts.protected_branch = origin->branch_name;
+  json settings = stored_settings(tenant->project)["settings"];
+  facts.allows_copies = settings[kCopySetting] != false;
+  facts.is_address_allowed = is_address_allowed(settings["allowed_ips"], origin != nullptr, call.request.peer);
+  return facts;
+}
+
+// Returns the branch or snapshot that the path names, or the branch of its endpoint, or else null.
+const state::TimelineConfig* timeline_of_path(Call& call) {
+  state::TenantConfig* const tenant = project_of(call);
+  std::string id;
+  for (const char* name : {"branch", "snapshot"}) {
+    if (call.path.contains(name)) id = call.path.at(name);
+  }
+  if (call.path.contains("endpoint"))
+    id = control::find_endpoint_by_id(call.cluster, call.path.at("endpoint")).value_or(control::Endpoint()).branch_id;
+  return tenant != nullptr && !id.empty() ? control::find_branch_by_id(*tenant, id) : nullptr;
+}
+
+}  // namespace
+
+void authorize(Call& call, const Route& route) {
+  AccessTarget target;
+  if (call.path.contains("organization")) target.organization = call.path["organization"];
+  AccessFacts facts = collect_facts(call, route.permission, target);
+  facts.is_get = route.method == "GET";
+  facts.is_open_to_restricted_keys =
+      std::ranges::count(kRestrictedKeyRoutes, std::pair(route.method, route.pattern)) > 0;
+  or_throw(decide_access(route.permission, facts));
+  // Clients read the description of a restricted key's parent to find its name.
+  if (call.path.contains("branch") &&
+      !(facts.is_get && route.pattern == "B" && call.path["branch"] == call.key.branches_of))
+    authorize(call, Permission::kUseBranch, {.branch_id = call.path["branch"]});
+  if (!facts.is_admin() && (route.permission == Permission::kChange || route.permission == Permission::kPasswords))
+    authorize(call, route.permission, {.timeline = timeline_of_path(call)});
+}
+
+void authorize(Call& call, Permission permission, const AccessTarget& target) {
+  or_throw(decide_access(permission, collect_facts(call, permission, target)));
+}
+
+bool is_authorized(Call& call, Permission permission, const AccessTarget& target) {
+  return decide_access(permission, collect_facts(call, permission, target)).has_value();
+}
+
+std::optional<people::Role> role_in_project(const Call& call, const state::TenantConfig& tenant) {
+  if (!call.key.project.empty() && call.key.project != to_string(tenant.id)) return std::nullopt;
+  // Finding the organization takes time, and a key of the cluster has the same role in each.
+  return role_in(call.key, call.caller, call.key.belongs_to_cluster ? "" : people::organization_of(tenant.project));
+}
+
+}  // namespace helium::api
