@@ -13,6 +13,7 @@ const axe = require('axe-core');
 const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 90_000);
 
 const visitors = [];
+let audits = 0;
 
 export async function run(program, ...parameters) {
   return (await promisify(execFile)(program, parameters)).stdout.trim();
@@ -180,6 +181,9 @@ export class Visitor {
         !document.querySelector('.loading, [data-loading]') &&
         document.getAnimations().every((each) => each.effect.getTiming().iterations === Infinity),
     );
+    if (await this.page.locator('[onerror]').count()) this.problems.push(`text became markup on ${name}`);
+    // axe takes seconds of processor time, so the short form of a script runs it only on its first page.
+    if (process.env.FULL_SIZE === '' && audits++ > 0) return;
     if (!(await this.page.evaluate(() => 'axe' in window))) await this.page.evaluate(axe.source);
     // The page can change while axe reads it, for example when a notification fades. A real finding stays.
     let violations;
@@ -191,6 +195,5 @@ export class Visitor {
     }
     for (const { id, nodes } of violations)
       this.problems.push(`axe on ${name}: ${id}: ${nodes[0].html.slice(0, 200)}: ${nodes[0].failureSummary}`);
-    if (await this.page.locator('[onerror]').count()) this.problems.push(`text became markup on ${name}`);
   }
 }

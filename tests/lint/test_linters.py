@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -10,6 +11,9 @@ import pytest
 from sources import ROOT, cpp_files, scripts, texts
 
 pytestmark = pytest.mark.quick
+
+# All clones share this directory, as they share the compiler's cache.
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "helium")
 
 
 def run(*command, advice=""):
@@ -22,11 +26,11 @@ def run_on_changed(command, config, paths, advice=""):
     """Runs a linter on those files that it has not yet accepted with the same content, options and version."""
     settings = [command, texts()[config], subprocess.check_output([*command, "--version"])]
     checksums = {path: hashlib.sha256(repr([settings, path, texts()[path]]).encode()).hexdigest() for path in paths}
-    record = ROOT / "build" / f"accepted{config}"
+    record = CACHE / f"accepted{config}"
     accepted = set(record.read_text().split()) if record.exists() else set()
     if changed := [path for path in paths if checksums[path] not in accepted]:
         run(*command, *changed, advice=advice)
-    record.parent.mkdir(exist_ok=True)
+    record.parent.mkdir(parents=True, exist_ok=True)
     record.write_text("\n".join(checksums.values()))
 
 
@@ -43,7 +47,7 @@ def test_python_passes_flake8():
 
 
 def test_workflows_pass_actionlint():
-    prefix = ROOT / "build" / "actionlint"
+    prefix = CACHE / "actionlint"
     program = shutil.which("actionlint", path=f"{os.environ['PATH']}:{prefix}/bin")
     if program is None:
         if shutil.which("micromamba") is None:

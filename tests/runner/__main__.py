@@ -13,10 +13,9 @@ from runner.report import ROOT
 def run_default_tests():
     tests = python_tests.select("not long")
     build("release", ["all", *unit_tests.programs("release"), *python_tests.targets(tests)])
-    unit_tests.run("release")
     python_tests.run(tests)
     build("asan", [*unit_tests.programs("asan"), *python_tests.daemon_targets("asan"), *fuzzers.select()])
-    unit_tests.run("asan")
+    unit_tests.run("release", already_run=unit_tests.run("asan"))
     python_tests.run_on_sanitized_daemons("asan", python_tests.select("sanitized and not long"))
     fuzzers.run(fuzzers.select())
 

@@ -55,7 +55,7 @@ def _run_sanitized_daemons(preset):
 
 
 GROUPS = {
-    "units": lambda: unit_tests.run("release", long=True),
+    "units": lambda: (unit_tests.run("release"), unit_tests.run("release", long=True)),
     "asan-units": lambda: unit_tests.run("asan", long=True),
     "asan-daemons": lambda: _run_sanitized_daemons("asan"),
     "tsan-units": lambda: unit_tests.run("tsan"),

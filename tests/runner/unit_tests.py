@@ -140,19 +140,22 @@ def _run_cases(preset, program, cases, timeout):
         return results
 
 
-def run(preset, names=(), long=False, excluded=()):
-    selected = programs(preset, names, long)
+def run(preset, names=(), long=False, excluded=(), already_run=()):
+    """Returns the tests that have run and were not skipped, as "program:Suite.Case" with their parameters."""
+    selected, have_run = programs(preset, names, long), set()
     if not selected:
-        return
+        return have_run
     build(preset, selected)
     with report.step(f"unit tests, {preset}"), concurrent.futures.ThreadPoolExecutor(2 * CORES) as pool:  # Many tests wait.
         runs = {}
         for program in sorted(selected, key=lambda program: program not in LONGEST_PROGRAMS):
             cases = [case for case in _cases_in(preset, program) if _is_selected(preset, program, case, names, long)
-                     and not _matches(case, excluded)]
+                     and not _matches(case, excluded) and f"{program}:{case}" not in already_run]
             parts = min(len(cases), PARTS if program in LONGEST_PROGRAMS else 1)
             for part in range(parts):
                 runs[pool.submit(_run_cases, preset, program, cases[part::parts], LONG_TIMEOUT_S if long else TIMEOUT_S)] = program
         for done in concurrent.futures.as_completed(runs):
             for case, *result in done.result():
                 report.add(f"{runs[done]}:{case} [{preset}]", *result)
+                have_run.add(f"{runs[done]}:{case}")
+    return have_run

@@ -43,6 +43,7 @@ def run_storm(make_cluster_of, usual_seconds):
     print(f"{done} steps, {len(storm.branches)} branches, {time.monotonic() - began:.0f} s: {dict(storm.drawn)}", flush=True)
 
 
+@pytest.mark.long
 def test_a_storm_of_branch_operations_loses_nothing(make_cluster_of):
     run_storm(make_cluster_of, 0)
 
