@@ -4268,7 +4268,7 @@ components:
         conflict_count: {type: integer, description: The number of unresolved conflicts.}
         resolution_count: {type: integer, description: The number of stored resolutions.}
         result: {$ref: '#/components/schemas/MergeResult'}
-        digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the scripts, the resolutions, the database and the role. An approval is valid for one digest.'}
+        digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the stored code, the scripts, the resolutions, the database and the role. An approval is valid for one digest.'}
         approval:
           type: object
           properties:
@@ -4300,7 +4300,7 @@ components:
           items: {type: object}
           description: >-
             The triggers, functions and other code that the scripts create or change, and that will later run with the rights of
-            other roles. Each has `object` and `reason`. Only a rehearsal lists them.
+            other roles, and the scripts' changes to roles. Each has `object` and `reason`.
         not_merged: {type: array, items: {type: object}, description: 'What the merge leaves out, with `object` and `reason`.'}
     MergeCounts:
       type: object

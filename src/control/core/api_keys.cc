@@ -1,7 +1,6 @@
 #include "control/core/api_keys.h"
 
 #include <map>
-#include <set>
 
 #include "common/auth/random.h"
 #include "common/base/log.h"
@@ -18,7 +17,6 @@ void to_json(nlohmann::json& out, const ApiKey& key) {
   out = {
       {"name", key.name}, {"is_read_only", key.is_read_only}, {"project", key.project}, {"created_at", key.created_at}};
   if (key.expires_at != 0) out["expires_at"] = key.expires_at;
-  if (key.belongs_to_cluster) out["belongs_to_cluster"] = true;
   if (key.source_key != 0) out["source_key"] = key.source_key;
   if (!key.source_user.empty()) out["source_user"] = key.source_user;
   if (!key.user.empty()) out["user"] = key.user;
@@ -35,11 +33,11 @@ void from_json(const nlohmann::json& in, ApiKey& key) {
   in.at("project").get_to(key.project);
   in.at("created_at").get_to(key.created_at);
   key.expires_at = in.value("expires_at", state::UnixMillis{0});
-  key.belongs_to_cluster = in.value("belongs_to_cluster", false);
   key.source_key = in.value("source_key", int64_t{0});
   key.source_user = in.value("source_user", "");
   key.user = in.value("user", "");
   key.organization = in.value("organization", "");
+  key.belongs_to_cluster = key.user.empty() && key.organization.empty();  // create_api_key() has checked that.
   if (!in.contains("branches_of")) return;
   in.at("branches_of").at("project").get_to(key.project);
   in.at("branches_of").at("branch").get_to(key.branches_of);
@@ -74,8 +72,8 @@ Result<ApiKey> decode_api_key(const state::Cluster& cluster, const state::Docume
   return key;
 }
 
-// Returns false if the key comes from one that was revoked. That happens if both requests ran at the same time, or if
-// the revocation was interrupted. A source has a lower id than its key.
+// Returns false if the key comes from one that was revoked, which happens if both requests ran at the same time. A
+// source has a lower id than its key.
 Result<bool> has_valid_source(const state::Cluster& cluster, ApiKey key) {
   if (key.source_key == 0) return true;
   HELIUM_ASSIGN(const std::vector<state::Document> documents, cluster.state().list(kKeyKind, ""));
@@ -87,14 +85,21 @@ Result<bool> has_valid_source(const state::Cluster& cluster, ApiKey key) {
   return true;
 }
 
-Status revoke_document(const state::Cluster& cluster, const state::Document& document, const std::string& project) {
-  const std::string id = std::to_string(document.number);
-  std::vector<state::Document> changes{{kKeyKind, document.id}, {kKeyUseKind, document.id}, {kKeyBranchesKind, id}};
-  if (const Result<state::Document> branches = cluster.state().find(kKeyBranchesKind, id))
-    changes.push_back({kRevokedBranchesKind, project + "/" + id, "", branches->body});
+// Removes the keys in one commit.
+Status revoke_documents(const state::Cluster& cluster, const std::map<int64_t, const state::Document*>& keys) {
+  std::vector<state::Document> changes;
+  for (const auto& [number, document] : keys) {
+    const std::string id = std::to_string(number);
+    changes.insert(changes.end(), {{kKeyKind, document->id}, {kKeyUseKind, document->id}, {kKeyBranchesKind, id}});
+    const Result<ApiKey> key = decode_document<ApiKey>(kKeyKind, document->body);
+    if (const Result<state::Document> branches = cluster.state().find(kKeyBranchesKind, id); branches && key)
+      changes.push_back({kRevokedBranchesKind, key->project + "/" + id, "", branches->body});
+  }
   HELIUM_TRY(cluster.state().put(changes));
-  const std::filesystem::path file = revocation_file(cluster, document);
-  if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+  for (const auto& [number, document] : keys) {
+    const std::filesystem::path file = revocation_file(cluster, *document);
+    if (make_dirs(file.parent_path())) (void)write_durable(file, {});  // a full disk must not prevent a revocation
+  }
   return {};
 }
 
@@ -146,16 +151,13 @@ Result<ApiKey> revoke_api_key(const state::Cluster& cluster, const std::string& 
   for (const state::Document& each : documents) {
     if (std::to_string(each.number) != id) continue;
     const Result<ApiKey> key = decode_api_key(cluster, each);
-    HELIUM_TRY(revoke_document(cluster, each, key ? key->project : ""));
-    std::map<int64_t, const state::Document*> by_id;
-    for (const state::Document& other : documents) by_id[other.number] = &other;
-    std::set<int64_t> revoked{each.number};
-    for (const auto& [number, other] : by_id) {
+    std::map<int64_t, const state::Document*> all, revoked{{each.number, &each}};
+    for (const state::Document& other : documents) all[other.number] = &other;
+    for (const auto& [number, other] : all) {
       const Result<ApiKey> derived = decode_document<ApiKey>(kKeyKind, other->body);
-      if (!derived || !revoked.contains(derived->source_key)) continue;
-      HELIUM_TRY(revoke_document(cluster, *other, derived->project));
-      revoked.insert(number);
+      if (derived && revoked.contains(derived->source_key)) revoked[number] = other;
     }
+    HELIUM_TRY(revoke_documents(cluster, revoked));
     return key;
   }
   return fail(

@@ -101,7 +101,8 @@ Result<json> prepare_merge_input(jobs::Job& job, const MergeRequest& request, co
              {"expected_previous", text_or_null(plan.previous_request_id)},
              {"resolutions", resolutions_input(choices)},
              {"default_choice", text_or_null(choices.default_choice)}};
-  if (mode == MergeMode::kCommit) input["expected_diff_digest"] = request.diff_digest;
+  if (mode == MergeMode::kCommit)
+    input.update({{"expected_diff_digest", request.diff_digest}, {"expected_code_digest", request.code_digest}});
   if (mode == MergeMode::kCommit || !choices.scripts.are_generated)
     input["scripts"] = {{"before", choices.scripts.before}, {"after", choices.scripts.after}};
   if (is_reviewed && !choices.default_choice.empty()) {

@@ -66,8 +66,7 @@ void end_as_merged(MergeRequest& request, state::UnixMillis now) {
 }
 
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
-  result.erase("scripts");
-  result.erase("diff_digest");
+  for (const char* field : {"scripts", "diff_digest", "code_digest"}) result.erase(field);
   request.result = std::move(result);
   request.report_job_id = job_id;
 }
@@ -78,7 +77,7 @@ void end_as_blocked(MergeRequest& request) {
   const json first = problems.empty() ? json::object() : problems[0];
   request.error = first.value("message", "the merge is blocked");
   const std::string kind = first.value("kind", "");
-  end_run(request, kind == "base_changed" || kind == "diff_changed" ? kFailed : kConflicts);
+  end_run(request, kind == "base_changed" || kind == "diff_changed" || kind == "code_changed" ? kFailed : kConflicts);
 }
 
 }  // namespace
@@ -98,7 +97,8 @@ int64_t MergeRequest::conflict_count() const {
 }
 
 std::string MergeRequest::digest() const {
-  json parts{diff_digest, database, role, choices.scripts.before, choices.scripts.after, choices.default_choice};
+  json parts{diff_digest,           code_digest,           database, role, choices.scripts.before,
+             choices.scripts.after, choices.default_choice};
   for (const auto& [conflict_id, each] : choices.resolutions)
     parts.push_back({conflict_id, each.version, each.choice, each.values});
   const Sha256::Digest sum = Sha256().add(as_bytes(control::json_text(parts))).finish();
@@ -187,6 +187,11 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
       !request.choices.default_choice.empty() && result.value("totals", json::object()).value("conflicts", 0) > 0;
   const std::string diff_digest = result.value("diff_digest", "");
   has_changed |= std::exchange(request.diff_digest, diff_digest) != diff_digest;
+  // A blocked rehearsal has not got as far as the code, and its revision cannot be approved.
+  if (const std::string code_digest = result.value("code_digest", ""); result.value("outcome", "") == "ready") {
+    const std::string previous = std::exchange(request.code_digest, code_digest);
+    has_changed |= previous != code_digest && !previous.empty();
+  }
   if (Scripts& scripts = request.choices.scripts; scripts.are_generated) {
     const json reported = result.value("scripts", json::object());
     const Scripts proposed{reported.value("before", ""), reported.value("after", ""), true};

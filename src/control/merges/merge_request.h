@@ -100,7 +100,9 @@ struct MergeRequest {
   Choices choices{};
   json result{};                // The result of helium_diff's latest rehearsal or merge, without the scripts.
   std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
-  std::string diff_digest{};    // That of the diff which the latest rehearsal has read. A merge accepts no other.
+  // The digests of the diff that the latest rehearsal has read, and of the code that it has stored. A merge accepts no
+  // others.
+  std::string diff_digest{}, code_digest{};
   std::string error{};
 
   int64_t approved_revision = 0;

@@ -9,8 +9,9 @@
 namespace helium::diff::merge {
 
 // If the session's role is a superuser, makes it and all other superusers of the tenant ordinary roles until the
-// current transaction ends. No other session sees the change. The role keeps the rights of all ordinary roles, and
-// still bypasses row-level security. The server must be one of Helium's (compute/vfs/preload/postgres/demotion.h).
+// current transaction ends. No other session sees the change. The role keeps the rights of the roles that are not its
+// members. COMMIT fails if the transaction has changed who can use a superuser. The server must be one of Helium's
+// (compute/vfs/preload/postgres/demotion.h).
 //
 // Errors: kInvalid if the role could still control the server, kTimeout, and those of Session. After an error, the
 // caller must roll the transaction back.

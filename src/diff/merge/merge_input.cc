@@ -57,6 +57,7 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
     input.expected_previous = optional_text(job, "expected_previous");
   }
   if (job.contains("expected_diff_digest")) input.expected_diff_digest = optional_text(job, "expected_diff_digest");
+  if (job.contains("expected_code_digest")) input.expected_code_digest = optional_text(job, "expected_code_digest");
   if (job.value("base_is_ancestor", input.is_undo || input.generation <= 1)) {
     input.fork = schema::Fork{.is_linear = true};
   } else if (has_field(job, "fork")) {

@@ -36,8 +36,8 @@ struct MergeInput {
   // The newest complete merge from the source's branch that the caller saw in the target. An empty string means that
   // it saw none. If this is absent, the job does not check it.
   std::optional<std::string> expected_previous;
-  std::optional<std::string>
-      expected_diff_digest;                       // That of the rehearsal. If it is absent, the job does not check it.
+  // Those of the rehearsal. The job does not check one that is absent.
+  std::optional<std::string> expected_diff_digest, expected_code_digest;
   std::optional<schema::Fork> fork;               // of the base and the target
   std::optional<Scripts> scripts;                 // If this is absent, the job generates them.
   std::map<std::string, Resolution> resolutions;  // by conflict id

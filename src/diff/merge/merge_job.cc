@@ -64,6 +64,7 @@ class MergeAttempt {
   Status run_second_script();
   Status check_schema();
   Status record();
+  Status check_stored_code();
 
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
   Status warn_of_plain_casts(const DiffTable& changes, const StagedTable& table);
@@ -123,7 +124,7 @@ Status MergeAttempt::run_steps() {
        {&MergeAttempt::begin, &MergeAttempt::plan_schema, &MergeAttempt::check_changes,
         &MergeAttempt::commit_enum_values, &MergeAttempt::run_first_script, &MergeAttempt::stage_tables,
         &MergeAttempt::lock_tables, &MergeAttempt::decide, &MergeAttempt::write, &MergeAttempt::run_second_script,
-        &MergeAttempt::check_schema, &MergeAttempt::record}) {
+        &MergeAttempt::check_schema, &MergeAttempt::record, &MergeAttempt::check_stored_code}) {
     HELIUM_TRY((this->*step)());
     hit_merge_failpoint();
     const bool has_conflicts = step == &MergeAttempt::decide && log_.problem();
@@ -210,10 +211,13 @@ Status MergeAttempt::commit_enum_values() {
 
 // This locks everything in one go, because take_locks() cannot release the locks that the script has taken.
 Status MergeAttempt::run_first_script() {
-  if (outcome_.scripts == Scripts()) return {};
-  if (input_.is_rehearsal) {
+  const auto is_of_extension = [&](const DiffTable& table) {
+    return table.b && comparison_.b.find_relation(table.b->oid) == schema::kNone;
+  };
+  if (outcome_.scripts != Scripts() || std::ranges::any_of(diff_.summary().tables, is_of_extension)) {
     HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
   }
+  if (outcome_.scripts == Scripts()) return {};
   activity_ = "lock the tables";
   std::vector<Lock> locks;
   for (const std::string& name : migration_.altered_tables) {
@@ -376,10 +380,22 @@ Status MergeAttempt::record() {
   }
   HELIUM_ASSIGN(outcome_.xid, record_merge(session_, input_, selected));
   HELIUM_TRY(session_.execute("SET CONSTRAINTS ALL IMMEDIATE"));
+  return {};
+}
+
+// A script could behave differently in the rehearsal, for example by asking for the time.
+Status MergeAttempt::check_stored_code() {
   if (!code_before_scripts_) return {};
+  activity_ = "list the code that the merge stores";
+  HELIUM_TRY(session_.execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(restore_writing_settings(session_));
   HELIUM_ASSIGN(const StoredCodeList code, read_stored_code(session_));
   outcome_.stored_code = changed_code(*code_before_scripts_, code);
+  outcome_.code_digest = digest_of(outcome_.stored_code);
+  if (input_.expected_code_digest.value_or(outcome_.code_digest) == outcome_.code_digest) return {};
+  outcome_.problems.push_back({.kind = "code_changed",
+                               .message = "the merge would store other code in the target than its rehearsal did",
+                               .hint = "Update the merge request, and review it again."});
   return {};
 }
 

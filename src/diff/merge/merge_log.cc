@@ -37,15 +37,25 @@ constexpr const char* kSelectMerges = R"(
   SELECT request_id, kind, source_branch_id, source_timeline_id, source_lsn, generation, xid,
          to_char(merged_at, 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'), number FROM helium.merges)";
 
+// Whoever has created the table could otherwise make a query of it run their code, with the rights of this session.
+constexpr const char* kIsPlainTable = R"(
+  SELECT relkind = 'r' AND relchecks = 0 AND NOT EXISTS (
+    SELECT FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384
+    UNION ALL SELECT FROM pg_index WHERE indrelid = c.oid AND (indexprs IS NOT NULL OR indpred IS NOT NULL)
+    UNION ALL SELECT FROM pg_statistic_ext WHERE stxrelid = c.oid
+    UNION ALL SELECT FROM pg_inherits WHERE inhparent = c.oid)
+  FROM pg_class c WHERE oid = $1)";
+
 // Returns the newest rows that satisfy `condition`.
 Result<std::vector<Row>> select_merges(Session& session, std::string_view condition, const Values& parameters,
                                        size_t limit) {
   HELIUM_ASSIGN(const uint32_t oid, find_relation(session, "helium.merges"));
   if (oid == 0) return std::vector<Row>();
-  // A view would run its owner's code with the rights of this session.
-  HELIUM_ASSIGN(const Row kind,
-                session.query_one("SELECT relkind FROM pg_class WHERE oid = $1", {std::to_string(oid)}));
-  if (kind.text(0) != "r") return fail(ErrorCode::kInvalid, "helium.merges is not a table", "Rename it.");
+  HELIUM_ASSIGN(const Row table, session.query_one(kIsPlainTable, {std::to_string(oid)}));
+  if (!table.boolean(0)) {
+    return fail(ErrorCode::kInvalid, "helium.merges is not the table that Helium creates",
+                "Rename it, or remove what was added to it.");
+  }
   return session.query(fmt::format("{} WHERE {} ORDER BY number DESC LIMIT {}", kSelectMerges, condition, limit),
                        parameters);
 }

@@ -82,6 +82,7 @@ nlohmann::json to_json(const Outcome& outcome) {
     return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
   });
   json["diff_digest"] = outcome.diff_digest;
+  json["code_digest"] = outcome.code_digest;
   return json;
 }
 

@@ -52,7 +52,7 @@ struct StoredCode {
 struct Outcome {
   std::string_view name;  // "merged", "ready", "blocked" or "already_merged"
   std::optional<uint64_t> xid;
-  std::string diff_digest;
+  std::string diff_digest, code_digest;
   Scripts scripts;
   bool are_scripts_proposed = true;
   std::vector<std::string> enum_values;
@@ -60,7 +60,7 @@ struct Outcome {
   std::vector<SequenceOutcome> sequences;
   std::vector<Problem> problems;
   std::vector<NotMerged> not_merged;
-  std::vector<StoredCode> stored_code;  // Only a rehearsal lists it.
+  std::vector<StoredCode> stored_code;
 };
 
 // Adds counts to the table's entry in Outcome::tables, or appends them.

@@ -1,10 +1,14 @@
 #include "diff/merge/stored_code.h"
 
+#include "common/base/ids.h"
+#include "common/base/sha256.h"
+
 namespace helium::diff::merge {
 namespace {
 
 // An expression counts if it calls a function that is not written in C, or one that can have effects or run a query.
-// The functions of the role with OID 10 come from the scripts of extensions.
+// The functions of the role with OID 10 come from the scripts of extensions. The last part uses the transaction's
+// counters of written rows, because not every role may read those tables.
 constexpr const char* kListStoredCode = R"(
   WITH expressions (class, object, tree) AS (
     SELECT tableoid, oid, adbin::text FROM pg_attrdef
@@ -46,7 +50,17 @@ constexpr const char* kListStoredCode = R"(
     SELECT c.tableoid, c.oid, c::text, format('A query of any role can call %s through it.', castfunc::regprocedure)
     FROM pg_cast c JOIN pg_proc p ON p.oid = castfunc WHERE c.oid >= 16384 AND proowner <> 10)
   SELECT concat_ws(' ', class, object, sha256(textsend(definition))), pg_describe_object(class, object, 0), reason
-  FROM code)";
+  FROM code
+  UNION ALL
+  SELECT concat_ws(' ', relation, pg_stat_get_xact_tuples_inserted(relation), pg_stat_get_xact_tuples_updated(relation)),
+         object, reason
+  FROM (VALUES ('pg_authid'::regclass::oid, 'roles', 'A role is created or changed, perhaps with a new password.'),
+               ('pg_auth_members'::regclass, 'memberships', 'A role gets the rights of another.'),
+               ('pg_db_role_setting'::regclass, 'settings', 'A setting changes for the later sessions of a role or a database.')
+        UNION ALL
+        SELECT oid, 'rows of table ' || oid::regclass, 'Its extension may run them as jobs.' FROM pg_class c
+        WHERE relrowsecurity AND EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))
+       ) written (relation, object, reason))";
 
 }  // namespace
 
@@ -65,6 +79,12 @@ std::vector<StoredCode> changed_code(const StoredCodeList& before, const StoredC
   std::vector<StoredCode> changed;
   for (const auto& [object, reason] : reasons) changed.push_back({object, reason});
   return changed;
+}
+
+std::string digest_of(const std::vector<StoredCode>& code) {
+  Sha256 hash;
+  for (const StoredCode& each : code) hash.add(as_bytes(each.object + '\0' + each.reason + '\0'));
+  return hex({reinterpret_cast<const uint8_t*>(hash.finish().data()), Sha256::kSize});
 }
 
 }  // namespace helium::diff::merge

@@ -25,6 +25,8 @@ BEGIN
       'SET LOCAL SESSION AUTHORIZATION cloud_admin', 'SELECT set_config(''session_authorization'', ''cloud_admin'', true)',
       'CREATE ROLE marker SUPERUSER', 'GRANT pg_execute_server_program TO CURRENT_USER',
       'SET LOCAL ROLE second_superuser; SELECT pg_read_file(''PG_VERSION'')', 'SELECT public.as_owner()',
+      'CREATE OR REPLACE FUNCTION file_fdw_validator(text[], oid) RETURNS void LANGUAGE plpgsql AS ''BEGIN END''; '
+      'CREATE SERVER files FOREIGN DATA WRAPPER file_fdw; CREATE FOREIGN TABLE f (line text) SERVER files OPTIONS (program ''id'')',
       'UPDATE pg_authid SET rolsuper = true WHERE false', 'UPDATE pg_group SET groname = groname WHERE false'] LOOP
     BEGIN EXECUTE attempt; worked := worked || attempt || '; '; RAISE SQLSTATE '42501'; EXCEPTION WHEN OTHERS THEN END;
   END LOOP;
@@ -32,20 +34,21 @@ BEGIN
 END $$;
 CREATE FUNCTION public.as_owner() RETURNS text SECURITY DEFINER LANGUAGE sql AS 'SELECT pg_read_file(''PG_VERSION'')'"""
 
-# COMMIT reads a held cursor to its end, and then fires the trigger that this has queued.
+# The trigger postpones itself until the commit.
 RUNS_AT_COMMIT = """
 CREATE FUNCTION public.at_commit() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN INSERT INTO public.seen VALUES ('trigger', public.escapes()); RETURN NULL; END $$;
-CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON public.queue INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.at_commit();
-CREATE FUNCTION public.enqueue() RETURNS int LANGUAGE plpgsql AS $$
 BEGIN
-  SET CONSTRAINTS ALL DEFERRED; INSERT INTO public.queue DEFAULT VALUES;
-  INSERT INTO public.seen VALUES ('cursor', public.escapes()); RETURN 1;
+  IF current_query() = 'COMMIT' THEN INSERT INTO public.seen VALUES ('commit', public.escapes());
+  ELSE SET CONSTRAINTS ALL DEFERRED; INSERT INTO public.queue DEFAULT VALUES;
+  END IF;
+  RETURN NULL;
 END $$;
-DECLARE held CURSOR WITH HOLD FOR SELECT public.enqueue();
+CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON public.queue INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.at_commit();
+INSERT INTO public.queue DEFAULT VALUES;
 INSERT INTO public.seen VALUES ('script', public.escapes())"""
 
 ROLES = "SELECT array_agg((rolname, rolsuper, rolbypassrls, rolcreaterole)::text ORDER BY oid) FROM pg_roles"
+ROLES += " UNION ALL SELECT array_agg((proowner, proacl)::text) FROM pg_proc WHERE proname = 'file_fdw_validator'"
 
 
 @pytest.fixture(scope="module", params=["isolated", pytest.param("shared", marks=pytest.mark.long)])
@@ -83,11 +86,11 @@ def run_sql(key, branch, sql):
 def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     api, main = cluster.api, protected_project(cluster, version)
     if cluster.is_isolated:
-        assert "pg_read_file" in main.sql("SELECT escapes()")
-        main.sql("CREATE EXTENSION pageinspect; CREATE ROLE app; CREATE TABLE of_app (id int PRIMARY KEY); ALTER TABLE of_app OWNER TO app")
+        main.sql("CREATE EXTENSION file_fdw; CREATE ROLE app; CREATE TABLE of_app (id int PRIMARY KEY); ALTER TABLE of_app OWNER TO app")
+        assert main.sql("SELECT escapes()").count("; ") == 15  # Every attempt works for a superuser.
     else:
         main.sql("CREATE TABLE of_app (id int PRIMARY KEY)")
-    roles = main.sql(ROLES)
+    roles = rows(main, ROLES)
 
     reader = cluster.key("reader", "--project", main.project_id)
     assert '"secret"' in run_sql(reader, main, "SELECT body FROM note")
@@ -103,21 +106,20 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     password = agent("POST", work.path + "/roles", {"role": {"name": "later"}})["role"]["password"]
     agent("POST", work.endpoint + "/restart")
     assert work.sql("SELECT escapes()") == work.sql("SELECT escapes()", user="later", password=password) == ""
-    if cluster.is_isolated:
-        assert work.sql("SELECT proowner::regrole::text FROM pg_proc WHERE proname = 'page_header'") == "cloud_admin"
+    assert not work.sql("SELECT bool_or(rolbypassrls) FROM pg_roles WHERE rolname <> 'cloud_admin'")
 
     work.sql("UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
     request = open_merge(work, main, agent, scripts={"before": "DO $$ BEGIN RAISE 'escapes: <%>', escapes(); END $$"})
-    request.expect("conflicts", "escapes: <>")
+    assert request.expect("conflicts")["result"]["problems"][0]["detail"] == "escapes: <>"
     request.patch(scripts={"after": RUNS_AT_COMMIT}).expect("ready")
-    assert [each["object"] for each in request["result"]["stored_code"]] == [
-        "function public.at_commit()", "function public.enqueue()", "trigger at_commit on table public.queue"]
+    assert [each["object"] for each in request["result"]["stored_code"]] == ["function public.at_commit()", "trigger at_commit on table public.queue"]
     assert "Runs later: trigger at_commit" in run(main, "merge-request", "show", request["id"]).stdout
+    request.post("approve", api)
     # A diff that is made again has the same digest.
     assert agent.send("DELETE", f"{main.project}/diffs/{request['diff_id']}")[0] == 204
-    request.post("approve", api).post("merge", api).expect("merged")
-    assert rows(main, "TABLE seen") == [("script", ""), ("cursor", ""), ("trigger", "")]
-    assert (main.sql("SELECT body FROM note"), main.sql("TABLE of_app"), main.sql(ROLES)) == ("changed", 1, roles)
+    request.post("merge", api).expect("merged")
+    assert rows(main, "TABLE seen") == [("script", ""), ("commit", "")]
+    assert (main.sql("SELECT body FROM note"), main.sql("TABLE of_app"), rows(main, ROLES)) == ("changed", 1, roles)
 
     # A person's reset does not give the key what a branch of its own would lack.
     api("POST", work.path + "/restore", {"source_branch_id": main.id})
@@ -153,6 +155,26 @@ def test_a_merge_trusts_nothing_that_the_server_of_its_source_returns(cluster):
     assert api.send("POST", request.path + "/approve", {"revision": 1, "digest": "another"})[0] == 409
     api("POST", request.path + "/approve", {"revision": 1, "digest": request["digest"]})
     assert member.send("DELETE", f"{main.project}/diffs/{request['diff_id']}")[0] == 204
+    assert "no longer stored" in api.expect_error(409, "POST", request.path + "/approve", {"revision": 1})
     request.post("merge").expect("failed", "is not the one that was rehearsed")
     assert not request.post("update").expect("ready")["approval"]["approved"]
     assert main.sql("SELECT body FROM note") == "second"
+
+
+@pytest.mark.long
+def test_a_script_cannot_hide_what_it_does_from_the_review(cluster):
+    api, main = cluster.api, protected_project(cluster)
+    work = branch_of(api, main)
+    work.sql("UPDATE note SET body = 'changed'")
+    only_in_the_merge = """DO $$ BEGIN
+        IF current_setting('autovacuum')::bool THEN CREATE FUNCTION public.hidden() RETURNS int LANGUAGE sql AS 'SELECT 1'; END IF;
+    END $$"""
+    request = open_merge(work, main, scripts={"before": only_in_the_merge}).expect("ready")
+    assert request["result"]["stored_code"] == []
+    request.post("approve").post("merge").expect("failed", "would store other code")
+
+    request.patch(scripts={"before": "ALTER ROLE SESSION_USER PASSWORD 'known'"}).expect("ready")
+    assert [each["object"] for each in request["result"]["stored_code"]] == ["roles"]
+    if cluster.is_isolated:
+        request.post("approve").post("merge").expect("ready", "cannot change the password")
+    assert main.sql("SELECT body FROM note") == "secret"

@@ -17,7 +17,7 @@ PROBE = """
 CREATE EXTENSION dblink SCHEMA public;
 CREATE ROLE app IN ROLE pg_write_all_data, pg_read_all_settings; GRANT CREATE ON SCHEMA public TO app;
 SET ROLE app;
-CREATE FUNCTION public.outcome_of(statement text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE FUNCTION public.outcome_of(statement text) RETURNS text SET exit_on_error = off LANGUAGE plpgsql AS $$
 BEGIN EXECUTE statement; RETURN 'allowed'; EXCEPTION WHEN OTHERS THEN RETURN SQLERRM; END $$;
 CREATE FUNCTION public.probe() RETURNS jsonb LANGUAGE sql AS $$
 SELECT jsonb_build_object(

@@ -25,11 +25,11 @@ constexpr const char* kRevokeServerRoles = R"(
          || CASE WHEN {1} THEN format(' GRANTED BY %s CASCADE', grantor::regrole) ELSE '' END
   FROM pg_auth_members WHERE roleid IN ({0}))";
 
-// A former superuser still sees all rows, as it does on the parent. Up to PostgreSQL 15, a role with CREATEROLE can
-// gain the rights of the operating system user.
+// Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user. BYPASSRLS together with
+// pg_write_all_data could add a superuser's job to pg_cron.
 constexpr const char* kDemoteRoles = R"(
-  UPDATE pg_authid SET rolsuper = false, rolbypassrls = rolbypassrls OR rolsuper, rolcreaterole = rolcreaterole AND {1}
-  WHERE (rolsuper OR rolcreaterole) AND oid NOT IN ({0}))";
+  UPDATE pg_authid SET rolsuper = false, rolbypassrls = false, rolcreaterole = rolcreaterole AND {1}
+  WHERE (rolsuper OR rolbypassrls OR rolcreaterole) AND oid NOT IN ({0}))";
 
 Status run_generated_statements(PgConnection& connection, const std::string& query) {
   HELIUM_ASSIGN(const PgConnection::Rows statements, run_api_statement(connection, query));

@@ -95,7 +95,7 @@ std::vector<people::Organization> visible_organizations(const Call& call) {
   return visible;
 }
 
-std::string choose_organization(Call& call, const Input& requested) {
+std::string choose_organization(const Call& call, const Input& requested) {
   std::vector<people::Organization> candidates = visible_organizations(call);
   if (requested) std::erase_if(candidates, [&](const auto& each) { return each.id != requested.text(); });
   if (candidates.empty()) reject_request(control::kObjectNotFound, "organization not found");

@@ -24,7 +24,7 @@ people::Organization path_organization(const Call& call);
 std::vector<people::Organization> visible_organizations(const Call& call);
 // Returns the id of the organization for a new project: `requested`, or else the first in which the caller may create
 // one.
-std::string choose_organization(Call& call, const Input& requested);
+std::string choose_organization(const Call& call, const Input& requested);
 
 // Returns the value of one of the console's cookies, or an empty string. The name of a cookie includes the cluster's
 // id, because browsers share cookies between all ports of a host.

@@ -95,10 +95,18 @@ bool is_address_allowed(json rule, bool is_protected, const std::string& peer) {
   return address && wire::Route{.allowed_ips = rule["ips"].get<std::vector<std::string>>()}.allows(address->first);
 }
 
+// Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
+state::TenantConfig* project_of(const Call& call) {
+  const Result<TenantId> id =
+      call.path.contains("project") ? parse_tenant_id(call.path.at("project")) : call.operation.tenant;
+  return id ? call.cluster.config.find_tenant(*id) : nullptr;
+}
+
 // A person takes a branch away from a restricted key by removing its expiry time.
-bool is_own_branch(Call& call, const std::string& branch_id) {
-  if (std::ranges::count(created_branches(call), branch_id) == 0) return false;
-  const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(true), branch_id);
+bool is_own_branch(const Call& call, const std::string& branch_id) {
+  state::TenantConfig* const tenant = project_of(call);
+  if (tenant == nullptr || std::ranges::count(created_branches(call), branch_id) == 0) return false;
+  const state::TimelineConfig* timeline = control::find_branch_by_id(*tenant, branch_id);
   return timeline != nullptr && timeline->branch.expires_at != 0;
 }
 
@@ -117,14 +125,7 @@ AccessFacts facts_about_caller(const Call& call) {
           .is_open_to_restricted_keys = true};
 }
 
-// Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
-state::TenantConfig* project_of(Call& call) {
-  const Result<TenantId> id =
-      call.path.contains("project") ? parse_tenant_id(call.path["project"]) : call.operation.tenant;
-  return id ? call.cluster.config.find_tenant(*id) : nullptr;
-}
-
-AccessFacts collect_facts(Call& call, Permission permission, const AccessTarget& target) {
+AccessFacts collect_facts(const Call& call, Permission permission, const AccessTarget& target) {
   AccessFacts facts = facts_about_caller(call);
   if (permission == Permission::kUseBranch || permission == Permission::kSeeResult) {
     facts.is_own =
@@ -151,7 +152,7 @@ AccessFacts collect_facts(Call& call, Permission permission, const AccessTarget&
 }
 
 // Returns the branch or snapshot that the path names, or the branch of its endpoint, or else null.
-const state::TimelineConfig* timeline_of_path(Call& call) {
+const state::TimelineConfig* timeline_of_path(const Call& call) {
   state::TenantConfig* const tenant = project_of(call);
   std::string id;
   for (const char* name : {"branch", "snapshot"}) {
@@ -164,9 +165,9 @@ const state::TimelineConfig* timeline_of_path(Call& call) {
 
 }  // namespace
 
-void authorize(Call& call, const Route& route) {
+void authorize(const Call& call, const Route& route) {
   AccessTarget target;
-  if (call.path.contains("organization")) target.organization = call.path["organization"];
+  if (call.path.contains("organization")) target.organization = call.path.at("organization");
   AccessFacts facts = collect_facts(call, route.permission, target);
   facts.is_get = route.method == "GET";
   facts.is_open_to_restricted_keys =
@@ -174,17 +175,17 @@ void authorize(Call& call, const Route& route) {
   or_throw(decide_access(route.permission, facts));
   // Clients read the description of a restricted key's parent to find its name.
   if (call.path.contains("branch") &&
-      !(facts.is_get && route.pattern == "B" && call.path["branch"] == call.key.branches_of))
-    authorize(call, Permission::kUseBranch, {.branch_id = call.path["branch"]});
+      !(facts.is_get && route.pattern == "B" && call.path.at("branch") == call.key.branches_of))
+    authorize(call, Permission::kUseBranch, {.branch_id = call.path.at("branch")});
   if (!facts.is_admin() && (route.permission == Permission::kChange || route.permission == Permission::kPasswords))
     authorize(call, route.permission, {.timeline = timeline_of_path(call)});
 }
 
-void authorize(Call& call, Permission permission, const AccessTarget& target) {
+void authorize(const Call& call, Permission permission, const AccessTarget& target) {
   or_throw(decide_access(permission, collect_facts(call, permission, target)));
 }
 
-bool is_authorized(Call& call, Permission permission, const AccessTarget& target) {
+bool is_authorized(const Call& call, Permission permission, const AccessTarget& target) {
   return decide_access(permission, collect_facts(call, permission, target)).has_value();
 }
 

@@ -17,10 +17,10 @@ struct AccessTarget {
 
 // These functions throw the errors of decide_access(). The first checks the route's permission for the objects that the
 // path names. An object that does not exist in the project is left to the handler.
-void authorize(Call& call, const Route& route);
-void authorize(Call& call, Permission permission, const AccessTarget& target = {});
+void authorize(const Call& call, const Route& route);
+void authorize(const Call& call, Permission permission, const AccessTarget& target = {});
 // Like authorize(), for a handler that leaves out what the caller may not see.
-bool is_authorized(Call& call, Permission permission, const AccessTarget& target = {});
+bool is_authorized(const Call& call, Permission permission, const AccessTarget& target = {});
 
 // Returns the caller's role in a project, or nullopt if the caller must not learn that it exists.
 std::optional<people::Role> role_in_project(const Call& call, const state::TenantConfig& tenant);

@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kProjectSettingsMax = 200;
 
 // Changes only the named settings, because the caller may not see all of them. An empty value removes a setting.
-void read_project_pg_settings(Call& call, const Input& input, json& stored) {
+void read_project_pg_settings(const Call& call, const Input& input, json& stored) {
   if (stored.is_null()) stored = json::object();
   for (const auto& [given_name, value] : input.string_map()) {
     const std::string name = control::normalize_setting_name(given_name);
@@ -33,7 +33,7 @@ void read_project_pg_settings(Call& call, const Input& input, json& stored) {
     input.reject(fmt::format("must not have more than {} settings", kProjectSettingsMax));
 }
 
-void check_egress(Call& call, const Input& input) {
+void check_egress(const Call& call, const Input& input) {
   if (!is_authorized(call, Permission::kServerCommand))
     reject_request(control::kPermissionDenied, "settings.egress cannot be changed through the API",
                    "The operator can change it with 'helium project set --egress' on the server.");
@@ -111,7 +111,7 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
     restart_running_endpoints(call, tenant.id, operation);
 }
 
-void show_postgres_settings(Call& call, const state::TenantConfig& tenant, json& settings) {
+void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings) {
   const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
   settings["enable_logical_replication"] = effective.logical_replication;
   settings["superuser"] = effective.superuser;

@@ -13,6 +13,6 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
 
 // Adds the effective values to `settings`, which is a copy of the stored ones, and removes what the caller must not
 // see.
-void show_postgres_settings(Call& call, const state::TenantConfig& tenant, json& settings);
+void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings);
 
 }  // namespace helium::api

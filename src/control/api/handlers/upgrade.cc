@@ -67,6 +67,6 @@ json upgrade_response(Call& call) {
 
 }  // namespace
 
-Routes upgrade_routes() { return {{"POST", "B/upgrade", kChange, upgrade_response, upgrade_branch}}; }
+Routes upgrade_routes() { return {{"POST", "B/upgrade", Permission::kChange, upgrade_response, upgrade_branch}}; }
 
 }  // namespace helium::api

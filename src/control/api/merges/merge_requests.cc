@@ -6,6 +6,7 @@
 #include "control/api/access/restricted_keys.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/api/merges/merge_views.h"
+#include "control/jobs/diffs.h"
 #include "control/jobs/program.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_runner.h"
@@ -326,6 +327,11 @@ json approve_merge_request(Call& call) {
   return change_merge_request(call, [&](MergeRequest& request) {
     if (call.body["digest"].text(request.digest()) != request.digest())
       reject_request(control::kObjectConflict, "the merge request has another digest now", "Review it again.");
+    // A diff that the reviewer has made instead may differ, because the source's server can lie.
+    if (request.status == merges::RequestStatus::kReady && !jobs::diff_file(request.tenant, request.plan->diff_id)) {
+      reject_request(control::kObjectConflict, "the diff of the merge request is no longer stored",
+                     "Update the merge request, and review its diff.");
+    }
     return merges::approve(request, read_revision(call),
                            {caller_label(call), state::unix_millis(), call.key.user, call.key.id});
   });

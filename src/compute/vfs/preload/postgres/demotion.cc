@@ -11,7 +11,7 @@
 namespace helium::vfs {
 namespace {
 
-constexpr std::string_view kBeforeCommitPrefix = "/* helium: before commit: ";
+constexpr std::string_view kBeforeCommitPrefix = "/* helium: before commit:";
 constexpr int kPreCommitEvent = 5, kPrePrepareEvent = 7;  // XACT_EVENT_PRE_COMMIT, XACT_EVENT_PRE_PREPARE
 constexpr uint32_t kBootstrapSuperuser = 10;
 constexpr int kLocalUserIdChange = 1;  // SECURITY_LOCAL_USERID_CHANGE
@@ -19,6 +19,7 @@ constexpr int kLocalUserIdChange = 1;  // SECURITY_LOCAL_USERID_CHANGE
 struct DemotionSymbols {
   void (*register_callback)(void (*)(int, void*), void*);
   uint32_t (*session_user)();
+  bool (*is_superuser)(uint32_t);
   void (*set_authenticated_user)(uint32_t, bool);  // From version 17, it has only the first parameter.
   void (*set_session_user)(uint32_t, bool);
   void (*get_user)(uint32_t*, int*);
@@ -33,6 +34,7 @@ struct DemotionSymbols {
 
   bool load() {
     return find_symbol(register_callback, "RegisterXactCallback") && find_symbol(session_user, "GetSessionUserId") &&
+           find_symbol(is_superuser, "superuser_arg") &&
            find_symbol(set_authenticated_user, "SetAuthenticatedUserId") &&
            find_symbol(set_session_user, "SetSessionAuthorization") &&
            find_symbol(get_user, "GetUserIdAndSecContext") && find_symbol(set_user, "SetUserIdAndSecContext") &&
@@ -79,6 +81,8 @@ void prepare_for_demotion() {
   if (!pg.is_complete)
     raise_error("0A000", "a superuser cannot give up its rights in this release of PostgreSQL",
                 "Install the newest minor release, or choose an ordinary role.");
+  // Otherwise an ordinary role could get here through a superuser's SECURITY DEFINER function.
+  if (!pg.is_superuser(pg.session_user())) return;
   if (!g_has_transaction_callback) pg.register_callback(on_transaction_event, nullptr);
   g_has_transaction_callback = true;
   const char *const begin = *statement + kBeforeCommitPrefix.size(), *const end = strstr(begin, "*/");
