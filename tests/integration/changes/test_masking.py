@@ -445,7 +445,7 @@ def test_extensions_tokens_encodings_and_an_earlier_time(api, small):
     assert masked.sql("SELECT ARRAY[count(DISTINCT i), count(DISTINCT filler)] FROM large") == [20000, 20000]  # several batches
     assert masked.sql("SELECT \"ü\" || kept || current_setting('server_encoding') FROM \"tä\"", dbname="western", client_encoding="utf8") == "éßLATIN1"
     assert masked.sql("SELECT count(*) FROM pg_user_mappings") == 0 and "user mappings" in " ".join(copy.get()["report"]["warnings"])
-    assert masked.sql("SELECT proowner::regrole::text FROM pg_proc WHERE oid = 'auth.session'::regproc") == "cloud_admin"
+    assert masked.sql("SELECT proowner::regrole::text FROM pg_proc WHERE oid = 'auth.session'::regproc") == "neondb_owner"
     assert schema_of(masked) == re.sub(r"--\n-- Name: USER MAPPING .*?;\n\n\n", "", schema_of(small), flags=re.S)
     masked.sql("CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw")
 

@@ -12,9 +12,10 @@ import urllib.parse
 
 import pytest
 
-from harness.cluster import wait_until
+from harness.cluster import PG_BIN, wait_until
 from harness.control_plane import as_admin
 from harness.isolation_modes import api_of_each_mode  # noqa: F401
+from harness.stock_server import StockServer
 
 pytestmark = pytest.mark.own_cluster
 
@@ -118,6 +119,44 @@ def test_a_role_of_tokens_has_only_its_grants(branch, provider):
         as_admin(branch, revoke)
         assert all("pen" in each for each in responses("product")), reason
     assert branch.sql("TABLE payroll") == "marker"
+
+
+def test_a_dump_restores_to_a_working_application(branch, provider, temp_dir):
+    api, dump, settings = branch.api, temp_dir / "app.dump", {"jwks_url": provider.url}
+    api("POST", branch.path + "/data-api/neondb", settings | {"add_default_grants": True})
+    branch.sql("""CREATE TABLE diary (author text DEFAULT auth.user_id(), line text);
+                  INSERT INTO diary VALUES ('ann', 'rain'), ('bob', 'snow'); ALTER TABLE diary ENABLE ROW LEVEL SECURITY;
+                  CREATE POLICY mine ON diary TO authenticated USING (author = (SELECT auth.user_id()))""")
+    subprocess.run([PG_BIN / "pg_dump", "-Fc", "-f", dump, branch.uri], check=True)
+    copy = api.project()
+
+    def restore(target, *options):
+        subprocess.run([PG_BIN / "pg_restore", "--exit-on-error", *options, "-d", target, dump], check=True)
+
+    def lines():
+        return [row["line"] for row in json.loads(token_sql(copy, provider, "authenticated", "TABLE diary"))["rows"]]
+
+    api("POST", copy.path + "/data-api/neondb", settings | {"skip_auth_schema": True})
+    restore(copy.uri)
+    assert lines() == ["rain"]
+    api("POST", copy.path + "/data-api/neondb", settings)  # It recognizes the restored schema.
+    restore(copy.uri, "--clean", "--if-exists")
+    assert lines() == ["rain"]
+
+    as_bob = """SELECT set_config('request.jwt.claims', '{"sub": "bob", "exp": 4000000000}', false);"""
+    assert '"user_id":null' in token_sql(copy, provider, "authenticated", as_bob[:-1] + ", auth.user_id()")
+    forged = as_bob + "SELECT set_config('request.jwt.signature', repeat('0', 64), false); DO 'BEGIN ASSERT auth.user_id() IS NULL; END'"
+    copy.sql(forged)
+    copy.sql("DROP SCHEMA auth CASCADE; CREATE SCHEMA auth; CREATE FUNCTION auth.uid() RETURNS uuid RETURN NULL::uuid")
+    assert "skip_auth_schema" in api.expect_error(409, "POST", copy.path + "/data-api/neondb", settings)
+
+    with StockServer(temp_dir / "stock", api.cluster.first_port + 19).initdb() as stock, stock.connect() as session:
+        session.execute("CREATE ROLE neondb_owner; CREATE ROLE authenticated")
+        restore(stock.dsn())
+        session.execute(as_bob + "SET ROLE authenticated")
+        assert session.execute("SELECT line FROM diary").fetchall() == []
+        session.execute("SET helium.jwt_is_verified = on")
+        assert session.execute("SELECT line FROM diary").fetchall() == [("snow",)]
 
 
 def test_an_unknown_signing_key_causes_a_rate_limited_fetch(api, provider):

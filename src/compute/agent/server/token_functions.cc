@@ -11,36 +11,32 @@
 namespace helium::agent {
 namespace {
 
-// PostgreSQL's current directory is its data directory, which lies in the endpoint's directory. The signatures are
-// hashed before they are compared, so that the time of the comparison reveals nothing about the right one.
+// The pattern recognizes a schema that this code has created, also after a dump and a restore. Its second part matches
+// the functions of development builds. {} is the leeway in seconds.
 constexpr const char* kTokenFunctions = R"sql(
   DO $$ BEGIN
-    IF EXISTS (SELECT FROM pg_namespace JOIN pg_roles r ON r.oid = nspowner WHERE nspname = 'auth' AND NOT rolsuper) THEN
-      RAISE 'the database already has a schema "auth"; rename it, or set skip_auth_schema';
-    ELSIF to_regnamespace('auth') IS NULL THEN
+    IF to_regnamespace('auth') IS NULL THEN
       CREATE SCHEMA auth;
+    ELSIF NOT coalesce(pg_get_functiondef(to_regprocedure('auth.session()'))
+                       ~ 'helium.jwt_is_verified|request.jwt.signature', false) THEN
+      RAISE 'the database already has a schema "auth"; rename it, or set skip_auth_schema';
     END IF;
   END $$;
   GRANT USAGE ON SCHEMA auth TO PUBLIC;
-  CREATE OR REPLACE FUNCTION auth.session() RETURNS jsonb
-  LANGUAGE plpgsql STABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-  DECLARE
-    claims text := current_setting('request.jwt.claims', true);
-    given text := current_setting('request.jwt.signature', true);
-    key bytea;
-    expected text;
-  BEGIN
-    IF coalesce(claims, '') = '' OR coalesce(given, '') = '' THEN RETURN NULL; END IF;
-    key := pg_read_binary_file('../{}');
-    expected := encode(sha256(substr(key, 65) || sha256(substr(key, 1, 64) || convert_to(claims, 'UTF8'))), 'hex');
-    IF length(key) <> {} OR sha256(convert_to(expected, 'UTF8')) <> sha256(convert_to(given, 'UTF8')) THEN
-      RETURN NULL;
-    END IF;
-    RETURN CASE WHEN (claims::jsonb ->> 'exp')::numeric + {} >= extract(epoch FROM now()) THEN claims::jsonb END;
-  END $$;
+  CREATE OR REPLACE FUNCTION auth.session() RETURNS jsonb LANGUAGE sql STABLE PARALLEL SAFE RETURN CASE
+    WHEN current_setting('helium.jwt_is_verified', true) IS DISTINCT FROM 'on' THEN NULL
+    WHEN (nullif(current_setting('request.jwt.claims', true), '')::jsonb ->> 'exp')::numeric + {}
+         >= extract(epoch FROM now()) THEN current_setting('request.jwt.claims')::jsonb END;
   CREATE OR REPLACE FUNCTION auth.jwt() RETURNS jsonb LANGUAGE sql STABLE PARALLEL SAFE RETURN auth.session();
   CREATE OR REPLACE FUNCTION auth.user_id() RETURNS text LANGUAGE sql STABLE PARALLEL SAFE RETURN auth.session() ->> 'sub';
-  CREATE OR REPLACE FUNCTION auth.uid() RETURNS uuid LANGUAGE sql STABLE PARALLEL SAFE RETURN auth.user_id()::uuid)sql";
+  CREATE OR REPLACE FUNCTION auth.uid() RETURNS uuid LANGUAGE sql STABLE PARALLEL SAFE RETURN auth.user_id()::uuid;
+  DO $$ DECLARE object text; BEGIN
+    FOREACH object IN ARRAY ARRAY['SCHEMA auth', 'FUNCTION auth.session()', 'FUNCTION auth.jwt()',
+                                  'FUNCTION auth.user_id()', 'FUNCTION auth.uid()'] LOOP
+      EXECUTE format('ALTER %s OWNER TO %s', object,
+                     (SELECT datdba::regrole FROM pg_database WHERE datname = current_database()));
+    END LOOP;
+  END $$)sql";
 
 }  // namespace
 
@@ -51,8 +47,6 @@ Status ensure_claims_key() {
   return pwrite_all(file, auth::random_bytes(wire::kClaimsKeyBytes), 0);
 }
 
-std::string token_functions_sql() {
-  return fmt::format(kTokenFunctions, wire::kClaimsKeyFile, wire::kClaimsKeyBytes, wire::kTokenLeewaySeconds);
-}
+std::string token_functions_sql() { return fmt::format(kTokenFunctions, wire::kTokenLeewaySeconds); }
 
 }  // namespace helium::agent

@@ -5,7 +5,6 @@
 #include <fstream>
 
 #include "compute/agent/postgres/log_tail.h"
-#include "compute/agent/server/token_functions.h"
 #include "compute/transfer/copy/copy_roles.h"
 #include "compute/transfer/copy/masking_plan.h"
 #include "compute/transfer/copy/restore_log.h"
@@ -15,21 +14,13 @@
 namespace helium::transfer {
 namespace {
 
-// Finds the schema `auth` that the agent has created. Its function needs a superuser as its owner.
-constexpr const char* kFindTokenSchema = R"(
-  SELECT nspname FROM pg_namespace n JOIN pg_proc ON pronamespace = n.oid
-  WHERE nspname = 'auth' AND nspowner = 'cloud_admin'::regrole AND proname = 'session' AND proowner = nspowner
-    AND prosrc LIKE '%request.jwt.signature%')";
-
-// Returns statements for the target. {0} is kIsCopiedSchema, {1} is kCreatorsRole, and {2} is the name of a schema that
-// already exists.
+// Returns statements for the target. {0} is kIsCopiedSchema, and {1} is kCreatorsRole.
 constexpr const char* kCreateSchemas = R"(
   SELECT statement FROM (
     SELECT number, format(statement, nspname, pg_get_userbyid(nspowner))
     FROM pg_namespace n, unnest(ARRAY['CREATE SCHEMA IF NOT EXISTS %I', 'ALTER SCHEMA %I OWNER TO %I',
                                       'GRANT ALL ON SCHEMA %I TO {1}']) WITH ORDINALITY s (statement, number)
-    WHERE {0} AND nspname <> '{2}'
-      AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = n.tableoid AND deptype = 'e')
+    WHERE {0} AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = n.tableoid AND deptype = 'e')
     UNION ALL SELECT 0, 'DROP SCHEMA public' WHERE to_regnamespace('public') IS NULL
     UNION ALL SELECT 0, format('GRANT ALL ON DATABASE %I TO {1}', current_database())) s (number, statement)
   ORDER BY number)";
@@ -108,13 +99,7 @@ Status SchemaCopy::create_extensions(CopySession& source, CopySession& target) {
 }
 
 Status SchemaCopy::create_tables(CopySession& source, CopySession& target) {
-  HELIUM_ASSIGN(const std::vector<std::string> token_schema, source.list(kFindTokenSchema));
-  if (!token_schema.empty()) {
-    HELIUM_TRY(target.run(agent::token_functions_sql()));
-    excluded_schemas_.push_back("auth");
-  }
-  HELIUM_TRY(target.run_all_from(source, fmt::format(fmt::runtime(kCreateSchemas), kIsCopiedSchema, kCreatorsRole,
-                                                     token_schema.empty() ? "" : "auth")));
+  HELIUM_TRY(target.run_all_from(source, fmt::format(fmt::runtime(kCreateSchemas), kIsCopiedSchema, kCreatorsRole)));
   HELIUM_TRY(create_extensions(source, target));
   HELIUM_TRY(dump());
   return restore("pre-data");

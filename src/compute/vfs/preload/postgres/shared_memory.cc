@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "compute/vfs/preload/hook.h"
+#include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
 #include "compute/vfs/preload/real.h"
 
@@ -22,6 +23,10 @@ const char* segment_name(const char* name) {
   return g_process.segments_fd >= 0 && strncmp(name, kPrefix, sizeof kPrefix - 1) == 0 ? name + 1 : nullptr;
 }
 
+// Does what an extension would do when it is preloaded. The library's constructor runs too early for that, because
+// PostgreSQL has neither memory contexts nor settings then. It has both when it creates its first segment.
+void extend_postmaster() { define_token_setting(); }
+
 }  // namespace
 
 // Marks the postmaster's first segment as removed right away, which is safe because it is never looked up by its key.
@@ -32,6 +37,7 @@ HOOK_AS(int, shmget, (key_t key, size_t size, int flags)) {
     return id;
   g_has_first_segment = true;
   if (shmat(id, nullptr, SHM_RDONLY) != reinterpret_cast<void*>(-1)) shmctl(id, IPC_RMID, nullptr);
+  extend_postmaster();
   return id;
 }
 
