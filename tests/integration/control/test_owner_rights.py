@@ -6,6 +6,7 @@ import fcntl
 import json
 import os
 import shutil
+import subprocess
 
 import psycopg
 import pytest
@@ -121,16 +122,49 @@ def test_the_owner_replicates_in_both_directions(project, dev):
     dev.sql("INSERT INTO sale VALUES (2)")
     assert dev.sql("SELECT count(*) FROM pg_logical_slot_get_changes('feed', NULL, NULL) WHERE data ~ 'INSERT'") == 1
     subscriber = project.child()
-    subscriber.sql("TRUNCATE sale")
+    subscriber.sql("TRUNCATE sale; ALTER TABLE sale ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;"
+                   "CREATE POLICY only_reads ON sale FOR SELECT USING (true)")
     subscribe = f"CREATE SUBSCRIPTION shop CONNECTION '{local_connection(dev)}' PUBLICATION shop"
     if dev.version >= 16:
         subscriber.sql(subscribe)
     else:
         check_refused(subscriber, subscribe)
         as_admin(subscriber, subscribe)
+    wait_until(lambda: subscriber.sql("SELECT srsubstate FROM pg_subscription_rel") in "sr", 180, "the copy of the table")
     dev.sql("INSERT INTO sale VALUES (3)")
     wait_until(lambda: subscriber.sql("SELECT count(*) FROM sale") == 3, 180, "the rows at the subscriber")
+    assert subscriber.sql("SELECT count(*) FROM pg_replication_origin_status") >= 1
     dev.api("DELETE", subscriber.path)
+
+
+def test_the_owner_dumps_and_loads_tables_that_force_row_security(dev):
+    def run(program, *arguments, **options):
+        path = PG_DISTRIB_DIR / f"v{dev.version}/bin" / program
+        return subprocess.run([path, *arguments, "-d", dev.uri], check=True, stdout=subprocess.PIPE, **options).stdout
+
+    dev.sql("""CREATE TABLE fare AS SELECT unnest(ARRAY['ours', 'theirs']) AS firm; CREATE VIEW fares AS TABLE fare;
+               GRANT SELECT ON fares TO PUBLIC; CREATE POLICY own ON fare USING (firm = 'ours');
+               ALTER TABLE fare ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
+    text = run("pg_dump", "--inserts")
+    assert b"theirs" in text and b"helium_owner" not in text and b"cloud_admin" not in text
+    run("pg_restore", "--data-only", "--table=fare", "--exit-on-error", input=run("pg_dump", "-Fc"))
+    assert run("pg_dump", "--table=fare").count(b"theirs") == 2
+    assert b"theirs" not in run("psql", "-c", "COPY fare TO STDOUT")
+    with dev.connect() as session:
+        session.execute("SET row_security = off")
+        with pytest.raises(psycopg.errors.UndefinedColumn):
+            session.execute("COPY fare (missing) TO STDOUT")
+        with session.cursor().copy("COPY fare TO STDOUT") as rows:
+            assert len(list(rows)) == 4
+        session.execute("SET row_security = on")
+        assert session.execute("SELECT DISTINCT firm FROM fare").fetchall() == [("ours",)]
+    as_admin(dev, "CREATE ROLE app LOGIN PASSWORD 'pw'")
+    check_refused(dev, "SET row_security = off; DECLARE _pg_dump_cursor CURSOR FOR TABLE fares", "row-level", user="app", password="pw")
+
+    dev.sql("SELECT pg_replication_origin_create('mover'), pg_replication_origin_session_setup('mover')")
+    check_refused(dev, "SELECT pg_replication_origin_drop('mover')", user="app", password="pw")
+    if dev.version >= 15:
+        assert dev.sql("SHOW session_replication_role", options="-c session_replication_role=replica") == "replica"
 
 
 def test_the_owner_cannot_become_a_superuser_or_use_the_servers_files(dev, temp_dir):
@@ -297,7 +331,7 @@ def test_granting_helium_owner_to_a_role_of_the_operator_gains_nothing(api):
 def test_a_project_without_the_owner_role_gets_the_rights_for_its_first_owner(api):
     branch = new_project(api, 17)
     limited = new_role(branch, "limited")
-    as_admin(branch, "DROP ROLE helium_owner; ALTER ROLE cloud_admin RESET helium.owner_rights")
+    as_admin(branch, "DROP OWNED BY helium_owner; DROP ROLE helium_owner; ALTER ROLE cloud_admin RESET helium.owner_rights")
     branch.sql("CREATE ROLE helium_owner ROLE limited", **limited)
     assert branch.sql("SHOW wal_level") == "replica"
     check_refused(branch, "SELECT pg_create_physical_replication_slot('early')")
@@ -323,7 +357,9 @@ def test_a_major_upgrade_keeps_the_rights_and_adds_those_of_the_new_version(api)
     assert branch.sql("TABLE sale", **analyst) == 1
     branch.sql("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')")
     branch.sql("CREATE ROLE app; GRANT analyst TO app; CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw;"
-               "SELECT pg_stat_statements_reset()")
+               "SELECT pg_stat_statements_reset(), pg_replication_origin_create('mover')")
+    branch.sql("CREATE DATABASE fresh TEMPLATE template0")
+    branch.sql("SELECT pg_replication_origin_drop('mover')", dbname="fresh")
     api("DELETE", branch.project)
 
 

@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 
+#include "common/base/log.h"
 #include "common/pg/server_roles.h"
+#include "compute/agent/postgres/drop_in_use.h"
 
 namespace helium::agent {
 namespace {
@@ -55,6 +57,21 @@ constexpr const char* kGrantToOldestMember = R"(
     AND NOT EXISTS (SELECT FROM pg_authid p WHERE pg_has_role(m.oid, p.oid, 'MEMBER')
                     AND (p.rolsuper OR p.rolname ~ '^pg_(read|write|execute)_server_')))";
 
+// Lists all valid databases, unless the grants were made with version {}. The templates pass them on to new databases.
+constexpr const char* kListDatabasesWithoutOriginRights = R"(
+  SELECT oid FROM pg_database WHERE datconnlimit <> -2 AND NOT EXISTS (
+    SELECT FROM pg_db_role_setting WHERE setrole = 'cloud_admin'::regrole AND 'helium.origin_rights=v{}' = ANY (setconfig)))";
+
+// The functions for replication origins, as a condition on the row `p` of pg_proc. 11 is the schema pg_catalog.
+constexpr const char* kIsOriginFunction =
+    "pronamespace = 11 AND (proname ~ '^pg_replication_origin_' OR proname = 'pg_show_replication_origin_status')";
+
+// Records the grants as initial privileges, so that pg_dump does not list them. {} is kIsOriginFunction.
+constexpr const char* kRecordOriginGrants = R"(
+  UPDATE pg_init_privs SET initprivs = initprivs || item
+  FROM pg_proc p, makeaclitem('helium_owner'::regrole, 10, 'EXECUTE', false) item
+  WHERE {} AND classoid = p.tableoid AND objoid = p.oid AND NOT initprivs @> item)";
+
 Status run_returned_statements(PgConnection& connection, const std::string& query) {
   HELIUM_ASSIGN(const PgConnection::Rows statements, connection.query(query));
   for (const std::vector<std::string>& row : statements) HELIUM_TRY(connection.query(row[0]));
@@ -70,9 +87,10 @@ Result<OwnerRights> allowed_rights(PgConnection& connection, const EndpointSpec&
   return rights;
 }
 
-// The value of helium.owner_rights. It includes the version, because later versions allow more.
+// The value of helium.owner_rights. It includes the version, because later versions allow more. Increase the number
+// after the version when the rights change, so that existing projects get them.
 std::string describe_rights(int pg_version, const OwnerRights& rights) {
-  return fmt::format("v{}{}{}", pg_version, rights.replication ? ",replication" : "",
+  return fmt::format("v{}-2{}{}", pg_version, rights.replication ? ",replication" : "",
                      rights.superuser ? ",superuser" : "");
 }
 
@@ -96,6 +114,19 @@ Status set_member_attributes(PgConnection& connection, const EndpointSpec& spec,
   return run_returned_statements(connection, fmt::format(kGrantToOldestMember, kMembers, condition));
 }
 
+// `oid` is that of a database.
+Status grant_origin_functions(const HostPort& postgres, PgConnection& main, const std::string& oid) {
+  HELIUM_ASSIGN(PgConnection connection, connect_to_database(postgres, main, fmt::format("'{}'::oid", oid)));
+  return without_event_triggers(connection, [&]() -> Status {
+    HELIUM_TRY(run_returned_statements(connection,
+                                       fmt::format("SELECT format('GRANT EXECUTE ON FUNCTION %s TO helium_owner', "
+                                                   "string_agg(oid::regprocedure::text, ', ')) FROM pg_proc p WHERE {}",
+                                                   kIsOriginFunction)));
+    HELIUM_TRY(connection.query(fmt::format(kRecordOriginGrants, kIsOriginFunction)));
+    return {};
+  });
+}
+
 }  // namespace
 
 Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
@@ -115,6 +146,8 @@ Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
   HELIUM_TRY(run_returned_statements(connection, kGrantPredefinedRoles));
   if (rights.superuser)
     HELIUM_TRY(run_returned_statements(connection, fmt::format(kCreateReaderRole, pg::kReaderRole)));
+  if (spec.pg_version >= 15)
+    HELIUM_TRY(connection.query("GRANT SET ON PARAMETER session_replication_role TO helium_owner"));
   HELIUM_TRY(set_member_attributes(connection, spec, "true", applied));
   HELIUM_TRY(connection.query(fmt::format("ALTER ROLE cloud_admin SET helium.owner_rights = '{}'; COMMIT", wanted)));
   return {};
@@ -123,6 +156,24 @@ Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec) {
 Status forbid_superuser_owners(PgConnection& connection, const EndpointSpec& spec) {
   HELIUM_TRY(connection.query("ALTER ROLE cloud_admin SET helium.forbids_superusers = on"));
   return apply_owner_rights(connection, spec);
+}
+
+Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec) {
+  if (!spec.owner_rights.replication || spec.owner_rights.superuser) return {};
+  HELIUM_ASSIGN(const PgConnection::Rows databases,
+                connection.query(fmt::format(kListDatabasesWithoutOriginRights, spec.pg_version)));
+  bool is_complete = true;
+  for (const std::vector<std::string>& row : databases) {
+    const Status granted = grant_origin_functions(spec.pg_address, connection, row[0]);
+    is_complete = is_complete && granted;
+    if (!granted) log::info("could not grant the functions for replication origins", {{"error", granted.error()}});
+  }
+  if (databases.empty() || !is_complete) return {};
+  // An interrupted attempt may have left template0 open.
+  HELIUM_TRY(connection.query(fmt::format("UPDATE pg_database SET datallowconn = false WHERE datname = 'template0';"
+                                          "ALTER ROLE cloud_admin SET helium.origin_rights = 'v{}'",
+                                          spec.pg_version)));
+  return {};
 }
 
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name) {

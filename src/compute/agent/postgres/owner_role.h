@@ -27,6 +27,11 @@ Status apply_owner_rights(PgConnection& connection, const EndpointSpec& spec);
 // project's settings are. The branches of this branch inherit the record.
 Status forbid_superuser_owners(PgConnection& connection, const EndpointSpec& spec);
 
+// Lets helium_owner use replication origins, if the project has logical replication. That needs a grant in each
+// database, and is recorded in helium.origin_rights. A database that cannot be changed is logged, and the next call
+// tries again. Call it after apply_owner_rights(), from one thread only.
+Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec);
+
 // Makes a new role a member of helium_owner. `name` is an SQL literal. Call it after apply_owner_rights(), in the
 // transaction that creates the role.
 Status add_owner(PgConnection& connection, const EndpointSpec& spec, const std::string& name);

@@ -129,6 +129,7 @@ void StateSaver::run(const std::stop_token& stop) {
 Status StateSaver::update_owner_rights() {
   HELIUM_ASSIGN(PgConnection connection, connect_without_logging(spec_.pg_address));
   HELIUM_TRY(apply_owner_rights(connection, spec_));
+  HELIUM_TRY(apply_origin_rights(connection, spec_));
   const MutexLock lock(mutex_);
   connection_ = std::move(connection);
   return {};

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "compute/vfs/preload/hook.h"
+#include "compute/vfs/preload/postgres/forced_row_security.h"
 #include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
 #include "compute/vfs/preload/real.h"
@@ -25,7 +26,10 @@ const char* segment_name(const char* name) {
 
 // Does what an extension would do when it is preloaded. The library's constructor runs too early for that, because
 // PostgreSQL has neither memory contexts nor settings then. It has both when it creates its first segment.
-void extend_postmaster() { define_token_setting(); }
+void extend_postmaster() {
+  define_token_setting();
+  install_row_security_hooks();
+}
 
 }  // namespace
 
