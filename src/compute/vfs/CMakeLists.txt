@@ -10,11 +10,12 @@ add_sources(helium_vfs preload/read_only.cc
   preload/postgres/base_backup.cc preload/postgres/cancellation.cc shared/process_identity.cc
   preload/outbox.cc preload/postgres/statistics.cc preload/postgres/old_wal.cc preload/postgres/launcher.cc preload/postgres/shared_memory.cc
   preload/postgres/new_files.cc preload/postgres/new_sequences.cc preload/postgres/token_claims.cc
-  preload/postgres/forced_row_security.cc
+  preload/postgres/forced_row_security.cc preload/postgres/parallel_memory.cc
   preload/postgres/trusted_extensions.cc preload/postgres/file_access.cc preload/postgres/catalog_writes.cc preload/postgres/demotion.cc
   shared/arena.cc shared/path_map.cc shared/tablespace_files.cc shared/wal_reserve.cc
   preload/portable_sha256.cc ../../common/pg/files/auxiliary_file.cc ../../common/pg/files/system_settings.cc
-  APART preload/real.cc preload/hooks.cc preload/extension_hooks.cc preload/wal.cc preload/auxiliary.cc)
+  APART preload/real.cc preload/hooks.cc preload/extension_hooks.cc preload/wal.cc preload/auxiliary.cc
+  preload/postgres/parallel_memory.cc)
 target_include_directories(helium_vfs PRIVATE ${PROJECT_SOURCE_DIR}/src)
 target_compile_options(helium_vfs PRIVATE -O2 -Wall -Wextra -Wno-missing-field-initializers -fvisibility=hidden -fno-exceptions -fno-rtti
   -fno-threadsafe-statics -U_FORTIFY_SOURCE -ftls-model=initial-exec -fno-sanitize=all ${HELIUM_PROCESSOR_OPTIONS})

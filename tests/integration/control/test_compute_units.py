@@ -15,6 +15,7 @@ import pytest
 from harness import cgroups
 from harness.cluster import wait_until
 from harness.control_plane import ControlPlaneCluster
+from harness.sandboxes import cluster_of_superusers
 
 GB = 1 << 30
 # PostgreSQL holds all values of this query's row at the same time, and each has 100 MB.
@@ -46,6 +47,29 @@ def data_limit(pid):
     return resource.RLIM_INFINITY if limit == "unlimited" else int(limit)
 
 
+def check_parallel_statements_fail_alone(session):
+    """The endpoint has 1 GB. No process of these statements exceeds its own limit."""
+    session.execute("""SET jit = off; SET work_mem = '100GB';
+        SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0;
+        SET parallel_leader_participation = off; SET enable_mergejoin = off; SET enable_nestloop = off;
+        CREATE FUNCTION many(int) RETURNS SETOF int LANGUAGE plpgsql PARALLEL SAFE ROWS 6e5 AS 'BEGIN RETURN NEXT $1; END';
+        CREATE TABLE few WITH (parallel_workers = 2) AS SELECT generate_series(1, 100) AS x; ANALYZE few;
+        CREATE VIEW overestimated AS SELECT many AS x FROM few, many(x)""")
+    with pytest.raises(psycopg.errors.OutOfMemory, match="shared memory segment"):
+        session.execute("SELECT count(*) FROM overestimated a JOIN overestimated b USING (x)")
+
+    def in_two_processes(count):
+        """The leader holds its values while a worker computes as many."""
+        leaders, workers = (", ".join([f"repeat(repeat(md5({seed}::text), 1000), 1000)"] * count) for seed in ("now()", "x"))  # 32 MB each
+        return f"SELECT num_nonnulls({leaders}, (SELECT count(*) FROM few WHERE CASE x WHEN 1 THEN num_nonnulls({workers}) > 0 END))"
+
+    with pytest.raises(psycopg.errors.OutOfMemory) as refused:
+        session.execute(in_two_processes(10))
+    assert "parallel worker" in refused.value.diag.context
+    assert session.execute(in_two_processes(1)).fetchone() == (2,)
+    assert session.execute("SELECT count(*) FROM few a JOIN few b USING (x)").fetchone() == (100,)
+
+
 def test_a_query_that_needs_too_much_memory_fails_alone_until_the_endpoint_grows(api):
     branch = api.project(default_endpoint_settings=units(0.25, 0.25))
     assert (branch.sql("SHOW shared_buffers"), branch.sql("SHOW max_connections")) == ("256MB", "100")
@@ -53,7 +77,7 @@ def test_a_query_that_needs_too_much_memory_fails_alone_until_the_endpoint_grows
         pid = session.execute("SELECT pg_backend_pid()").fetchone()[0]
         with pytest.raises(psycopg.errors.OutOfMemory):
             session.execute(NEEDS_700_MB)
-        other.execute("SELECT 1")
+        check_parallel_statements_fail_alone(other)
         wait_for_resources(branch, memory_limit_bytes=GB, current_cu=0.25, oom_kills=0, pending_restart=False)
         scores = [int(pathlib.Path(f"/proc/{each}/oom_score_adj").read_text())
                   for each in (api.cluster.pid("pageserver"), branch.agent_pid(), pid)]
@@ -78,6 +102,13 @@ def test_a_query_that_needs_too_much_memory_fails_alone_until_the_endpoint_grows
     api.cluster.helium("config", "set", "postgres.shared_buffers", "600MB")
     api("POST", branch.endpoint + "/suspend")
     assert "shared memory" in api.cluster.expect_error("endpoint", "start", branch.endpoint_id)
+
+
+@pytest.mark.long
+def test_a_parallel_statement_fails_alone_in_a_sandbox():
+    with cluster_of_superusers(is_isolated=True) as cluster:
+        with cluster.api.project(default_endpoint_settings=units(0.25, 0.25)).connect() as session:
+            check_parallel_statements_fail_alone(session)
 
 
 @pytest.mark.long

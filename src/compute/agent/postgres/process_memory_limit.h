@@ -1,8 +1,9 @@
 // ProcessMemoryLimit limits the private memory of each PostgreSQL process to half of the endpoint's memory limit.
 //
 // A query that needs more then fails with PostgreSQL's error "out of memory". At the endpoint's own limit, the kernel
-// would kill a process instead, which ends all sessions. One object serves one postmaster. Not thread safe.
-// Source: RLIMIT_DATA in getrlimit(2).
+// would kill a process instead, which ends all sessions. The file layer applies the same limit to all parallel
+// statements together (compute/vfs/preload/postgres/parallel_memory.h). One object serves one postmaster. Not thread
+// safe. Source: RLIMIT_DATA in getrlimit(2).
 
 #pragma once
 

@@ -28,6 +28,7 @@
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/postgres/new_files.h"
 #include "compute/vfs/preload/postgres/old_wal.h"
+#include "compute/vfs/preload/postgres/parallel_memory.h"
 #include "compute/vfs/preload/resolved_path.h"
 #include "compute/vfs/preload/read_only.h"
 #include "compute/vfs/preload/real.h"
@@ -321,7 +322,8 @@ HOOK_ALIAS(truncate64, truncate)
 
 HOOK_AS(int, posix_fallocate, (int fd, off_t offset, off_t length)) {
   if (!may_write(fd, offset, static_cast<uint64_t>(length))) return ENOSPC;
-  if (!g_process.is_block_fd(fd)) return REAL(posix_fallocate)(fd, offset, length);
+  if (!g_process.is_block_fd(fd))
+    return may_allocate_segment(fd, static_cast<uint64_t>(length)) ? REAL(posix_fallocate)(fd, offset, length) : ENOMEM;
   check_fence();
   return allocate_blocks(fd, offset, length);
 }

@@ -7,6 +7,7 @@
 
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/postgres/forced_row_security.h"
+#include "compute/vfs/preload/postgres/parallel_memory.h"
 #include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
 #include "compute/vfs/preload/real.h"
@@ -29,6 +30,7 @@ const char* segment_name(const char* name) {
 void extend_postmaster() {
   define_token_setting();
   install_row_security_hooks();
+  limit_parallel_memory();
 }
 
 }  // namespace
@@ -48,7 +50,9 @@ HOOK_AS(int, shmget, (key_t key, size_t size, int flags)) {
 HOOK_AS(int, shm_open, (const char* name, int flags, mode_t mode)) {
   const char* file_name = segment_name(name);
   if (file_name == nullptr) return REAL(shm_open)(name, flags, mode);
-  return REAL(openat)(g_process.segments_fd, file_name, flags | O_NOFOLLOW | O_CLOEXEC, mode);
+  const int fd = REAL(openat)(g_process.segments_fd, file_name, flags | O_NOFOLLOW | O_CLOEXEC, mode);
+  if ((flags & O_CREAT) != 0) note_new_segment(fd);
+  return fd;
 }
 
 HOOK_AS(int, shm_unlink, (const char* name)) {
