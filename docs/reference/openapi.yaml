@@ -111,6 +111,16 @@ paths:
                       description: >-
                         The major version of PostgreSQL. The default is 15 if that is installed, and otherwise the
                         newest installed version.
+                    locale:
+                      type: string
+                      description: >-
+                        The locale of the first database, and the default for later ones, such as `en-US` with the
+                        provider `icu`. The default is `C.UTF-8`.
+                    locale_provider:
+                      type: string
+                      enum: [libc, icu, builtin]
+                      default: libc
+                      description: The provider of `locale`. `icu` needs PostgreSQL 15, and `builtin` needs 17.
                     store_passwords:
                       type: boolean
                       default: true
@@ -1716,6 +1726,16 @@ paths:
                   properties:
                     name: {type: string, description: 'The database''s name, up to 63 bytes.'}
                     owner_name: {type: string, description: An existing role.}
+                    locale:
+                      type: string
+                      description: >-
+                        The locale that sorts text, such as `en-US` with the provider `icu`. The default is the
+                        project's.
+                    locale_provider:
+                      type: string
+                      enum: [libc, icu, builtin]
+                      default: libc
+                      description: The provider of `locale`. `icu` needs PostgreSQL 15, and `builtin` needs 17.
                   required: [name, owner_name]
               required: [database]
       responses:
@@ -4089,6 +4109,8 @@ components:
         name: {type: string, description: The name.}
         branch_id: {type: string, description: The branch.}
         owner_name: {type: string, description: The role that owns the database.}
+        locale: {type: string, description: The locale that sorts text.}
+        locale_provider: {type: string, enum: [libc, icu, builtin], description: The provider of that locale.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     Connection:

@@ -9,6 +9,7 @@ namespace {
 struct CatalogArguments {
   std::string branch, name, new_name, owner;
   bool has_no_login = false;
+  LocaleOptions locale;
 };
 CatalogArguments catalog_arguments;
 
@@ -48,6 +49,8 @@ Status show_collection_entry(const Collection& collection) {
   HELIUM_ASSIGN(const nlohmann::json entry, pick_by_name(entries, collection.kind, catalog_arguments.name));
   return print_fields(entry, {{"Name", field_text(entry, "name")},
                               {"Owner", field_text(entry, "owner_name")},
+                              {"Locale", field_text(entry, "locale")},
+                              {"Locale provider", field_text(entry, "locale_provider")},
                               {"Authentication", field_text(entry, "authentication_method")},
                               {"Created", field_time(entry, "created_at")}});
 }
@@ -102,7 +105,8 @@ Result<std::string> choose_database_owner(const Collection& databases) {
 
 Status create_database(const Collection& databases) {
   HELIUM_ASSIGN(const std::string owner, choose_database_owner(databases));
-  const nlohmann::json database{{"name", catalog_arguments.name}, {"owner_name", owner}};
+  nlohmann::json database{{"name", catalog_arguments.name}, {"owner_name", owner}};
+  catalog_arguments.locale.fill(database);
   HELIUM_ASSIGN(const nlohmann::json response,
                 databases.project.api.change("POST", databases.path(), {{"database", database}}));
   return print_result(response.at("database"), databases.describe("Created"));
@@ -140,6 +144,19 @@ CLI::App* add_collection_command(CommandLine& line, CLI::App& group, const std::
 
 }  // namespace
 
+void LocaleOptions::add_to(CLI::App& command, const std::string& default_locale) {
+  not_empty(command.add_option(
+      "--locale", name,
+      fmt::format("Locale that sorts text, such as en-US with the provider icu. Default: {}.", default_locale)));
+  not_empty(command.add_option("--locale-provider", provider,
+                               "Provider of the locale: libc, icu or builtin. Default: libc."));
+}
+
+void LocaleOptions::fill(nlohmann::json& object) const {
+  if (!name.empty()) object["locale"] = name;
+  if (!provider.empty()) object["locale_provider"] = provider;
+}
+
 void add_role_commands(CommandLine& line) {
   CLI::App& group = *add_group(line.app, "role", "Manage the PostgreSQL roles of a branch.");
   const auto add = std::bind_front(add_collection_command, std::ref(line), std::ref(group));
@@ -156,9 +173,10 @@ void add_database_commands(CommandLine& line) {
   CLI::App& group = *add_group(line.app, "database", "Manage the databases of a branch.");
   const auto add = std::bind_front(add_collection_command, std::ref(line), std::ref(group));
   add("list", "List the databases of a branch.", list_collection);
-  not_empty(add("create", "Create a database.", create_database)
-                ->add_option("--owner", catalog_arguments.owner,
-                             "Role that owns the database. Default: the owner of the other databases."));
+  CLI::App* create = add("create", "Create a database.", create_database);
+  not_empty(create->add_option("--owner", catalog_arguments.owner,
+                               "Role that owns the database. Default: the owner of the other databases."));
+  catalog_arguments.locale.add_to(*create, "the project's");
   add("get", "Show a database.", show_collection_entry);
   not_empty(add("rename", "Rename a database.", update_database)
                 ->add_option("new_name", catalog_arguments.new_name, "New name of the database."))

@@ -13,6 +13,7 @@ namespace {
 struct ProjectOptions {
   std::string name, new_name, database, role;
   std::optional<int> pg_version;
+  LocaleOptions locale;
   std::optional<std::string> retention, allowed_ips, active_time, compute_time, branch_size, egress;
   std::vector<std::string> pg_settings, removed_pg_settings;
   std::optional<bool> superuser;
@@ -109,6 +110,7 @@ Status create_project(const ApiClient& api, const ProjectOptions& options) {
   HELIUM_TRY(check_project_name_unused(api, options.name));
   project["name"] = options.name;
   if (options.pg_version) project["pg_version"] = *options.pg_version;
+  options.locale.fill(project);
   if (!options.database.empty()) project["branch"]["database_name"] = options.database;
   if (!options.role.empty()) project["branch"]["role_name"] = options.role;
   HELIUM_ASSIGN(const nlohmann::json response, api.change("POST", "/projects", {{"project", project}}));
@@ -232,6 +234,7 @@ void add_project_commands(CommandLine& line) {
                       "Major version of PostgreSQL. Default: the newest one that is installed on the server.");
   not_empty(command->add_option("--database", options.database, "Name of the first database. Default: neondb."));
   not_empty(command->add_option("--role", options.role, "Name of the database's owner. Default: DATABASE_owner."));
+  options.locale.add_to(*command, "C.UTF-8");
   add_project_settings(command, options);
 
   optional_name(add("get", "Show a project and its settings.",

@@ -23,6 +23,16 @@ void split_off_psql_arguments(const CLI::App& app, std::vector<std::string>& arg
 CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::string& name,
                               const std::string& description, std::function<Status(const ProjectClient&)> action);
 
+// The options --locale and --locale-provider of a new project or database.
+struct LocaleOptions {
+  std::string name, provider;
+
+  // `default_locale` completes the help text "Default: ...". The object must outlive the command.
+  void add_to(CLI::App& command, const std::string& default_locale);
+  // Sets the API's fields in a `project` or `database` object, for the options that the user has given.
+  void fill(nlohmann::json& object) const;
+};
+
 // Prints the result of creating a project or a branch. Only the connection string goes to stdout, for use in scripts.
 Status print_creation(const nlohmann::json& response, const std::string& kind);
 

@@ -11,6 +11,8 @@ std::string summarize_pg_upgrade_failure(std::string_view output, std::string_vi
   std::istringstream lines(std::string(output) + "\n" + std::string(reports));
   std::string summary;
   for (std::string line; std::getline(lines, line) && summary.size() < kSummaryBytes;) {
+    // A failed connection has the socket's path before the server's reason, such as a locale that the server lacks.
+    if (const size_t reason = line.find("FATAL:  "); reason != line.npos) line.erase(0, reason);
     const bool has_path = line.starts_with('/') || line.contains(" /") || line.contains("\"/") || line.contains("'/");
     if (has_path || line.starts_with("---") || line.starts_with("LOCATION:") || line == "Failure, exiting" ||
         line == "*failure*" || line == "the probable cause of the failure.")

@@ -223,6 +223,10 @@ json database_view(const state::TimelineConfig& timeline, const std::string& nam
             {"branch_id", timeline.branch.id},
             {"name", name},
             {"owner_name", database.owner}};
+  if (!database.locale.name.empty()) {
+    view["locale"] = database.locale.name;
+    view["locale_provider"] = database.locale.provider;
+  }
   add_times(view, database.created_at, 0);
   return view;
 }

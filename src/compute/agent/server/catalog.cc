@@ -39,8 +39,12 @@ constexpr const char* kListCatalog = R"(
                                             'is_privileged', oid IN (TABLE privileged))
                    FROM pg_authid WHERE (NOT rolsuper OR {3}) AND rolname !~ '^(pg_|helium_|cloud_admin$)'
                    ORDER BY oid LIMIT {2}),
-    'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba))
-                       FROM pg_database WHERE datname NOT IN ('postgres', 'template0', 'template1')
+    'databases', ARRAY(SELECT json_build_object('name', datname, 'oid', oid::int8, 'owner', pg_get_userbyid(datdba),
+                                                'locale_provider', CASE j ->> 'datlocprovider' WHEN 'i' THEN 'icu'
+                                                                   WHEN 'b' THEN 'builtin' ELSE 'libc' END,
+                                                'locale', left(coalesce(j ->> 'datlocale', j ->> 'daticulocale',
+                                                                        datcollate::text), 100))
+                       FROM pg_database d, row_to_json(d) j WHERE datname NOT IN ('postgres', 'template0', 'template1')
                        ORDER BY oid LIMIT {2})))";
 
 // The role list that a suspending endpoint saves for the proxy (wire::kRolesCopy) cannot hold more roles than this.
@@ -101,6 +105,27 @@ class CatalogChange {
     if (op == "create_pg_stat_statements")
       return run("CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA public");
     return fail(ErrorCode::kInvalid, fmt::format("unknown catalog operation '{}'", op));
+  }
+
+  // Gives the locale in this "put_database" to all databases of the template, so that later databases inherit it. They
+  // are still empty, and the catalogs always sort as in the C locale, so no index has to be rebuilt. pg_upgrade changes
+  // template0 in the same way. The call may be repeated.
+  Status set_template_locale() {
+    const std::string provider = change_.value("locale_provider", ""), locale = change_.value("locale", "");
+    if (locale.empty() || (provider == "libc" && locale == "C.UTF-8")) return {};
+    const char* columns = "datcollate = collcollate, datctype = collctype";
+    if (provider != "libc") {
+      columns = spec_.pg_version >= 17 ? "datlocprovider = collprovider, datlocale = colllocale"
+                                       : "datlocprovider = collprovider, daticulocale = colliculocale";
+    }
+    // Creating a collation checks the locale, and yields its standard name and its version. Only the user's database
+    // gets the version. PostgreSQL would otherwise refuse to copy template1 after an update of ICU or glibc.
+    return run(
+        fmt::format("CREATE COLLATION pg_temp.chosen (provider = {}, locale = {});"
+                    "UPDATE pg_database d SET {}{} FROM pg_collation WHERE collnamespace = pg_my_temp_schema();"
+                    "DROP COLLATION pg_temp.chosen",
+                    literal("locale_provider"), literal("locale"), columns,
+                    spec_.pg_version >= 15 ? ", datcollversion = CASE WHEN d.oid >= 16384 THEN collversion END" : ""));
   }
 
   // Gives the template's database and role the names in this "put_database", which is one of `changes`. Each keeps its
@@ -186,7 +211,17 @@ class CatalogChange {
     HELIUM_ASSIGN(const bool exists, has_database(database));
     HELIUM_TRY(check_unchanged("pg_database", "datname", database, "pg_get_userbyid(datdba)", owner.text));
     if (exists) return run(fmt::format("ALTER DATABASE {} OWNER TO {}", database.identifier(), owner.identifier()));
-    return run(fmt::format("CREATE DATABASE {} OWNER {}", database.identifier(), owner.identifier()));
+    return run(
+        fmt::format("CREATE DATABASE {} OWNER {}{}", database.identifier(), owner.identifier(), locale_options()));
+  }
+  // PostgreSQL allows a locale that differs from the template's only with template0.
+  std::string locale_options() const {
+    if (!change_.contains("locale")) return "";
+    const std::string provider = change_.value("locale_provider", "");
+    const char* const option = provider == "icu" ? "ICU_LOCALE" : provider == "builtin" ? "BUILTIN_LOCALE" : "LOCALE";
+    return fmt::format(" TEMPLATE template0{} {} {}",
+                       spec_.pg_version >= 15 ? " LOCALE_PROVIDER " + literal("locale_provider") : "", option,
+                       literal("locale"));
   }
   Status rename_database() {
     HELIUM_ASSIGN(const SqlName from, database_name("name"));
@@ -326,9 +361,12 @@ class CatalogChange {
 // Prepares a project that is still as the template made it, so that `changes` find their first database and its owner.
 Status adopt_template(const EndpointSpec& spec, PgConnection& connection, const nlohmann::json& changes) {
   HELIUM_TRY(apply_owner_rights(connection, spec));  // Makes the template's role a member of helium_owner.
-  for (const nlohmann::json& change : changes)
-    if (change.value("op", "") == "put_database")
-      return CatalogChange(spec, connection, change).rename_template_objects(changes);
+  for (const nlohmann::json& change : changes) {
+    if (change.value("op", "") != "put_database") continue;
+    CatalogChange first_database(spec, connection, change);
+    HELIUM_TRY(first_database.set_template_locale());
+    return first_database.rename_template_objects(changes);
+  }
   return {};
 }
 

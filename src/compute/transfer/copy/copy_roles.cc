@@ -41,7 +41,8 @@ constexpr const char* kCreateDatabase = R"(
     CASE j ->> 'datlocprovider'
       WHEN 'i' THEN format(' LOCALE_PROVIDER icu ICU_LOCALE %L', coalesce(j ->> 'datlocale', j ->> 'daticulocale')) ||
                     coalesce(' ICU_RULES ' || quote_literal(j ->> 'daticurules'), '')
-      WHEN 'b' THEN format(' LOCALE_PROVIDER builtin BUILTIN_LOCALE %L', j ->> 'datlocale') ELSE '' END END
+      WHEN 'b' THEN format(' LOCALE_PROVIDER builtin BUILTIN_LOCALE %L', j ->> 'datlocale')
+      WHEN 'c' THEN ' LOCALE_PROVIDER libc' ELSE '' END END
   FROM pg_database d, to_jsonb(d) j WHERE datname = $1)";
 
 // Up to PostgreSQL 15, a role with CREATEROLE can gain the rights of the operating system user. {0} is "true" for later

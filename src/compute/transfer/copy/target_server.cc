@@ -39,8 +39,12 @@ constexpr const char* kSelectInitdbOptions = R"(
                       '--lc-ctype=' || datctype,
                       CASE WHEN current_setting('data_checksums')::bool THEN '--data-checksums'
                            WHEN current_setting('server_version_num')::int >= 180000 THEN '--no-data-checksums'
-                           ELSE '--no-sync' END])
-  FROM pg_database WHERE datname = current_database())";
+                           ELSE '--no-sync' END] ||
+                CASE j ->> 'datlocprovider'
+                  WHEN 'i' THEN ARRAY['--locale-provider=icu',
+                                      '--icu-locale=' || coalesce(j ->> 'datlocale', j ->> 'daticulocale')]
+                  WHEN 'b' THEN ARRAY['--locale-provider=builtin', '--builtin-locale=' || (j ->> 'datlocale')] END)
+  FROM pg_database d, to_jsonb(d) j WHERE datname = current_database())";
 
 // Makes connect() fail in this process and its descendants. Runs between fork and exec.
 //

@@ -4,6 +4,7 @@
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
 #include "control/api/access/access.h"
+#include "control/api/handlers/locales.h"
 #include "control/api/handlers/project_settings.h"
 #include "control/api/views.h"
 #include "common/io/pg_distribution.h"
@@ -118,11 +119,13 @@ json list_projects(Call& call) {
   return response;
 }
 
-void stage_initial_catalog(Call& call, state::TenantConfig& tenant, const Input& input, state::Instant now) {
+void stage_initial_catalog(Call& call, state::TenantConfig& tenant, const Input& input,
+                           const control::DatabaseLocale& locale, state::Instant now) {
   const std::string database = read_database_name(input["database_name"], "neondb");
   const std::string role = read_role_name(input["role_name"], database + "_owner");
-  control::Catalog catalog{
-      .roles = {{role, {.created_at = now.at}}}, .databases = {{database, {role, now.at}}}, .creates = true};
+  control::Catalog catalog{.roles = {{role, {.created_at = now.at}}},
+                           .databases = {{database, {.owner = role, .created_at = now.at, .locale = locale}}},
+                           .creates = true};
   call.new_password = or_throw(control::assign_new_password(call.cluster, tenant, role, catalog.roles[role]));
   catalog.first_start_id = hex(random_id_bytes());
   control::stage_catalog(call.cluster, tenant.id, tenant.timelines.front(), catalog);
@@ -140,6 +143,8 @@ void create_project(Call& call) {
                                    : fmt::format("must be {} on this server", fmt::join(installed, " or ")),
                                "The server's operator can install other versions with 'helium postgres install'.");
   }
+  control::DatabaseLocale locale = read_locale(call, input, version);
+  if (locale.name.empty()) locale = {"libc", "C.UTF-8"};  // The template has this one.
   const Result<uint64_t> pageserver = clients::choose_pageserver_for_new_tenant(call.cluster);
   if (!pageserver) throw control::pageserver_outage(pageserver.error());
   if (const Status majority = clients::check_safekeeper_majority(config); !majority)
@@ -161,7 +166,7 @@ void create_project(Call& call) {
     operation.holds = {to_string(tenant.id)};
     operation.steps = {{control::StepKind::kCreateTimeline, root.id}};
     change_project(call, tenant, operation, input);
-    stage_initial_catalog(call, tenant, input["branch"], now);
+    stage_initial_catalog(call, tenant, input["branch"], locale, now);
     plan_endpoint(call, operation, root, Input(nullptr, ""));
   });
 }

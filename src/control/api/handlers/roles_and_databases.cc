@@ -8,6 +8,7 @@
 #include "control/core/catalog/schema_dump.h"
 #include "control/core/tokens/token_records.h"
 #include "control/api/access/access.h"
+#include "control/api/handlers/locales.h"
 #include "control/api/views.h"
 #include "common/wire/proxy_link.h"
 
@@ -112,11 +113,12 @@ json reveal_password(Call& call) {
 void create_database(Call& call) {
   const Input input = call.body["database"];
   const std::string name = read_database_name(input["name"].required()), owner = input["owner_name"].required().text();
+  const control::DatabaseLocale locale = read_locale(call, input, call.branch().pg_version);
   submit_catalog_changes(call, [&](const control::Catalog& catalog) -> std::vector<control::CatalogChange> {
     check_unused(catalog.databases, name);
     check_entry_limit(catalog.databases, "databases");
     get_entry(catalog.roles, owner);
-    return {{.op = "put_database", .name = name, .owner = owner}};
+    return {{.op = "put_database", .name = name, .owner = owner, .locale = locale}};
   });
 }
 

@@ -16,11 +16,13 @@ namespace helium::control {
 
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Role, can_login, verifier, sealed_password, created_at, updated_at, oid,
                                                 verifier_lsn, is_set_by_sql, is_pending, is_privileged)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Database, owner, created_at, oid)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DatabaseLocale, provider, name)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Database, owner, created_at, oid, locale)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
                                                 cleared_lsn, seen_lsn, first_start_id, clears_secrets,
                                                 secrets_cleared_lsn, forbids_superusers)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id)
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id,
+                                                locale)
 
 namespace {
 
@@ -51,6 +53,8 @@ json change_json(const CatalogChange& change) {
   for (const auto& [field, text] : {std::pair("name", &change.name),
                                     {"new_name", &change.new_name},
                                     {"owner", &change.owner},
+                                    {"locale_provider", &change.locale.provider},
+                                    {"locale", &change.locale.name},
                                     {"verifier", &change.role.verifier}}) {
     if (!text->empty()) item[field] = *text;
   }
@@ -105,7 +109,9 @@ json first_start_request(const Catalog& desired, const Catalog& existing) {
     }
   }
   for (const auto& [name, database] : desired.databases) {
-    if (desired.creates) changes.push_back(change_json({.op = "put_database", .name = name, .owner = database.owner}));
+    if (desired.creates)
+      changes.push_back(
+          change_json({.op = "put_database", .name = name, .owner = database.owner, .locale = database.locale}));
   }
   return {{"changes", changes}, {"id", desired.first_start_id}, {"is_first_start", true}};
 }
@@ -193,6 +199,7 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
       Database database = known.databases.contains(name) ? known.databases.at(name) : Database{.created_at = now};
       item.at("owner").get_to(database.owner);
       item.at("oid").get_to(database.oid);
+      database.locale = {item.value("locale_provider", ""), item.value("locale", "")};
       observed.databases.emplace(name, std::move(database));
     }
     if (observed != known) observed.seen_lsn = lsn.bytes();

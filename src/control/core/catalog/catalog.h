@@ -25,10 +25,18 @@ struct Role {
   friend bool operator==(const Role&, const Role&) = default;
 };
 
+// How a database sorts and classifies text. Both fields are empty if the locale is unknown, or is not chosen.
+struct DatabaseLocale {
+  std::string provider;  // "libc", "icu" or "builtin"
+  std::string name;      // For libc, it is LC_COLLATE.
+  friend bool operator==(const DatabaseLocale&, const DatabaseLocale&) = default;
+};
+
 struct Database {
   std::string owner;
   state::UnixMillis created_at = 0;
   uint32_t oid = 0;
+  DatabaseLocale locale;
   friend bool operator==(const Database&, const Database&) = default;
 };
 
@@ -57,7 +65,8 @@ struct CatalogChange {
   uint32_t oid = 0;  // The OID of the role or database. 0 for a new one.
   // The password verifier or database owner that this change replaces, as of the time it was requested.
   std::string replaces;
-  std::string id;  // Lets the agent recognize a retry.
+  std::string id;         // Lets the agent recognize a retry.
+  DatabaseLocale locale;  // Only for a new database.
   bool puts_role() const { return op == "put_role" || op == "put_editor_role" || op == "put_token_role"; }
 };
 std::string encode_change(const CatalogChange& change);
