@@ -5,6 +5,7 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 import shutil
 import subprocess
 
@@ -12,14 +13,12 @@ import psycopg
 import pytest
 from psycopg.errors import InsufficientPrivilege
 
+from extension_uses import USES
 from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
 from harness.directories import cluster_directory
 
 LOGICAL = {"enable_logical_replication": True}
-DEFAULT_EXTENSIONS = """autoinc bloom dblink dict_xsyn earthdistance insert_username intagg moddatetime pg_buffercache
-    pg_freespacemap pg_prewarm pg_stat_statements pg_visibility pgrowlocks pgstattuple postgis postgis_raster
-    postgres_fdw sslinfo vector""".split()
 
 
 @pytest.fixture(scope="module")
@@ -77,21 +76,33 @@ def local_connection(branch):
             f"password={branch.password} sslmode=require options=endpoint={branch.endpoint_id}")
 
 
+def run_tool(branch, program, *arguments, database="neondb", **options):
+    """Runs a client program as the owner, and returns its output."""
+    command = [PG_DISTRIB_DIR / f"v{branch.version}/bin" / program, *arguments, "-d", f"{branch.uri}&dbname={database}"]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, **options).stdout
+
+
 def test_the_owner_creates_and_uses_the_allowed_extensions(dev):
     available = dev.sql("SELECT array_agg(name::text) FROM pg_available_extensions")
+    remote = dict(each.split("=", 1) for each in local_connection(dev).split())
+    texts = {"REMOTE": local_connection(dev),
+             "USER_OPTIONS": ", ".join(f"{name} '{remote.pop(name)}'" for name in ("user", "password")),
+             "SERVER_OPTIONS": ", ".join(f"{name} '{value}'" for name, value in remote.items())}
     with dev.connect() as session:
-        for name in sorted(set(DEFAULT_EXTENSIONS) & set(available)):
+        for name in sorted(set(USES) & set(available)):
             session.execute(f"CREATE EXTENSION IF NOT EXISTS {name} CASCADE")
-        session.execute("SELECT pg_stat_statements_reset(); CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw;"
-                        "CREATE SERVER d FOREIGN DATA WRAPPER dblink_fdw")
+            cursor = session.execute(re.sub("|".join(texts), lambda found: texts[found[0]], USES[name]))
+            while cursor.nextset():
+                pass
+            assert cursor.fetchone() == (True,), name
         # The restrictions of a script end with it.
         session.execute("CREATE FUNCTION mine() RETURNS text LANGUAGE sql RETURN set_config('my.x', '1', false);"
                         "SELECT mine()")
-    assert dev.sql("SELECT count(*) > 0 FROM pg_stat_statements")
-    assert dev.sql(f"SELECT id FROM dblink('{local_connection(dev)}', 'TABLE sale') AS remote (id int)") == 1
+    dev.sql("CREATE DATABASE restored")
+    run_tool(dev, "pg_restore", "--exit-on-error", database="restored", input=run_tool(dev, "pg_dump", "-Fc"))
     dev.sql("DROP EXTENSION pg_stat_statements; CREATE EXTENSION pg_stat_statements VERSION '1.6';"
             "ALTER EXTENSION pg_stat_statements UPDATE; SELECT pg_stat_statements_reset()")
-    for name in ("file_fdw", "pageinspect", "pg_surgery"):
+    for name in ("file_fdw", "pageinspect", "pg_surgery", "sslinfo"):
         check_refused(dev, f"CREATE EXTENSION {name}", "permission denied to create extension")
 
 
@@ -138,18 +149,14 @@ def test_the_owner_replicates_in_both_directions(project, dev):
 
 
 def test_the_owner_dumps_and_loads_tables_that_force_row_security(dev):
-    def run(program, *arguments, **options):
-        path = PG_DISTRIB_DIR / f"v{dev.version}/bin" / program
-        return subprocess.run([path, *arguments, "-d", dev.uri], check=True, stdout=subprocess.PIPE, **options).stdout
-
     dev.sql("""CREATE TABLE fare AS SELECT unnest(ARRAY['ours', 'theirs']) AS firm; CREATE VIEW fares AS TABLE fare;
                GRANT SELECT ON fares TO PUBLIC; CREATE POLICY own ON fare USING (firm = 'ours');
                ALTER TABLE fare ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
-    text = run("pg_dump", "--inserts")
+    text = run_tool(dev, "pg_dump", "--inserts")
     assert b"theirs" in text and b"helium_owner" not in text and b"cloud_admin" not in text
-    run("pg_restore", "--data-only", "--table=fare", "--exit-on-error", input=run("pg_dump", "-Fc"))
-    assert run("pg_dump", "--table=fare").count(b"theirs") == 2
-    assert b"theirs" not in run("psql", "-c", "COPY fare TO STDOUT")
+    run_tool(dev, "pg_restore", "--data-only", "--table=fare", "--exit-on-error", input=run_tool(dev, "pg_dump", "-Fc"))
+    assert run_tool(dev, "pg_dump", "--table=fare").count(b"theirs") == 2
+    assert b"theirs" not in run_tool(dev, "psql", "-c", "COPY fare TO STDOUT")
     with dev.connect() as session:
         session.execute("SET row_security = off")
         with pytest.raises(psycopg.errors.UndefinedColumn):
@@ -177,6 +184,8 @@ def test_the_owner_cannot_become_a_superuser_or_use_the_servers_files(dev, temp_
                       "ALTER SYSTEM SET archive_command = 'true'", "LOAD 'auto_explain'",
                       "CREATE PUBLICATION everything FOR ALL TABLES"):
         check_refused(dev, statement)
+    with pytest.raises(psycopg.errors.CantChangeRuntimeParam):
+        dev.sql("SET helium.jwt_is_verified = on")
     for statement in ("UPDATE pg_group SET groname = 'mine' WHERE groname = 'pg_execute_server_program'",
                       "INSERT INTO pg_group (groname, grosysid) VALUES ('mine', 9999)",
                       "WITH gone AS (DELETE FROM information_schema.enabled_roles) SELECT 1",

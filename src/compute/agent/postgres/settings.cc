@@ -224,6 +224,8 @@ Result<PgSettings> make_settings(const SettingsInput& input) {
     conf += fmt::format("io_min_workers = {0}\nio_max_workers = {0}\n", io_workers);
   else if (input.pg_version == 18)
     conf += fmt::format("io_workers = {}\n", io_workers);
+  // PostGIS enables no format by default, and only a superuser can change that. These formats name no other files.
+  conf += "\n# The image formats of postgis_raster\npostgis.gdal_enabled_drivers = 'GTiff PNG JPEG'\n";
   conf += "\n# Send the WAL of a bulk load while more is being written\nwal_writer_delay = 10ms\n";
   // Autovacuum restarts its schedule at each start, and needs one autovacuum_naptime to visit every database. Shorten
   // that time if the endpoint could be suspended sooner.

@@ -59,7 +59,10 @@ constexpr const char* kGrantExtensionObjects = R"(
   FROM pg_foreign_data_wrapper WHERE fdwname IN ('postgres_fdw', 'dblink_fdw')
   UNION ALL
   SELECT format('GRANT EXECUTE ON FUNCTION %s TO pg_database_owner', oid::regprocedure)
-  FROM pg_proc WHERE proname = 'pg_stat_statements_reset')";
+  FROM pg_proc WHERE proname = 'pg_stat_statements_reset'
+  UNION ALL
+  SELECT format('ALTER TEXT SEARCH DICTIONARY %s OWNER TO pg_database_owner', oid::regdictionary)
+  FROM pg_ts_dict WHERE dictname = 'xsyn')";
 
 // Records those grants as initial privileges, as a script does. pg_dump would list them otherwise.
 constexpr const char* kRecordInitialPrivileges = R"(

@@ -12,7 +12,7 @@ constexpr const char* kDefaultExtensions[] = {"autoinc",        "bloom",        
                                               "earthdistance",  "insert_username", "intagg",      "moddatetime",
                                               "pg_buffercache", "pg_freespacemap", "pg_prewarm",  "pg_stat_statements",
                                               "pg_visibility",  "pgrowlocks",      "pgstattuple", "postgis",
-                                              "postgis_raster", "postgres_fdw",    "sslinfo",     "vector"};
+                                              "postgis_raster", "postgres_fdw",    "vector"};
 
 }  // namespace
 

@@ -174,6 +174,7 @@ const char* grants_after_script(std::string_view path) {
     return "\nGRANT USAGE ON FOREIGN DATA WRAPPER dblink_fdw TO pg_database_owner WITH GRANT OPTION;\n";
   if (extension == "pg_stat_statements")
     return "\nGRANT EXECUTE ON FUNCTION pg_stat_statements_reset TO pg_database_owner;\n";
+  if (extension == "dict_xsyn") return "\nALTER TEXT SEARCH DICTIONARY xsyn OWNER TO pg_database_owner;\n";
   return "";
 }
 
