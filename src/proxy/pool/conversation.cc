@@ -468,8 +468,6 @@ bool Conversation::on_command_complete(std::string_view tag, std::string& to_cli
   if (tag == "DEALLOCATE ALL" || tag == "DISCARD ALL") {
     statements_.clear();
     server_->statements.clear();
-  } else if (tag == "PREPARE" || tag == "DEALLOCATE") {
-    server_->must_deallocate = true;
   } else if (tag == "UNLISTEN" && requests_.front().effect == Effect::kDeallocates) {
     statements_.erase(requests_.front().name);
     append_message(to_client, 'C', {"DEALLOCATE", kZeroByte});
@@ -537,7 +535,6 @@ void Conversation::on_setting(std::string_view payload) {
   server_->record_setting(name, value);
   reported_ = server_->reported;
   if (!follows_client(name)) return;
-  if (name != "application_name") server_->must_deallocate = true;
   if (const auto initial = server_->defaults.find(name); initial != server_->defaults.end() && initial->second == value)
     overrides_.erase(name);
   else

@@ -3,17 +3,21 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "common/wire/proxy_link.h"
 
 namespace helium::proxy {
 namespace {
 
-// DISCARD ALL, except that prepared statements and their plans remain.
+// The steps of DISCARD ALL, which cannot be combined with other commands, and a new seed for random().
+//
+// Prepared statements and cached plans must go too. A client could replace a statement from within a function, or have
+// it planned under its own settings, and would thus decide what the next client runs.
 constexpr std::string_view kResetSession =
-    "RESET ALL;SET SESSION AUTHORIZATION DEFAULT;CLOSE ALL;UNLISTEN *;DISCARD TEMP;DISCARD SEQUENCES;"
-    "SELECT pg_catalog.pg_advisory_unlock_all();";
-constexpr size_t kStatementsPerConnection = 2000;
+    "RESET ALL;SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;CLOSE ALL;DEALLOCATE ALL;UNLISTEN *;DISCARD PLANS;"
+    "DISCARD TEMP;DISCARD SEQUENCES;SELECT pg_catalog.pg_advisory_unlock_all(),"
+    "pg_catalog.setseed(pg_catalog.float8div(pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(),0),1e19));";
 
 // Returns an SQL expression for `value`. It consists of ASCII without backslashes, so it means the same under any
 // settings of the previous user.
@@ -51,22 +55,11 @@ void ServerState::record_setting(const std::string& name, const std::string& val
 }
 
 std::string ServerState::clean() {
-  std::string sql(user == 0 ? "" : kResetSession);
-  user = 0;
-  if (must_deallocate || statements.size() > kStatementsPerConnection) {
-    sql += "DEALLOCATE ALL;";
-    statements.clear();
-    must_deallocate = false;
-  }
-  return sql;
+  statements.clear();
+  return std::string(std::exchange(user, 0) == 0 ? "" : kResetSession);
 }
 
 std::string ServerState::hand_over(uint64_t new_user, const Settings& overrides) {
-  Settings relevant = overrides;
-  relevant.erase("application_name");
-  if (relevant != statement_settings && !statements.empty()) must_deallocate = true;
-  statement_settings = std::move(relevant);
-
   std::string sql = clean();
   user = new_user;
   // The other values are in the client's encoding, so that is set first.

@@ -36,12 +36,9 @@ struct ServerState {
   uint64_t user = 0;  // the client whose state the session may have, or 0
   Settings defaults;  // the reported settings at login
   Settings reported;  // their current values
-  // The pool's statements that are prepared on this connection, by StatementDefinition::server_name.
+  // The statements of `user` that are prepared on this connection, by StatementDefinition::server_name.
   std::unordered_map<std::string, std::shared_ptr<StatementShape>> statements;
-  // The overrides under which they were parsed. The meaning of a literal can depend on them, for example on TimeZone.
-  Settings statement_settings;
-  bool must_deallocate = false;  // no statement on this connection may be left to the next client
-  bool is_reusable = true;       // if false, the connection is closed when its client returns it
+  bool is_reusable = true;  // if false, the connection is closed when its client returns it
 };
 
 }  // namespace helium::proxy

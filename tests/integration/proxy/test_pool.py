@@ -77,6 +77,24 @@ def test_no_state_reaches_the_next_client_even_if_a_function_creates_it(api, mai
         assert value(second, "TABLE t") == 1
 
 
+def test_no_client_changes_what_another_runs(api, main):
+    epoch = "SELECT extract(epoch FROM timestamptz '1970-01-02')::int"
+    main.sql(f"CREATE FUNCTION epoch() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN ({epoch}); END $$")
+    with proxy_with(api.cluster, pool_size=1), pooled(main) as victim, pooled(main) as attacker:
+        assert victim.execute(epoch, prepare=True).fetchone() == (86_400,)
+        name = value(victim, "SELECT name FROM pg_prepared_statements")
+        assert value(attacker, "SELECT count(*) FROM pg_prepared_statements") == 0
+        with attacker.transaction():
+            attacker.execute("SET LOCAL TimeZone = 'Asia/Tokyo'")
+            assert attacker.execute(epoch, prepare=True).fetchone()[0] == value(attacker, "SELECT epoch()") == 54_000
+        assert victim.execute(epoch, prepare=True).fetchone()[0] == value(victim, "SELECT epoch()") == 86_400
+        predicted = attacker.execute("SELECT setseed(0), random(), setseed(0)").fetchone()[1]
+        assert value(victim, "SELECT random()") != predicted
+        attacker.execute(f"DO $$ BEGIN DEALLOCATE ALL; EXECUTE 'PREPARE {name} AS SELECT 666'; END $$")
+        attacker.close()
+        assert victim.execute(epoch, prepare=True).fetchone() == (86_400,)
+
+
 def test_clients_wait_in_line_and_can_cancel_only_their_own_request(api, main):
     with proxy_with(api.cluster, pool_size=1, threads=3):
         holder = raw_pooled(main).query("SELECT pg_sleep(600)")
