@@ -21,6 +21,17 @@ constexpr size_t kRequestsMax = 1024;               // a further message waits u
 // nothing, and like DEALLOCATE it takes no snapshot and fails only in a failed transaction.
 constexpr std::string_view kInsteadOfDeallocate = "UNLISTEN helium_deallocate";
 
+// Returns a row if the session has state that cannot move to another backend. It runs under the client's settings, so
+// all names are qualified. 2615 is the OID of pg_namespace.
+constexpr std::string_view kStateCheck =
+    "SELECT WHERE EXISTS (SELECT FROM pg_catalog.pg_listening_channels())"
+    " OR EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE is_holdable)"
+    " OR EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE from_sql)"
+    " OR EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid OPERATOR(pg_catalog.=) 2615::pg_catalog.oid"
+    " AND refobjid OPERATOR(pg_catalog.=) pg_catalog.pg_my_temp_schema())"
+    " OR EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype OPERATOR(pg_catalog.=) 'advisory'"
+    " AND pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid())";
+
 std::string encode_error(const Refusal& error) {
   std::string fields;
   const auto add = [&fields](char code, std::string_view value) {
@@ -80,8 +91,18 @@ bool Conversation::is_idle() const {
          input_.size() < kHeaderBytes && response_start_.empty() && response_remaining_ == 0;
 }
 
+std::string Conversation::begin_check() {
+  std::string query;
+  if (!std::exchange(needs_check_, false)) return query;
+  has_state_ = true;
+  server_has_unnamed_ = batch_defines_unnamed_ = false;  // a Query drops the unnamed statement
+  enqueue({.type = 'Q', .effect = Effect::kChecksState});
+  append_message(query, 'Q', {kStateCheck, kZeroByte});
+  return query;
+}
+
 void Conversation::detach() {
-  // A client that keeps its connection and deallocates statements with SQL would leave ever more copies on it.
+  // Each Parse that fails because its name is in use leaves a copy on the server.
   constexpr size_t kUnusedCopiesMax = 4000;
   if (!is_idle() || server_->statements.size() > statements_.size() + kUnusedCopiesMax) server_->is_reusable = false;
   server_ = nullptr;
@@ -175,6 +196,7 @@ Conversation::Wait Conversation::translate_query(const Incoming& message, std::s
     enqueue_barrier({.type = 'Q'});
     return forward(message, out);
   }
+  close_copy(deallocation->name, out);
   enqueue_barrier({.type = 'Q', .effect = Effect::kDeallocates, .name = deallocation->name});
   append_message(out, 'Q', {kInsteadOfDeallocate, kZeroByte});
   return drop(message);
@@ -223,6 +245,7 @@ Conversation::Wait Conversation::translate_unnamed_parse(const Incoming& message
   const bool is_replaced =
       deallocation && message.size <= kDeallocationBytesMax && statements_.contains(deallocation->name);
   if (deallocation && !is_replaced) deallocation->name.clear();
+  if (is_replaced) close_copy(deallocation->name, out);
   unnamed_deallocation_ = std::move(deallocation);
   if (is_replaced) query = kInsteadOfDeallocate;
 
@@ -335,6 +358,15 @@ Conversation::Wait Conversation::translate_close(const Incoming& message, std::s
   return forward(message, out);
 }
 
+// Removes the server's copy of a statement that the client is about to deallocate. If that fails, the copy is prepared
+// again when it is needed.
+void Conversation::close_copy(const std::string& name, std::string& out) {
+  const std::string& server_name = statements_.at(name).definition->server_name;
+  server_->statements.erase(server_name);
+  append_message(out, 'C', {"S", server_name, kZeroByte});
+  enqueue({.type = 'C', .is_hidden = true});
+}
+
 // Replaces any copy of the statement on the server by a new one, and requests its shape.
 void Conversation::prepare_copy(const PreparedStatement& statement, std::string_view types, Request parse,
                                 std::string& out) {
@@ -422,13 +454,14 @@ ClientResult<void> Conversation::from_server(std::string_view bytes, std::string
 
 // Returns whether the client gets the message.
 ClientResult<bool> Conversation::on_response(char type, std::string_view payload, std::string& to_client) {
-  if (is_idle()) {
+  if (is_idle() && !is_pinned()) {
     // This is probably the notice of a shutdown, which does not concern a client between two transactions.
     server_->is_reusable = false;
     return false;
   }
-  if (type == 'S') on_setting(payload);
-  if (type == 'S' || type == 'A') return true;
+  if (type == 'S') return on_setting(payload);
+  if (type == 'A') return true;
+  if (!requests_.empty() && requests_.front().effect == Effect::kChecksState) return on_check_response(type, payload);
   if (type == 'N') return requests_.empty() || !requests_.front().is_hidden;
   if (type == 'E') return on_error(payload, to_client);
   if (type != 'Z') return on_result(type, payload, to_client);
@@ -461,6 +494,19 @@ ClientResult<bool> Conversation::on_result(char type, std::string_view payload, 
       type == 'C' ? on_command_complete(FieldReader(payload).text(), to_client) : !request.is_hidden;
   if (final.contains(type)) pop();
   return is_visible;
+}
+
+// After an error, such as a timeout, the client stays pinned until it causes another check.
+bool Conversation::on_check_response(char type, std::string_view payload) {
+  Request& check = requests_.front();
+  if (type == 'Z' && !check.has_response) {
+    on_ready('I');  // it belongs to a Sync that end_copy() has removed
+    return true;
+  }
+  if (type != 'N') check.has_response = true;
+  if (type == 'C') has_state_ = FieldReader(payload).text() != "SELECT 0";
+  if (type == 'Z') pop();
+  return type == 'E' && error_field(payload, 'V') == "FATAL";
 }
 
 bool Conversation::on_command_complete(std::string_view tag, std::string& to_client) {
@@ -530,15 +576,18 @@ void Conversation::on_ready(char status) {
   pop();
 }
 
-void Conversation::on_setting(std::string_view payload) {
+bool Conversation::on_setting(std::string_view payload) {
   const auto [name, value] = parse_parameter_status(payload);
-  server_->record_setting(name, value);
-  reported_ = server_->reported;
-  if (!follows_client(name)) return;
-  if (const auto initial = server_->defaults.find(name); initial != server_->defaults.end() && initial->second == value)
-    overrides_.erase(name);
-  else
-    overrides_[name] = value;
+  if (name != kSessionReportName) {
+    server_->record_setting(name, value);
+    reported_ = server_->reported;
+    return true;
+  }
+  SessionReport report = parse_session_report(value);
+  if (report.may_have_added_state || (report.may_have_removed_state && has_state_)) needs_check_ = true;
+  has_large_settings_ = !report.settings;
+  if (report.settings) overrides_ = std::move(*report.settings);
+  return false;
 }
 
 // Removes the first request, and any CopyDone after it, which PostgreSQL ignores outside a COPY.

@@ -1,6 +1,7 @@
 // Conversation translates between one pooled client and the server connections that it uses one after another, so that
 // the client sees a single session. It determines when the client needs a connection and when it can return it, and it
-// keeps the client's prepared statements and reported settings.
+// keeps the client's prepared statements and settings. Other session state, such as an advisory lock, cannot move to
+// another connection. The client is *pinned* to its connection while it has any.
 //
 // Each message to the server is queued, and the server's responses are matched to that queue. Some messages are the
 // pool's own, and the client does not see their responses. The effect of a message on the lists of statements is
@@ -29,8 +30,8 @@ class Conversation {
  public:
   static constexpr size_t kStatementBytesMax = 4 << 20;  // of a named statement
 
-  // `reported` are the settings that the client was given at login, and `overrides` those of them that differ from a
-  // new server connection's.
+  // `reported` are the settings that the client was given at login, and `overrides` the settings that it has changed
+  // from those of a new server connection.
   Conversation(StatementStore& store, Settings reported, Settings overrides)
       : store_(store), reported_(std::move(reported)), overrides_(std::move(overrides)) {}
 
@@ -51,8 +52,14 @@ class Conversation {
   // Starts to use a server connection, which must outlive the call of detach(). `is_same_session` means that nothing
   // has happened on it since this client's last detach(). Otherwise the caller must have run ServerState::hand_over().
   void attach(ServerState& server, bool is_same_session);
-  // Returns true if no request is in progress and no transaction is open, so that another client can have the server.
+  // Returns true if no request is in progress and no transaction is open.
   bool is_idle() const;
+  // Returns true if the server may have session state that would be lost with it. Otherwise another client can have the
+  // server while this one is idle.
+  bool is_pinned() const { return has_state_ || needs_check_ || has_large_settings_; }
+  // Returns a query for the server that finds out whether the client is pinned, or an empty string if that is known.
+  // Requires is_idle(). The client may send further requests at once.
+  std::string begin_check();
   void detach();  // marks the server as not reusable unless is_idle()
   // Fails the request that needs a server with an ERROR, which is appended to `to_client`. The session continues.
   void reject(const Refusal& refusal, std::string& to_client);
@@ -69,6 +76,7 @@ class Conversation {
     kUsesCopy,          // needs `statement` on the server
     kDefinesUnnamed,    // makes `statement` the unnamed statement when it is parsed
     kDescribesUnnamed,  // learns the shape of the unnamed statement
+    kChecksState,       // determines has_state_
     kFails,             // fails on purpose; the client gets the ErrorResponse in `name` instead
   };
   struct Request {
@@ -98,6 +106,7 @@ class Conversation {
   Wait translate_use(const Incoming& message, std::string& out);
   Wait translate_close(const Incoming& message, std::string& out);
   Wait restore_unnamed(const Incoming& message, std::string& out);
+  void close_copy(const std::string& name, std::string& out);
   void prepare_copy(const PreparedStatement& statement, std::string_view types, Request parse, std::string& out);
   Wait fail_request(const Incoming& message, const Refusal& error, std::string& out);
   Wait forward(const Incoming& message, std::string& out);
@@ -113,7 +122,8 @@ class Conversation {
   bool on_error(std::string_view payload, std::string& to_client);
   bool on_command_complete(std::string_view tag, std::string& to_client);
   void on_ready(char status);
-  void on_setting(std::string_view payload);
+  bool on_check_response(char type, std::string_view payload);
+  bool on_setting(std::string_view payload);
   void end_copy(bool has_failed);
   void undo(const Request& request);
   void pop();
@@ -126,6 +136,10 @@ class Conversation {
   std::shared_ptr<StatementShape> unnamed_shape_, restored_shape_;
   // What the client's latest unnamed statement and its latest portal deallocate, if anything.
   std::optional<Deallocation> unnamed_deallocation_, portal_deallocation_;
+
+  bool has_state_ = false;           // the last check has found session state, has failed or is in progress
+  bool needs_check_ = false;         // that may have changed since
+  bool has_large_settings_ = false;  // the settings are too large to report, so overrides_ is outdated
 
   ServerState* server_ = nullptr;
   std::deque<Request> requests_;

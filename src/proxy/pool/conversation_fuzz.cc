@@ -23,6 +23,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       std::string bytes, out;
       if (choice & 8)
         bytes = payload;
+      else if (choice & 16)
+        append_message(bytes, 'S', {kSessionReportName, kZeroByte, payload});
       else
         append_message(bytes, type, {payload});
       if ((choice & 1) == 0)
@@ -44,7 +46,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         needs = conversation.advance(out);
       }
       if (!needs || needs == Conversation::Needs::kNothing) break;
-      if (is_attached && conversation.is_idle()) {
+      if (is_attached && conversation.is_idle() && conversation.begin_check().empty() && !conversation.is_pinned()) {
         conversation.detach();
         is_attached = false;
       }

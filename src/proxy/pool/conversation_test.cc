@@ -126,6 +126,32 @@ TEST_F(ConversationTest, AnUnexpectedResponseIsAnError) {
   EXPECT_FALSE(conversation_.from_server(encoded('D'), out));
 }
 
+TEST_F(ConversationTest, AClientIsPinnedFromAReportUntilACheckFindsNoState) {
+  const auto run = [&](const std::string& report) {
+    std::string out;
+    send(encoded('Q', "\0"s));
+    EXPECT_TRUE(
+        conversation_.from_server(encoded('I') + encoded('S', "helium.session\0"s + report) + encoded('Z', "I"), out));
+    EXPECT_EQ(types_of(out), "IZ");
+    return types_of(conversation_.begin_check());
+  };
+  EXPECT_EQ(run("- app.x=a%20b role=clerk"), "");
+  EXPECT_EQ(conversation_.overrides(), (Settings{{"app.x", "a b"}, {"role", "clerk"}}));
+  EXPECT_FALSE(conversation_.is_pinned());
+  EXPECT_EQ(run("=*"), "");
+  EXPECT_TRUE(conversation_.is_pinned());
+
+  EXPECT_EQ(run("+"), "Q");
+  EXPECT_EQ(send(encoded('S')), "S");
+  EXPECT_EQ(respond("AEZZA"), "AZA") << "a check that fails is hidden, and notifications are not";
+  EXPECT_TRUE(conversation_.is_idle() && conversation_.is_pinned());
+  EXPECT_EQ(run("-"), "Q");
+  std::string out;
+  EXPECT_TRUE(conversation_.from_server(encoded('T') + encoded('C', "SELECT 0\0"s) + encoded('Z', "I"), out));
+  EXPECT_TRUE(out.empty() && conversation_.is_idle() && server_.is_reusable);
+  EXPECT_FALSE(conversation_.is_pinned());
+}
+
 TEST(Deallocation, OnlyASingleCommandIsRecognized) {
   EXPECT_EQ(parse_deallocation(" DeAllocate PREPARE Name_1 ;").value().name, "name_1");
   EXPECT_EQ(parse_deallocation("deallocate \"A b\"").value().name, "A b");

@@ -82,6 +82,7 @@ class Pool : public std::enable_shared_from_this<Pool> {
     groups_[group->id = ++last_id] = group.get();
     group->client = client;
     group->client.greeting.minor_version = 0;
+    group->client.greeting.parameters.emplace_back(kPooledParameter, "on");
     // The role may have become a superuser by the time that a connection is opened, so log_in() must check again.
     group->client.role_is_from_copy = true;
     return group;
@@ -290,8 +291,9 @@ Task<ClientResult<void>> PoolMember::wait_for_connection(Clock::time_point deadl
   pool_->lending.on_request_withdrawn(group_->id, id_);
   pool_->dispatch();
   if (refusal_) co_return std::unexpected(*refusal_);
-  co_return refuse(kTooManyConnections, "timed out waiting for a free connection of the pool",
-                   "Other clients hold all connections in long transactions. End them, or raise max_connections.");
+  co_return refuse(
+      kTooManyConnections, "timed out waiting for a free connection of the pool",
+      "Other clients hold all connections, in long transactions or with session state such as advisory locks, LISTEN or temporary tables. End these, or raise max_connections.");
 }
 
 Task<ClientResult<void>> PoolMember::borrow(const Settings& overrides, Clock::time_point deadline) {
@@ -321,11 +323,22 @@ Task<ClientResult<void>> PoolMember::borrow(const Settings& overrides, Clock::ti
       co_return ready;
     }
     // If a connection without state refuses the client's settings, then all of them will.
-    if (!ready && was_clean && !server_->is_closed()) refusal_ = ready.error();
+    if (!ready && was_clean && !server_->is_closed()) {
+      refusal_ = Refusal{ready.error().sqlstate,
+                         "the pool could not restore the session's settings: " + ready.error().message, ""};
+    }
     server_->close();
     give_back();
     if (refusal_) co_return std::unexpected(*refusal_);
   }
+}
+
+Task<bool> PoolMember::resume(Clock::time_point deadline) {
+  const Endpoints::Link link = server_->link();
+  const bool is_open = co_await link->wait_until_open(deadline);
+  if (!is_open || !server_) co_return false;
+  busy_.emplace(*link);
+  co_return true;
 }
 
 void PoolMember::interrupt(Refusal reason) {

@@ -39,6 +39,10 @@ class PoolMember {
   const std::shared_ptr<ServerConnection>& server() const { return server_; }  // null unless a connection is lent
   bool is_same_session() const { return is_same_session_; }  // whether the connection was left as this client had it
   void give_back();                                          // closes the connection unless its state is reusable
+  // Keeps the connection but lets the endpoint suspend, which ends it. Nothing may be sent on it until resume().
+  void pause() { busy_.reset(); }
+  bool is_paused() const { return server_ && !busy_; }
+  Task<bool> resume(Clock::time_point deadline);  // returns false if the endpoint has stopped
 
   // Returns the connection that was opened last for clients like this one, if it is still usable. Otherwise null.
   std::shared_ptr<const ServerConnection> sample_connection() const;

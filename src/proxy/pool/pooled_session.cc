@@ -12,6 +12,8 @@
 namespace helium::proxy {
 namespace {
 
+constexpr const char* kAdminShutdown = "57P01";
+
 // Returns an empty buffer that is valid until the caller suspends. Stream::write() copies what it cannot send at once.
 std::string& scratch_buffer() {
   static thread_local std::string buffer;
@@ -20,12 +22,12 @@ std::string& scratch_buffer() {
 }
 
 // Removes application_name from the startup parameters and returns it, so that clients with different names can share
-// connections.
+// connections. Like PostgreSQL 15, it replaces bytes that are not ASCII, whose encoding is unknown.
 Settings take_application_name(Greeting& greeting) {
   Settings overrides;
   std::erase_if(greeting.parameters, [&overrides](const auto& parameter) {
     if (parameter.first != "application_name") return false;
-    overrides[parameter.first] = parameter.second;
+    std::ranges::replace_if(overrides[parameter.first] = parameter.second, [](uint8_t c) { return c > '~'; }, '?');
     return true;
   });
   return overrides;
@@ -66,13 +68,13 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
     if (!translated) co_await connection_->send_refusal(endpoint_, translated.error());
     is_responding_ = false;
     if (!translated || !is_connected) end();
-    give_back_if_idle();
+    if (is_idle()) co_await on_idle();
     ++response_count_;
     responded_.notify_all();
   }
 
   void on_end() override {
-    if (conversation_->is_idle())
+    if (conversation_->is_idle() && !conversation_->is_pinned())
       give_back();
     else
       end();
@@ -138,14 +140,17 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
       std::string& out = scratch_buffer();
       const uint64_t responses_seen = response_count_;
       ClientResult<Conversation::Needs> needs = conversation_->advance(out);
-      if (!out.empty()) {
+      if (!out.empty() && member_.is_paused()) {
+        const ClientResult<void> sent = co_await resume_and_send(out);
+        if (!sent) needs = std::unexpected(sent.error());
+      } else if (!out.empty()) {
         const std::shared_ptr<ServerConnection> server = member_.server();
         Stream& destination = server ? server->stream() : client_;
         is_sending_ = true;
         co_await destination.write(out);
         is_sending_ = false;
       }
-      give_back_if_idle();
+      if (is_idle()) co_await on_idle();
       if (has_ended_) break;
 
       if (needs == kInput) {
@@ -187,6 +192,10 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
       co_return ClientResult<void>();
     }
     ServerConnection& server = *member_.server();
+    if (!server.state.sends_reports)
+      co_return refuse(kFeatureNotSupported,
+                       "the endpoint's PostgreSQL server does not report session state to the pool",
+                       "Restart the endpoint, or connect without -pooler.");
     if (link_.lock() != server.link()) {
       HELIUM_CO_TRY(check_new_compute(server.link()));
     }
@@ -199,7 +208,6 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   // A session that is not pooled ends with its compute. A pooled one continues only if a new login would reach the
   // same data from the same address.
   ClientResult<void> check_new_compute(const Endpoints::Link& link) {
-    constexpr const char* kAdminShutdown = "57P01";
     if (link->postgres().timeline != timeline_)
       return refuse(kAdminShutdown, "terminating connection because the branch has been reset or restored");
     if (const Result<wire::Route> route = shared_.directory.route(endpoint_);
@@ -209,8 +217,30 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
     return {};
   }
 
-  void give_back_if_idle() {
-    if (is_attached_ && !is_sending_ && !is_responding_ && conversation_->is_idle()) give_back();
+  // Sends the next request of a pinned client.
+  Task<ClientResult<void>> resume_and_send(std::string messages) {
+    const std::shared_ptr<ServerConnection> server = member_.server();
+    is_sending_ = true;
+    const bool is_running = co_await member_.resume(Clock::now() + shared_.wait_timeout());
+    if (is_running) co_await server->stream().write(messages);
+    is_sending_ = false;
+    if (is_running) co_return ClientResult<void>();
+    co_return refuse(kAdminShutdown,
+                     "terminating connection because the endpoint has stopped, and the session's state is lost");
+  }
+
+  bool is_idle() const { return is_attached_ && !is_sending_ && !is_responding_ && conversation_->is_idle(); }
+
+  // Gives the connection back, unless the client is pinned. The server has read everything, so the write does not wait.
+  Task<> on_idle() {
+    const std::shared_ptr<ServerConnection> server = member_.server();
+    const std::string check = conversation_->begin_check();
+    if (!check.empty())
+      co_await server->stream().write(check);
+    else if (conversation_->is_pinned())
+      member_.pause();
+    else
+      give_back();
   }
 
   void give_back() {

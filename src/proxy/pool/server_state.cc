@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "common/base/text/percent_encoding.h"
 #include "common/wire/proxy_link.h"
 
 namespace helium::proxy {
@@ -24,12 +25,16 @@ constexpr std::string_view kResetSession =
 std::string setting_expression(const std::string& value) {
   if (std::ranges::all_of(value, [](char c) { return c >= ' ' && c <= '~' && c != '\'' && c != '\\'; }))
     return "'" + value + "'";
-  return fmt::format("pg_catalog.convert_from(pg_catalog.decode('{}', 'hex'), pg_catalog.pg_client_encoding())",
+  return fmt::format("pg_catalog.convert_from(pg_catalog.decode('{}', 'hex'), pg_catalog.getdatabaseencoding())",
                      wire::hex_name(value));
 }
 
-std::string set_statement(const std::string& name, const std::string& value) {
-  return fmt::format("SELECT pg_catalog.set_config('{}', {}, false);", name, setting_expression(value));
+bool is_role_setting(std::string_view name) { return name == "session_authorization" || name == "role"; }
+
+// The result is a boolean, because the client's encoding may be unable to represent the value.
+std::string set_expression(const std::string& name, const std::string& value) {
+  return fmt::format("pg_catalog.set_config({}, {}, false) IS NULL,", setting_expression(name),
+                     setting_expression(value));
 }
 
 }  // namespace
@@ -40,18 +45,31 @@ std::pair<std::string, std::string> parse_parameter_status(std::string_view payl
   return {std::string(name), std::string(payload.substr(0, payload.find('\0')))};
 }
 
-bool follows_client(std::string_view setting) {
-  // The settings with the flag GUC_REPORT in PostgreSQL 18, without the read-only ones and session_authorization.
-  constexpr std::string_view kNames[] = {
-      "application_name", "client_encoding",  "DateStyle",   "default_transaction_read_only",
-      "IntervalStyle",    "scram_iterations", "search_path", "standard_conforming_strings",
-      "TimeZone"};
-  return std::ranges::count(kNames, setting) > 0;
+SessionReport parse_session_report(std::string_view value) {
+  constexpr size_t kReportBytesMax = 16 << 10;  // only a hostile server sends more
+  SessionReport report{value.starts_with('+'), value.starts_with('-')};
+  if (value.empty() || value.size() > kReportBytesMax) return report;
+  Settings settings;
+  for (value.remove_prefix(1); !value.empty();) {
+    const std::string_view item = value.substr(0, value.find(' ', 1));
+    value.remove_prefix(item.size());
+    const size_t equals = item.find('=');
+    if (!item.starts_with(' ') || equals == item.npos) return report;
+    const Result<std::string> name = percent_decode(item.substr(1, equals - 1)),
+                              text = percent_decode(item.substr(equals + 1));
+    if (!name || !text) return report;
+    settings[*name] = *text;
+  }
+  report.settings = std::move(settings);
+  return report;
 }
 
 void ServerState::record_setting(const std::string& name, const std::string& value) {
   constexpr size_t kSettingsMax = 100;  // only a hostile server reports more
-  if (reported.size() < kSettingsMax) reported[name] = value;
+  if (name == kSessionReportName)
+    sends_reports = true;
+  else if (reported.size() < kSettingsMax)
+    reported[name] = value;
 }
 
 std::string ServerState::clean() {
@@ -62,12 +80,17 @@ std::string ServerState::clean() {
 std::string ServerState::hand_over(uint64_t new_user, const Settings& overrides) {
   std::string sql = clean();
   user = new_user;
-  // The other values are in the client's encoding, so that is set first.
-  if (const auto encoding = overrides.find("client_encoding"); encoding != overrides.end())
-    sql += set_statement(encoding->first, encoding->second);
+  if (overrides.empty()) return sql;
+  // One statement sets them all, so that a short statement_timeout does not cancel the rest. The role comes last,
+  // because it may lack the privilege to change the others.
+  sql += "SELECT ";
   for (const auto& [name, value] : overrides) {
-    if (name != "client_encoding") sql += set_statement(name, value);
+    if (!is_role_setting(name)) sql += set_expression(name, value);
   }
+  for (const char* name : {"session_authorization", "role"}) {
+    if (const auto found = overrides.find(name); found != overrides.end()) sql += set_expression(name, found->second);
+  }
+  sql.pop_back();
   return sql;
 }
 

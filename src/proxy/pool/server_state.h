@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -18,16 +19,26 @@ using Settings = std::map<std::string, std::string>;
 
 // Parses the payload of ParameterStatus into a name and a value.
 std::pair<std::string, std::string> parse_parameter_status(std::string_view payload);
-// Returns true for the settings that PostgreSQL reports and that a client can set. They follow a pooled client.
-bool follows_client(std::string_view setting);
+
+// The startup parameter that makes a backend report its session state, and the name of the ParameterStatus messages
+// with which it does so (compute/vfs/preload/postgres/session_report.cc).
+inline constexpr std::string_view kPooledParameter = "helium.pooled", kSessionReportName = "helium.session";
+
+struct SessionReport {
+  // These refer to the state that cannot move to another backend, such as advisory locks and temporary tables.
+  bool may_have_added_state = false, may_have_removed_state = false;
+  // All settings that the session has changed, in the database's encoding. Unset if they are too large.
+  std::optional<Settings> settings;
+};
+// Parses the value of such a message. A malformed list of settings counts as too large.
+SessionReport parse_session_report(std::string_view value);
 
 struct ServerState {
   // Returns the SQL that removes the session state of `user` and then applies the settings `overrides`, and updates
   // this object as if it had succeeded. Returns an empty string if there is nothing to do. If the SQL fails, the
   // connection must be closed.
   //
-  // The reset does not depend on what the pool has seen of the previous user, because a function can change a setting,
-  // create a temporary table or take an advisory lock without any sign in the protocol.
+  // The reset does not depend on the reports, so a fault in them cannot pass one client's state to another.
   std::string hand_over(uint64_t new_user, const Settings& overrides);
   // Like hand_over(), but leaves the connection without a user.
   std::string clean();
@@ -38,7 +49,8 @@ struct ServerState {
   Settings reported;  // their current values
   // The statements of `user` that are prepared on this connection, by StatementDefinition::server_name.
   std::unordered_map<std::string, std::shared_ptr<StatementShape>> statements;
-  bool is_reusable = true;  // if false, the connection is closed when its client returns it
+  bool sends_reports = false;  // true after the first SessionReport
+  bool is_reusable = true;     // if false, the connection is closed when its client returns it
 };
 
 }  // namespace helium::proxy

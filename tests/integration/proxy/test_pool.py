@@ -13,8 +13,8 @@ import asyncpg
 import psycopg
 import pytest
 
-from harness.cluster import wait_until
-from harness.control_plane import as_admin, node_modules
+from harness.cluster import PG_DISTRIB_DIR, wait_until
+from harness.control_plane import ControlPlaneCluster, as_admin, node_modules
 from harness.proxy_support import Client, Refused, metric
 from test_proxy import OWNER, ca, proxy_with, require_path, wait_for_idle_suspend
 
@@ -58,10 +58,11 @@ def test_no_state_reaches_the_next_client_even_if_a_function_creates_it(api, mai
             CREATE TEMP TABLE scratch (); LISTEN events; EXECUTE 'DECLARE held CURSOR WITH HOLD FOR SELECT 1';
             SET TimeZone = 'Asia/Tokyo'; SET ROLE other; END $$""")
         assert [changed for old, changed in zip(before, first.execute(state).fetchone()) if old == changed] == [before[0]]
+        first.execute("DEALLOCATE secret; SELECT pg_advisory_unlock(7); DISCARD TEMP; UNLISTEN events; CLOSE held")
         assert second.execute(state).fetchone() == before
         with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState):
             second.execute("SELECT lastval()")
-        assert first.execute(state).fetchone() == (*before[:3], "Asia/Tokyo", "first", *before[5:])
+        assert first.execute(state).fetchone() == (before[0], "other", "77MB", "Asia/Tokyo", "first", "7", *before[6:])
 
         # A literal in a prepared statement depends on the time zone in which the statement is parsed.
         epoch = "SELECT extract(epoch FROM timestamptz '1970-01-02')::int"
@@ -75,6 +76,68 @@ def test_no_state_reaches_the_next_client_even_if_a_function_creates_it(api, mai
         abandoned.value()
         abandoned.socket.close()
         assert value(second, "TABLE t") == 1
+
+
+# Each has a statement that creates session state, a query for it, and a statement that removes it.
+PINNING_STATE = [
+    ("PERFORM pg_try_advisory_lock(1)", "SELECT FROM pg_locks WHERE locktype = 'advisory'", "SELECT pg_advisory_unlock(1)"),
+    ("BEGIN PERFORM pg_advisory_lock_shared(1, 2), 1 / (random() * 0)::int; EXCEPTION WHEN division_by_zero THEN END",
+     "SELECT FROM pg_locks WHERE locktype = 'advisory'", "SELECT pg_advisory_unlock_all()"),
+    ("LISTEN events", "SELECT pg_listening_channels()", "UNLISTEN events"),
+    ("CREATE TEMP TABLE scratch AS SELECT 1", "TABLE scratch", "DROP TABLE scratch"),
+    ("CREATE FUNCTION pg_temp.f() RETURNS int RETURN 1", "SELECT pg_temp.f()", "DISCARD ALL"),
+    ("EXECUTE 'DECLARE held CURSOR WITH HOLD FOR SELECT 1'", "FETCH held", "CLOSE held"),
+    ("EXECUTE 'PREPARE one AS SELECT 1'", "EXECUTE one", "DEALLOCATE one"),
+    ("PERFORM set_config('app.big', repeat('x', 9000), false)", "SELECT WHERE length(current_setting('app.big')) = 9000", "RESET app.big"),
+]
+
+
+def test_session_state_stays_with_its_client(api):
+    check_session_state(api, api.project())
+
+
+@pytest.mark.long
+def test_every_version_reports_session_state(make_cluster_of):
+    api = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(PG_DISTRIB_DIR)]).api
+    for directory in sorted(PG_DISTRIB_DIR.glob("v[0-9][0-9]")):
+        check_session_state(api, api.project(pg_version=int(directory.name[1:])))
+
+
+def check_session_state(api, branch):
+    as_admin(branch, f"CREATE ROLE clerk; GRANT clerk TO {OWNER}")
+    settings = "SELECT user::text, current_setting('work_mem'), current_setting('search_path'), coalesce(current_setting('app.tenant', true), '')"
+    with proxy_with(api.cluster, pool_size=1), pooled(branch, prepare_threshold=None) as client, pooled(branch) as watcher:
+        other = raw_pooled(branch)
+        for create, use, remove in PINNING_STATE:
+            client.execute(f"DO $$ BEGIN {create}; END $$")
+            other.query("SELECT 1")
+            wait_until(lambda: pool_metric(branch, "waiting_clients") == 1, what=f"a wait after {create}", interval=0.01)
+            assert len(client.execute(use).fetchall()) == 1
+            client.execute(remove)
+            assert other.value() == "1"
+
+        # Settings move with their client, and state that ends with its transaction does not pin it.
+        defaults = watcher.execute(settings).fetchone()
+        client.execute("""BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT pg_advisory_xact_lock(1); CREATE TEMP TABLE brief () ON COMMIT DROP;
+            DECLARE brief CURSOR FOR SELECT 1; SET work_mem = '77MB'; SET search_path = "a b", public; SET LOCAL app.other = 1;
+            SELECT set_config('app.tenant', 'o''k = 100% é\\', false); SET ROLE clerk; COMMIT""")
+        client.execute("BEGIN; SET work_mem = '1MB'; ROLLBACK")
+        assert watcher.execute(settings).fetchone() == defaults
+        assert client.execute(settings).fetchone() == ("clerk", "77MB", '"a b", public', "o'k = 100% é\\")
+
+        # A suspend ends a pinned client with an error, and keeps the settings of any other.
+        other.query("LISTEN events").read_until(b"Z")
+        branch.sql("NOTIFY events, 'hello'")
+        assert b"hello" in other.read_until(b"A")
+        wait_for_idle_suspend(branch)
+        with pytest.raises(Refused, match="57P01"):
+            other.value()
+        assert client.execute(settings).fetchone()[:2] == ("clerk", "77MB")
+        assert value(watcher, "SELECT 1") == 1
+        as_admin(branch, f"REVOKE clerk FROM {OWNER}")
+        with pytest.raises(psycopg.Error, match="could not restore the session's settings"):
+            client.execute("SELECT 1")
+    api("DELETE", branch.project)
 
 
 def test_no_client_changes_what_another_runs(api, main):
