@@ -76,25 +76,22 @@ void PasswordThrottle::expire(Time now) {
 }
 
 PasswordThrottle::Count* PasswordThrottle::throttling_count(const Attempt& key) {
-  if (authenticated_.contains(key)) return nullptr;
-  const auto address = counts_.find({key.address, "", ""}), endpoint = counts_.find({key.address, key.endpoint, ""});
-  if (address != counts_.end() && address->second.failures >= kAddressFactor * per_minute_) return &address->second;
-  if (endpoint != counts_.end() && endpoint->second.failures >= kEndpointFactor * per_minute_) return &endpoint->second;
-  return nullptr;
-}
-
-bool PasswordThrottle::is_locked_out(Time now, const Attempt& attempt) {
-  const MutexLock lock(mutex_);
-  expire(now);
-  const auto found = counts_.find(key_of(attempt));
-  return found != counts_.end() && found->second.failures >= per_minute_;
+  const auto at_limit = [this](const Attempt& scope, uint64_t factor) REQUIRES(mutex_) -> Count* {
+    const auto found = counts_.find(scope);
+    return found != counts_.end() && found->second.failures >= factor * per_minute_ ? &found->second : nullptr;
+  };
+  if (!authenticated_.contains(key)) {
+    if (Count* const count = at_limit({key.address, "", ""}, kAddressFactor)) return count;
+    if (Count* const count = at_limit({key.address, key.endpoint, ""}, kEndpointFactor)) return count;
+  }
+  return at_limit(key, 1);
 }
 
 PasswordThrottle::Time PasswordThrottle::reserve_check(Time now, const Attempt& attempt, Time since) {
   const MutexLock lock(mutex_);
   expire(now);
   Count* const count = throttling_count(key_of(attempt));
-  if (count == nullptr) return now;
+  if (count == nullptr || now - since >= kWaitMax) return now;
   count->oldest_waiter = std::min(count->oldest_waiter, since);
   if (now < count->next_check) return count->next_check;
   // The next password check is reserved for the client that has waited longest. The reservation expires after half of

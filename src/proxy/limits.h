@@ -124,14 +124,16 @@ class MemoryBudget {
 
 // Counts wrong passwords, and decides when the next password may be checked. All counts are reset once a minute.
 //
-// A role is refused at an address that has sent `per_minute` wrong passwords for it. This never locks out other roles.
-// An address that tries many roles or endpoints is throttled instead. The proxy then checks at most one of its
-// passwords per kCheckInterval, except for roles that the address has authenticated as before. Memory is bounded by
-// kEntriesMax.
+// An address is throttled for a role after `per_minute` wrong passwords for it, and the proxy then checks at most one
+// of these passwords per kCheckInterval. An address that tries many roles or endpoints is throttled for all of them,
+// except for roles that it has authenticated as before. Nobody is refused, because other clients may share the address.
+// Memory is bounded by kEntriesMax.
 class PasswordThrottle {
  public:
   using Time = std::chrono::steady_clock::time_point;
   static constexpr std::chrono::milliseconds kCheckInterval{500};
+  // A password that has waited this long is checked out of turn, so that a long line of guesses keeps nobody out.
+  static constexpr std::chrono::seconds kWaitMax{10};
   static constexpr size_t kEntriesMax = 100'000;  // a full table is cleared
   // An address is throttled after kEndpointFactor * `per_minute` wrong passwords for one endpoint, or after
   // kAddressFactor * `per_minute` wrong passwords for all endpoints together.
@@ -145,8 +147,6 @@ class PasswordThrottle {
 
   explicit PasswordThrottle(uint32_t per_minute) : per_minute_(per_minute) {}
 
-  // Returns true if this address has reached the limit of wrong passwords for this role.
-  bool is_locked_out(Time now, const Attempt& attempt);
   // Returns `now` if the password may be checked. Otherwise the caller must retry at the returned time. `since` is the
   // time of the caller's first attempt. When the next check becomes due, only the caller that has waited longest may
   // take it during the first half of kCheckInterval, so that an attacker who retries quickly cannot starve other
@@ -164,8 +164,8 @@ class PasswordThrottle {
     Time oldest_waiter = Time::max();
   };
   void expire(Time now) REQUIRES(mutex_);
-  // Returns the count that throttles this attempt, or null. That is the client address's count at this endpoint, or
-  // its count over all endpoints.
+  // Returns the count that throttles this attempt, or null. That is the client address's count over all endpoints, at
+  // this endpoint, or for this role.
   Count* throttling_count(const Attempt& key) REQUIRES(mutex_);
 
   const uint32_t per_minute_;

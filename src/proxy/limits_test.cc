@@ -30,15 +30,31 @@ TEST(PendingAuthLimiter, EvictsFromTheAddressWithTheMostConnections) {
 
 TEST(PasswordThrottle, CountByAddressEndpointAndRoleForAMinute) {
   PasswordThrottle throttle(2);
-  const PasswordThrottle::Time now;
-  throttle.record_failure(now, {ip("1::1"), "ep-a", "ann"});
-  EXPECT_FALSE(throttle.is_locked_out(now, {ip("1::1"), "ep-a", "ann"}));
-  throttle.record_failure(now, {ip("1::2"), "ep-a", "ann"});
-  EXPECT_TRUE(throttle.is_locked_out(now + std::chrono::seconds(59), {ip("1::3"), "ep-a", "ann"}));
-  EXPECT_FALSE(throttle.is_locked_out(now, {ip("1::1"), "ep-a", "bob"}));
-  EXPECT_FALSE(throttle.is_locked_out(now, {ip("1::1"), "ep-b", "ann"}));
-  EXPECT_FALSE(throttle.is_locked_out(now, {ip("2::1"), "ep-a", "ann"}));
-  EXPECT_FALSE(throttle.is_locked_out(now + std::chrono::seconds(60), {ip("1::1"), "ep-a", "ann"}));
+  const auto is_throttled = [&](int second, const PasswordThrottle::Attempt& attempt) {
+    const PasswordThrottle::Time now{std::chrono::seconds(second)};
+    throttle.reserve_check(now, attempt, now);
+    return throttle.reserve_check(now, attempt, now) != now;
+  };
+  throttle.record_success({}, {ip("1::1"), "ep-a", "ann"});
+  throttle.record_failure({}, {ip("1::1"), "ep-a", "ann"});
+  EXPECT_FALSE(is_throttled(0, {ip("1::1"), "ep-a", "ann"}));
+  throttle.record_failure({}, {ip("1::2"), "ep-a", "ann"});
+  EXPECT_TRUE(is_throttled(59, {ip("1::3"), "ep-a", "ann"}));
+  EXPECT_FALSE(is_throttled(59, {ip("1::1"), "ep-a", "bob"}));
+  EXPECT_FALSE(is_throttled(59, {ip("1::1"), "ep-b", "ann"}));
+  EXPECT_FALSE(is_throttled(59, {ip("2::1"), "ep-a", "ann"}));
+  EXPECT_FALSE(is_throttled(60, {ip("1::1"), "ep-a", "ann"}));
+}
+
+TEST(PasswordThrottle, NoLineOfGuessesKeepsAClientOut) {
+  PasswordThrottle throttle(1);
+  const PasswordThrottle::Attempt ann{ip("1::1"), "ep-a", "ann"};
+  const PasswordThrottle::Time start, arrival = start + std::chrono::seconds(1);
+  throttle.record_failure(start, ann);
+  const PasswordThrottle::Time late = arrival + PasswordThrottle::kWaitMax;
+  ASSERT_EQ(throttle.reserve_check(late, ann, late), late);  // a guess takes the turn
+  EXPECT_GT(throttle.reserve_check(late, ann, arrival + std::chrono::milliseconds(1)), late);
+  EXPECT_EQ(throttle.reserve_check(late, ann, arrival), late);
 }
 
 // Returns how many passwords the throttle checks in 59 seconds for an address that tries a new role name every 10 ms.
@@ -74,7 +90,6 @@ TEST(PasswordThrottle, SprayingDelaysOnlyRolesThatTheAddressHasNotProved) {
   throttle.record_success(now, ann);  // ann's correct password must not let eve guess again sooner
   EXPECT_EQ(throttle.reserve_check(now, eve, now), now + PasswordThrottle::kCheckInterval);
   EXPECT_EQ(throttle.reserve_check(now, {ip("1::1"), "ep-b", "bob"}, now), now);
-  EXPECT_FALSE(throttle.is_locked_out(now, bob));
 }
 
 TEST(PasswordThrottle, TheLongestWaiterIsCheckedNextUnlessItDisconnected) {

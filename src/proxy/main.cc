@@ -74,8 +74,9 @@ int main(int argc, char** argv) {
   add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
   add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint,
                     "Maximum number of sessions per endpoint, including clients that wait for it to start");
-  add_number_option("guesses-per-minute", options.limits.guesses_per_minute,
-                    "Maximum number of wrong passwords per minute from one address for one role");
+  add_number_option(
+      "guesses-per-minute", options.limits.guesses_per_minute,
+      "Number of wrong passwords per minute from one address for one role, after which checks are slowed down");
   add_number_option("login-seconds", options.limits.login_seconds,
                     "Timeout for a client's startup packet, and again for its password exchange");
   add_number_option("wait-seconds", options.limits.wait_seconds,

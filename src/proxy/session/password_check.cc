@@ -30,7 +30,6 @@ PasswordThrottle::Attempt PasswordCheck::attempt() const {
 
 Task<ClientResult<void>> PasswordCheck::find_verifier() {
   const Target& target = client_.greeting.target;
-  HELIUM_CO_TRY(check_not_locked_out());
   Result<wire::Route> route = co_await worker_.endpoints.find_route(target.id);
   // A role that does not exist gets a fake SCRAM verifier, so that it cannot be told from a real role. A real role
   // has the same salt at all endpoints and branches that share it, so the fake salt is derived from the project and
@@ -77,30 +76,25 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
   co_return ClientResult<void>();
 }
 
-ClientResult<void> PasswordCheck::check_not_locked_out() {
-  if (!shared_.password_throttle.is_locked_out(Clock::now(), attempt())) return {};
-  return refuse(kNotAuthorized, "too many wrong passwords for this role from this address", "Try again in a minute.");
-}
-
+// A request with a token has the proxy's own password, so it is no guess, and the guesses of others do not delay it.
 Task<ClientResult<void>> PasswordCheck::wait_for_throttle() {
   connection_.stream.set_deadline(kNever);
-  for (const Clock::time_point since = Clock::now(), deadline = since + shared_.wait_timeout();
-       !connection_.is_evicted();) {
-    HELIUM_CO_TRY(check_not_locked_out());
-    const Clock::time_point now = Clock::now(),
-                            allowed_at = shared_.password_throttle.reserve_check(now, attempt(), since);
+  for (const Clock::time_point since = Clock::now(); !connection_.is_evicted();) {
+    const Clock::time_point now = Clock::now();
+    const Clock::time_point allowed_at =
+        client_.has_token ? now : shared_.password_throttle.reserve_check(now, attempt(), since);
     if (allowed_at == now) {
       connection_.restart_login_timeout();
       co_return ClientResult<void>();
     }
-    if (allowed_at > deadline) break;
     co_await sleep_for(allowed_at - now);
+    if (connection_.stream.has_peer_closed()) break;  // it must not take the turn of a client that still waits
   }
-  co_return refuse(kNotAuthorized, "too many wrong passwords from this address", "Try again in a minute.");
+  co_return close_silently();
 }
 
 std::unexpected<Refusal> PasswordCheck::wrong_password() {
-  shared_.password_throttle.record_failure(Clock::now(), attempt());
+  if (!client_.has_token) shared_.password_throttle.record_failure(Clock::now(), attempt());
   return refuse(
       kWrongPassword, fmt::format("password authentication failed for user \"{}\"", printable(client_.greeting.role)),
       "Check the endpoint id, the role name and the password. A password that is stored as MD5 must be set again. "
@@ -108,7 +102,7 @@ std::unexpected<Refusal> PasswordCheck::wrong_password() {
 }
 
 ClientResult<void> PasswordCheck::accept() {
-  shared_.password_throttle.record_success(Clock::now(), attempt());
+  if (!client_.has_token) shared_.password_throttle.record_success(Clock::now(), attempt());
   if (client_.role_oid != 0) return {};
   return refuse(kNotAuthorized, fmt::format("role \"{}\" is not permitted to log in", client_.greeting.role));
 }

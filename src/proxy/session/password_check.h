@@ -35,7 +35,6 @@ class PasswordCheck {
 
  private:
   PasswordThrottle::Attempt attempt() const;
-  ClientResult<void> check_not_locked_out();
 
   Worker& worker_;
   Shared& shared_;

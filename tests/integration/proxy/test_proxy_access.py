@@ -119,18 +119,18 @@ def test_a_new_password_works_at_once_on_a_standby_that_lags(api, main):
 
 # --- wrong passwords
 
-def test_wrong_passwords_of_one_role_or_many_keep_no_other_role_out(api, main):
+def test_wrong_passwords_of_one_role_or_many_keep_no_role_out(api, main):
     stale = api("POST", f"{main.path}/roles", {"role": {"name": "worker"}})["role"]["password"]
-    api("POST", f"{main.path}/roles/worker/reset_password")
+    password = api("POST", f"{main.path}/roles/worker/reset_password")["role"]["password"]
 
     def refusal(role):
         with pytest.raises(Refused) as refused:
             client_at_challenge(main, role, "127.0.0.5").send_proof(stale).ready()
         return str(refused.value)
 
-    # The counts are reset once a minute, which may happen in between.
-    assert any("too many wrong passwords for this role" in refusal("worker") for _ in range(22))
-    assert all("28P01" in refusal(f"sprayed{number}") for number in range(22))
+    assert all("28P01" in refusal("worker") for _ in range(11))
+    client_at_challenge(main, "worker", "127.0.0.5").send_proof(password).ready()
+    assert all("28P01" in refusal(f"sprayed{number}") for number in range(21))
     assert client_at_challenge(main, OWNER, "127.0.0.5").send_proof(main.password).ready().query("TABLE t").value() == "1"
 
 

@@ -6,6 +6,7 @@ import pathlib
 import ssl
 import struct
 import subprocess
+import time
 
 import pytest
 
@@ -97,11 +98,19 @@ def test_an_invalid_login_is_refused_with_a_reason(proxy):
     assert "\nUid:\t0" not in pathlib.Path(f"/proc/{proxy.process.pid}/status").read_text()
 
 
-def test_password_guesses_are_limited_per_address_even_when_concurrent(proxy):
-    for number, client in enumerate([Client(proxy.port).begin_login("%s{}\"@ep-b") for _ in range(5)]):
-        with pytest.raises(Refused, match="28P01" if number < 3 else "too many wrong"):
-            client.send_proof("guess").ready()
-    Client(proxy.port, "127.0.0.2").begin_login("ann@ep-b")
+def test_concurrent_password_guesses_are_slowed_down_and_keep_nobody_out(proxy):
+    guessers = []
+    for _ in range(6):
+        guessers.append(Client(proxy.port).send(startup(user="ann@ep-a")))
+        proxy.send_role()
+        guessers[-1].begin_scram()
+    start = time.monotonic()
+    for client in guessers:
+        client.send_proof("guess")
+    for client in guessers:
+        with pytest.raises(Refused, match="28P01"):
+            client.ready()
+    assert time.monotonic() - start >= 1  # three are free, and the others are half a second apart
     proxy.log_in(Client(proxy.port))
 
 
