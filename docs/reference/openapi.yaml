@@ -2764,7 +2764,7 @@ paths:
     post:
       tags: [Sign-in]
       summary: Sign in
-      description: Send either `link`, or `email` and `password`. Too many wrong passwords give status 429.
+      description: Send either `link`, or `email` and `password`. Wrong passwords slow further requests down.
       x-key: none
       security: []
       requestBody:

@@ -1,6 +1,8 @@
 #include "control/api/admission.h"
 #include "control/api/access/authorize.h"
 
+#include "control/people/attempt_limiter.h"
+
 namespace helium::api {
 namespace {
 
@@ -11,8 +13,10 @@ TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
 
 }  // namespace
 
-control::RequestShares::Slot admit_request(Call& call) {
+control::RequestShares::Slot admit_request(Call& call, const Route& route) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
+  if (route.permission == Permission::kPublic)
+    return or_throw(shares.acquire("address " + people::client_network(call.request.peer)));
   const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
   const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
   if (tenant == nullptr || !role_in_project(call, *tenant))

@@ -12,7 +12,8 @@ inline constexpr size_t kRequestsPerProject = 32;
 
 // Call it after routing. Keys that are limited to the project have a share of their own, so that they cannot lock out
 // the project's owner. A request that names no project, or one that the caller cannot see, counts toward the caller.
-control::RequestShares::Slot admit_request(Call& call);
+// One that needs no credentials counts toward its address.
+control::RequestShares::Slot admit_request(Call& call, const Route& route);
 // `id` is the id of an endpoint or, for a point in time, of a branch.
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id);
 

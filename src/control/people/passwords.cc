@@ -4,8 +4,6 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 
-#include <atomic>
-
 #include "common/auth/random.h"
 #include "common/base/threads/mutex.h"
 #include "control/core/error_codes.h"
@@ -15,24 +13,17 @@ namespace {
 
 // One of the settings that OWASP's Password Storage Cheat Sheet recommends.
 constexpr uint64_t kScryptLogN = 15, kScryptR = 8, kScryptP = 3;
-constexpr int kHashesWaitingMax = 12;
 
 std::string hash_prefix() { return fmt::format("scrypt${}${}${}$", kScryptLogN, kScryptR, kScryptP); }
 
 Result<std::string> hash_with_salt(const std::string& password, const Bytes& salt) {
   static Mutex mutex;
-  static std::atomic<int> waiting = 0;
   Bytes key(32);
-  bool is_hashed = false;
-  if (++waiting <= kHashesWaitingMax) {
-    const MutexLock lock(mutex);
-    is_hashed = EVP_PBE_scrypt(password.data(), password.size(), reinterpret_cast<const uint8_t*>(salt.data()),
-                               salt.size(), uint64_t{1} << kScryptLogN, kScryptR, kScryptP, 64 << 20,
-                               reinterpret_cast<uint8_t*>(key.data()), key.size()) == 1;
-  }
-  --waiting;
-  if (!is_hashed)
-    return fail(control::kTemporarilyUnavailable, "the server is too busy to check a password", "Try again later.");
+  const MutexLock lock(mutex);
+  if (EVP_PBE_scrypt(password.data(), password.size(), reinterpret_cast<const uint8_t*>(salt.data()), salt.size(),
+                     uint64_t{1} << kScryptLogN, kScryptR, kScryptP, 64 << 20, reinterpret_cast<uint8_t*>(key.data()),
+                     key.size()) != 1)
+    return fail(control::kTemporarilyUnavailable, "the server has no memory to check a password", "Try again later.");
   return hash_prefix() + auth::to_base64(salt) + "$" + auth::to_base64(key);
 }
 

@@ -11,7 +11,7 @@ namespace helium::people {
 // Errors: kInvalidRequest unless the password has 10 to 1,024 bytes, and kTemporarilyUnavailable.
 Result<std::string> hash_password(const std::string& password);
 // An empty or malformed `hash` matches no password, but takes as long to check, so the time does not show whether a
-// user exists. Errors: kTemporarilyUnavailable if too many calls are waiting.
+// user exists. Errors: kTemporarilyUnavailable if there is no memory.
 Result<bool> matches_password(const std::string& hash, const std::string& password);
 
 }  // namespace helium::people

@@ -26,17 +26,52 @@ TEST(Passwords, AHashMatchesOnlyItsPassword) {
   EXPECT_FALSE(hash_password("too short"));
 }
 
-TEST(AttemptLimiter, CountsOnlyFailuresAndForgetsThemAfterTheWindow) {
-  AttemptLimiter limiter(2);
+using AttemptState = AttemptLimiter::State;
+
+// Returns whether the attempt is checked without a wait. Otherwise it stays in line.
+bool starts_at_once(AttemptLimiter& limiter, const AttemptLimiter::Attempt& attempt,
+                    AttemptLimiter::Clock::time_point now) {
+  const bool has_started = limiter.poll(limiter.arrive(attempt, now), now) == AttemptState::kStarted;
+  if (has_started) limiter.finish();
+  return has_started;
+}
+
+TEST(AttemptLimiter, OnlyFailuresSlowASourceDownAndOnlyWithinTheWindow) {
   const AttemptLimiter::Clock::time_point now{};
-  ASSERT_TRUE(limiter.begin("a", now));
-  ASSERT_TRUE(limiter.begin("a", now));
-  limiter.succeed("a");
-  EXPECT_TRUE(limiter.begin("a", now));
-  EXPECT_FALSE(limiter.begin("a", now + 14min));
-  for (size_t i = 0; i < AttemptLimiter::kSourcesMax + 10; ++i) ASSERT_TRUE(limiter.begin(std::to_string(i), now));
-  EXPECT_FALSE(limiter.begin("a", now + 14min)) << "a flood of other sources lifted the limit";
-  EXPECT_TRUE(limiter.begin("a", now + 15min));
+  for (const bool varies_address : {false, true}) {
+    AttemptLimiter limiter({.concurrent = 1, .per_address = 2, .per_account = 2});
+    int count = 0;
+    const auto next = [&]() -> AttemptLimiter::Attempt {
+      const std::string number = std::to_string(++count);
+      return {varies_address ? "10.0.0." + number : "1::" + number, varies_address ? "ann" : number};
+    };
+    const AttemptLimiter::Attempt correct = next();
+    ASSERT_TRUE(starts_at_once(limiter, correct, now));
+    limiter.succeed(correct);
+    EXPECT_TRUE(starts_at_once(limiter, next(), now) && starts_at_once(limiter, next(), now));
+    for (size_t i = 0; i < AttemptLimiter::kSourcesMax + 10; ++i)
+      ASSERT_TRUE(starts_at_once(limiter, {std::to_string(i)}, now));
+    const uint64_t third = limiter.arrive(next(), now);
+    EXPECT_EQ(limiter.poll(third, now + 1s), AttemptState::kWaiting) << "a flood of other sources lifted the limit";
+    ASSERT_EQ(limiter.poll(third, now + 2s), AttemptState::kStarted);
+    limiter.finish();
+    EXPECT_TRUE(starts_at_once(limiter, next(), now + 15min) && starts_at_once(limiter, next(), now + 15min));
+  }
+}
+
+TEST(AttemptLimiter, TheOwnerOfAnAccountGoesBeforeAFullLineOfGuesses) {
+  AttemptLimiter limiter({.concurrent = 1, .per_address = 30, .per_account = 10});
+  const AttemptLimiter::Clock::time_point now{};
+  std::vector<uint64_t> guesses;
+  for (size_t i = 0; i < AttemptLimiter::kWaitingMax; ++i)
+    guesses.push_back(limiter.arrive({"10.0.0." + std::to_string(i % 4), "ann"}, now));
+  ASSERT_EQ(limiter.poll(guesses[0], now), AttemptState::kStarted);
+  const uint64_t last = limiter.arrive({"10.0.0.0", "ann"}, now), owner = limiter.arrive({"10.1.1.1", "ann"}, now);
+  EXPECT_EQ(limiter.poll(last, now), AttemptState::kRefused);
+  EXPECT_EQ(limiter.poll(owner, now + 2s), AttemptState::kWaiting) << "two checks run at the same time";
+  limiter.finish();
+  EXPECT_EQ(limiter.poll(guesses[1], now + 2s), AttemptState::kWaiting);
+  EXPECT_EQ(limiter.poll(owner, now + 2s), AttemptState::kStarted);
 }
 
 TEST(SqlTickets, ATicketWorksOnceAndExpires) {

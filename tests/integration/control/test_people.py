@@ -221,8 +221,8 @@ def test_invitations_passwords_and_the_recovery_of_an_account(api, team):
     first.expect_error(401, "GET", "/console/me")
     assert Console(cluster).sign_in(email=email, password="another password").user["organizations"][0]["role"] == "member"
     guess = {"email": email, "password": PASSWORD}
-    assert [Console(cluster, f"127.0.0.{2 + i}").send("POST", "/console/sign_in", guess)[0] for i in range(11)] == [401] * 9 + [429] * 2
-    assert Console(cluster).sign_in(link=link_secret(cluster, "--user", email))
+    assert [Console(cluster, f"127.0.0.{2 + i}").send("POST", "/console/sign_in", guess)[0] for i in range(10)] == [401] * 10
+    assert Console(cluster).sign_in(email=email, password="another password")  # Wrong passwords lock nobody out.
 
 
 def test_the_audit_log_has_every_kind_of_event_and_reaches_the_object_store(api, main, team):

@@ -12,25 +12,20 @@
 namespace helium::api {
 namespace {
 
-people::AttemptLimiter password_attempts_by_address(30), password_attempts_by_account(10), sso_attempts_by_address(60);
-
-[[noreturn]] void reject_too_many_attempts() {
-  reject_request(control::kTooManyRequests, "there were too many failed sign-ins", "Try again in 15 minutes.");
-}
+people::AttemptLimiter password_attempts({.concurrent = 1, .per_address = 30, .per_account = 10});
+people::AttemptLimiter sso_attempts({.concurrent = 8, .per_address = 60});
 
 // Throws unless `password` is that of `user`. It behaves the same for a wrong password and for a missing user.
 void check_user_password(Call& call, const std::string& email, const std::optional<people::User>& user,
                          const std::string& password, ErrorCode code = control::kUnauthenticated) {
-  if (!password_attempts_by_address.begin(call.request.peer) || !password_attempts_by_account.begin(email))
-    reject_too_many_attempts();
+  const people::AttemptLimiter::Turn turn = or_throw(password_attempts.wait_for_turn({call.request.peer, email}));
   const Result<bool> matches = people::matches_password(user ? user->password_hash : "", password);
   if (matches == false) {
     // Only a known address is recorded, because people sometimes type their password into the wrong field.
     if (user) call.caller.user = user;
     reject_request(code, "the email address or the password is wrong");
   }
-  password_attempts_by_address.succeed(call.request.peer);
-  password_attempts_by_account.succeed(email);
+  password_attempts.succeed({call.request.peer, email});
   or_throw(matches);
 }
 
@@ -79,13 +74,13 @@ json sign_out(Call& call) {
 people::SsoSettings enabled_sso_settings(const Call& call) {
   people::SsoSettings settings = or_throw(people::load_sso_settings(call.cluster));
   if (settings.issuer.empty()) reject_request(control::kNotAllowed, "single sign-on is not set up on this server");
-  if (!sso_attempts_by_address.begin(call.request.peer)) reject_too_many_attempts();
   return settings;
 }
 
 json start_sso(Call& call) {
   const std::string secret = people::random_secret();
   const people::OidcClient client = enabled_sso_settings(call).client(call.caller.console_origin);
+  const people::AttemptLimiter::Turn turn = or_throw(sso_attempts.wait_for_turn({call.request.peer}));
   const std::string url = or_throw(people::authorization_url(client, secret));
   set_cookie(call, "sso", secret, 600);
   return {{"url", url}};
@@ -93,12 +88,13 @@ json start_sso(Call& call) {
 
 json finish_sso(Call& call) {
   const people::SsoSettings settings = enabled_sso_settings(call);
+  const people::AttemptLimiter::Turn turn = or_throw(sso_attempts.wait_for_turn({call.request.peer}));
   const json claims = or_throw(people::finish_authorization(
       settings.client(call.caller.console_origin), read_cookie(call.cluster, call.cookies, "sso"),
       {call.body["code"].required().text(), call.body["state"].required().text()}, settings.groups_claim));
   call.audit_details["subject"] = claims.at("sub").get<std::string>();
   const people::User user = or_throw(people::admit_sso_user(call.cluster, claims));
-  for (int request = 0; request < 2; ++request) sso_attempts_by_address.succeed(call.request.peer);  // start and finish
+  for (int request = 0; request < 2; ++request) sso_attempts.succeed({call.request.peer});  // start and finish
   return begin_console_session(call, user, people::SignInMethod::kSso, "sso");
 }
 
