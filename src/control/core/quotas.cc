@@ -39,15 +39,18 @@ ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& t
   const state::TenantConfig* found = config.find_tenant(tenant);
   if (found == nullptr) return counts;
   if (!found->project.deleted) counts.projects = 1;
+  counts.stored_projects = 1;
   for (const state::TimelineConfig& timeline : found->timelines) {
     const state::Branch& branch = timeline.branch;
-    if (!branch.deleted && !branch.is_history() && !is_hidden_snapshot(branch)) ++counts.branches;
+    if (is_hidden_snapshot(branch)) continue;
+    ++counts.stored_branches;
+    if (!branch.deleted && !branch.is_history()) ++counts.branches;
   }
   return counts;
 }
 
 Status check_limits(const state::ControlConfig& limits, const ObjectCounts& before, const ObjectCounts& after) {
-  const auto exceeds = [&](size_t ObjectCounts::* count, uint32_t limit) {
+  const auto exceeds = [&](size_t ObjectCounts::* count, size_t limit) {
     return after.*count > limit && after.*count > before.*count;
   };
   std::string problem;
@@ -57,8 +60,21 @@ Status check_limits(const state::ControlConfig& limits, const ObjectCounts& befo
     problem = fmt::format("the project has reached its limit of {} branches and snapshots", limits.branches_max);
   else if (exceeds(&ObjectCounts::endpoints, limits.endpoints_max))
     problem = fmt::format("the project has reached its limit of {} endpoints", limits.endpoints_max);
-  if (problem.empty()) return {};
-  return fail(kNotAllowed, std::move(problem), "Delete one first, or ask the server's operator to raise the limit.");
+  if (!problem.empty())
+    return fail(kNotAllowed, std::move(problem), "Delete one first, or ask the server's operator to raise the limit.");
+  if (const size_t limit = kLimitFactorWithDeleted * limits.projects_max;
+      exceeds(&ObjectCounts::stored_projects, limit)) {
+    return fail(kNotAllowed,
+                fmt::format("the server has reached its limit of {} projects, including deleted ones", limit),
+                "Wait until the recovery period of one has ended, or ask the server's operator to raise the limit.");
+  }
+  if (const size_t limit = kLimitFactorWithDeleted * limits.branches_max;
+      exceeds(&ObjectCounts::stored_branches, limit)) {
+    return fail(kNotAllowed,
+                fmt::format("the project has reached its limit of {} branches, including deleted ones", limit),
+                "Delete one permanently with hard_delete=true, or wait until its recovery period has ended.");
+  }
+  return {};
 }
 
 Status admit_operation(const state::Cluster& cluster, const Operation& operation, ObjectCounts before,
@@ -69,6 +85,9 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
     after.projects = static_cast<size_t>(
         std::ranges::count_if(cluster.config.tenants, [](const auto& each) { return !each.project.deleted; }));
     before.projects = after.projects - 1;
+    const size_t others = cluster.config.tenants.size() - 1;
+    before.stored_projects += others;
+    after.stored_projects += others;
   }
   if (std::ranges::count(operation.steps, StepKind::kPutEndpoint, &Step::kind) > 0) {
     std::set<std::string> names = endpoint_names(cluster, operation.tenant, open);

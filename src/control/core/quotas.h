@@ -10,11 +10,16 @@ namespace helium::control {
 
 inline constexpr size_t kOpenOperationsPerProject = 100;
 
-// The objects that the limits count. Deleted projects and branches do not count.
+// A deleted project or branch takes space until it is purged. With those, a count may be this many times its limit.
+inline constexpr size_t kLimitFactorWithDeleted = 2;
+
+// The objects that the limits count.
 struct ObjectCounts {
   size_t projects = 0;   // In the cluster. count_objects() counts only the one project.
   size_t branches = 0;   // In one project, including snapshots.
   size_t endpoints = 0;  // In one project, without point-in-time endpoints.
+  // Like `projects` and `branches`, but with the deleted ones, and with the earlier states of restored branches.
+  size_t stored_projects = 0, stored_branches = 0;
 };
 
 // Counts the project `tenant` and its branches. Leaves `endpoints` at 0, because they are not part of `config`.

@@ -25,6 +25,15 @@ TEST(Quotas, OnlyGrowthBeyondALimitIsRefused) {
   }
 }
 
+TEST(Quotas, DeletedObjectsHaveALimitOfTheirOwn) {
+  const state::ControlConfig limits{.projects_max = 2, .branches_max = 3};
+  EXPECT_TRUE(
+      check_limits(limits, {.stored_projects = 3, .stored_branches = 5}, {.stored_projects = 4, .stored_branches = 6}));
+  EXPECT_FALSE(check_limits(limits, {.stored_projects = 4}, {.stored_projects = 5}));
+  EXPECT_FALSE(check_limits(limits, {.stored_branches = 6}, {.stored_branches = 7}));
+  EXPECT_TRUE(check_limits(limits, {.branches = 1, .stored_branches = 9}, {.branches = 2, .stored_branches = 9}));
+}
+
 TEST(Quotas, ASuspensionIsStillRecognizedAfterARestart) {
   Operation operation = quota_suspension({.name = "main", .tenant = random_id<TenantId>()});
   EXPECT_TRUE(is_quota_suspension(*decode_operation(encode_operation(operation))));

@@ -77,11 +77,21 @@ TEST(AttemptLimiter, TheOwnerOfAnAccountGoesBeforeAFullLineOfGuesses) {
 TEST(SqlTickets, ATicketWorksOnceAndExpires) {
   SqlTickets tickets;
   const SqlTickets::Clock::time_point now{};
-  const std::string first = tickets.issue({.role = "ann"}, now), second = tickets.issue({.role = "bob"}, now);
+  const std::string first = *tickets.issue("a", {.role = "ann"}, now),
+                    second = *tickets.issue("a", {.role = "bob"}, now);
   EXPECT_FALSE(tickets.redeem("", now));
   EXPECT_EQ(tickets.redeem(first, now + 29s).value().role, "ann");
   EXPECT_FALSE(tickets.redeem(first, now + 29s));
   EXPECT_FALSE(tickets.redeem(second, now + 30s));
+}
+
+TEST(SqlTickets, EachHolderHasAShare) {
+  SqlTickets tickets;
+  const SqlTickets::Clock::time_point now{};
+  for (size_t i = 0; i < SqlTickets::kTicketsPerHolder; ++i) ASSERT_TRUE(tickets.issue("a", {}, now));
+  EXPECT_FALSE(tickets.issue("a", {}, now));
+  EXPECT_TRUE(tickets.issue("b", {}, now));
+  EXPECT_TRUE(tickets.issue("a", {}, now + 30s));
 }
 
 TEST(AuditLog, TheGoldenFileIsReadAndWrittenUnchanged) {

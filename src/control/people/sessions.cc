@@ -11,12 +11,23 @@ namespace {
 
 constexpr const char* kSessionKind = "session";
 constexpr const char* kLinkKind = "sign_in_link";  // A link is stored as a Session with the digest of its one secret.
+constexpr size_t kSessionsPerUser = 100;           // A further session ends the oldest. The same applies to links.
 
 std::string session_id(const SessionSecrets& secrets) { return digest_of(secrets.cookie + " " + secrets.token); }
 
 Status store_session(const state::Cluster& cluster, const char* kind, const Session& session) {
   HELIUM_TRY(cluster.state().remove_below(kind, "expires_at", state::unix_millis()));
-  return cluster.state().put({{kind, session.id, "", control::json_text(session)}});
+  HELIUM_ASSIGN(const auto sessions, load_all<Session>(cluster, kind));
+  std::vector<state::Document> changes{{kind, session.id, "", control::json_text(session)}};
+  size_t count = 0;
+  const Session* oldest = nullptr;
+  for (const auto& [id, other] : sessions) {
+    if (other.user != session.user) continue;
+    ++count;
+    if (oldest == nullptr || other.expires_at < oldest->expires_at) oldest = &other;
+  }
+  if (count >= kSessionsPerUser) changes.push_back({kind, oldest->id});
+  return cluster.state().put(changes);
 }
 
 }  // namespace

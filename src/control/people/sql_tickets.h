@@ -10,6 +10,7 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
+#include "control/core/error_codes.h"
 #include "control/people/records.h"
 
 namespace helium::people {
@@ -26,12 +27,18 @@ class SqlTickets {
  public:
   using Clock = std::chrono::steady_clock;
   static constexpr std::chrono::seconds kLifetime{30};
+  static constexpr size_t kTicketsMax = 10'000, kTicketsPerHolder = 100;
 
-  std::string issue(SqlLogin login, Clock::time_point now = Clock::now()) {
+  // `holder` names the user or the key that requests the ticket. Errors: kTooManyRequests at one of the limits.
+  Result<std::string> issue(const std::string& holder, SqlLogin login, Clock::time_point now = Clock::now()) {
     const std::string ticket = random_secret();
     const MutexLock lock(mutex_);
     std::erase_if(tickets_, [&](const auto& each) { return now >= each.second.expires_at; });
-    tickets_[digest_of(ticket)] = {std::move(login), now + kLifetime};
+    size_t count = 0;
+    for (const auto& [digest, entry] : tickets_) count += entry.holder == holder;
+    if (count >= kTicketsPerHolder || count >= kTicketsMax - tickets_.size())
+      return fail(control::kTooManyRequests, "too many SQL tickets are unused", "Try again in 30 seconds.");
+    tickets_[digest_of(ticket)] = {holder, std::move(login), now + kLifetime};
     return ticket;
   }
   // Returns nullopt if the ticket is unknown, used or expired.
@@ -44,6 +51,7 @@ class SqlTickets {
 
  private:
   struct Entry {
+    std::string holder;
     SqlLogin login;
     Clock::time_point expires_at;
   };

@@ -163,7 +163,8 @@ json issue_sql_ticket(Call& call) {
     if (!value.empty()) response[name] = call.audit_details[name] = value;
   }
   (void)people::append_audit_entry(call.cluster, audit_entry(call, "sql_ticket"));
-  response["ticket"] = issued_tickets.issue(std::move(login));
+  response["ticket"] =
+      or_throw(issued_tickets.issue(fmt::format("{} {}", call.key.id, call.key.user), std::move(login)));
   return response;
 }
 
