@@ -23,6 +23,11 @@ wire::IpAddress network_of(wire::IpAddress address) {
   return address;
 }
 
+std::string network_key(const wire::IpAddress& address) {
+  const wire::IpAddress network = network_of(address);
+  return {network.begin(), network.end()};
+}
+
 bool is_in_any(const std::vector<wire::IpRange>& ranges, const wire::IpAddress& address) {
   return std::ranges::any_of(
       ranges, [&address](const wire::IpRange& range) { return range.first <= address && address <= range.last; });
@@ -58,15 +63,20 @@ void PendingAuthLimiter::remove(wire::IpAddress network, uint64_t id) {
   if (connections_[network].empty()) connections_.erase(network);
 }
 
-RoleLookupLimiter::Slot::Slot(RoleLookupLimiter& limiter, std::string endpoint)
-    : limiter_(limiter), endpoint_(std::move(endpoint)) {
-  const MutexLock lock(limiter_.mutex_);
-  exceeds_limit_ = ++limiter_.counts_[endpoint_] > limiter_.per_endpoint_;
+SharedLimit::Slot::Slot(SharedLimit& limit, std::string owner) : limit_(limit), owner_(std::move(owner)) {
+  const MutexLock lock(limit_.mutex_);
+  const auto found = limit_.counts_.find(owner_);
+  exceeds_limit_ = (found == limit_.counts_.end() ? 0 : found->second) >= std::min(limit_.per_owner_, limit_.free_);
+  if (exceeds_limit_) return;
+  ++limit_.counts_[owner_];
+  --limit_.free_;
 }
 
-RoleLookupLimiter::Slot::~Slot() {
-  const MutexLock lock(limiter_.mutex_);
-  if (--limiter_.counts_[endpoint_] == 0) limiter_.counts_.erase(endpoint_);
+SharedLimit::Slot::~Slot() {
+  if (exceeds_limit_) return;
+  const MutexLock lock(limit_.mutex_);
+  ++limit_.free_;
+  if (--limit_.counts_[owner_] == 0) limit_.counts_.erase(owner_);
 }
 
 void PasswordThrottle::expire(Time now) {
@@ -134,6 +144,12 @@ void MemoryBudget::Share::shrink(size_t bytes) {
   const MutexLock lock(budget_.mutex_);
   budget_.used_ -= freed;
   if ((budget_.used_by_owner_[owner_] -= freed) == 0) budget_.used_by_owner_.erase(owner_);
+}
+
+bool MemoryBudget::Share::resize(size_t bytes) {
+  if (bytes > size_) return grow(bytes - size_);
+  shrink(size_ - bytes);
+  return true;
 }
 
 bool MemoryBudget::Share::grow(size_t bytes) {

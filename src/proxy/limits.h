@@ -1,5 +1,5 @@
 // Limits for unauthenticated clients: the number of their connections and of their password guesses. There are also
-// limits for the memory that clients can occupy. The classes do no I/O and are safe from any thread.
+// limits for the sessions and the memory that clients can occupy. The classes do no I/O and are safe from any thread.
 // An IPv6 /64 network counts as one address, because a client normally controls all of it.
 
 #pragma once
@@ -18,6 +18,7 @@ namespace helium::proxy {
 
 struct Limits {
   uint32_t max_unauthenticated = 2000;  // connections that are not authenticated yet
+  uint32_t sessions = 40'000;           // of all endpoints together, including HTTP requests
   uint32_t sessions_per_endpoint = 10'000;
   uint32_t guesses_per_minute = 10;
   uint32_t login_seconds = 15;       // timeout for the startup packet, and again for the password exchange
@@ -35,6 +36,7 @@ struct Limits {
 bool is_loopback(const wire::IpAddress& address);
 bool is_in_any(const std::vector<wire::IpRange>& ranges, const wire::IpAddress& address);
 wire::IpAddress network_of(wire::IpAddress address);  // returns an IPv4 address unchanged, and the /64 of an IPv6 one
+std::string network_key(const wire::IpAddress& address);  // returns the bytes of network_of(), for use as an owner
 
 // Limits the number of unauthenticated connections. At the limit, it evicts the oldest connection of the address that
 // has the most. An attacker who opens many idle connections therefore cannot lock other clients out.
@@ -67,28 +69,29 @@ class PendingAuthLimiter {
   uint64_t last_id_ GUARDED_BY(mutex_) = 0;
 };
 
-// Limits the unauthenticated clients that wait for a role lookup, per endpoint. This separate limit is needed because
-// these clients keep their file descriptors open while they wait, even if the PendingAuthLimiter has evicted them.
-class RoleLookupLimiter {
+// Limits the number of things of one kind, such as sessions. An owner, such as a project, may have at most `per_owner`,
+// and at most half of what the other owners leave. So even several owners cannot take all of them.
+class SharedLimit {
  public:
-  explicit RoleLookupLimiter(size_t per_endpoint) : per_endpoint_(per_endpoint) {}
+  explicit SharedLimit(size_t total, size_t per_owner = SIZE_MAX) : free_(total), per_owner_(per_owner) {}
 
   class Slot {
    public:
-    Slot(RoleLookupLimiter& limiter, std::string endpoint);
+    Slot(SharedLimit& limit, std::string owner);
     ~Slot();
     Slot(const Slot&) = delete;
-    bool exceeds_limit() const { return exceeds_limit_; }
+    bool exceeds_limit() const { return exceeds_limit_; }  // if so, the slot is not counted
 
    private:
-    RoleLookupLimiter& limiter_;
-    const std::string endpoint_;
+    SharedLimit& limit_;
+    const std::string owner_;
     bool exceeds_limit_;
   };
 
  private:
-  const size_t per_endpoint_;
   Mutex mutex_;
+  size_t free_ GUARDED_BY(mutex_);
+  const size_t per_owner_;
   std::map<std::string, size_t> counts_ GUARDED_BY(mutex_);
 };
 
@@ -107,6 +110,7 @@ class MemoryBudget {
     Share(const Share&) = delete;
     bool grow(size_t bytes);  // returns false, and changes nothing, if that would exceed a limit
     void shrink(size_t bytes);
+    bool resize(size_t bytes);  // like grow() or shrink()
     size_t size() const { return size_; }
 
    private:

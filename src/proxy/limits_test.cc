@@ -128,6 +128,18 @@ TEST(Limits, OnlyLoopbackIsLoopback) {
     EXPECT_FALSE(is_loopback(ip(address))) << address;
 }
 
+TEST(SharedLimit, AnOwnerGetsHalfOfWhatTheOthersLeave) {
+  SharedLimit limit(16, 6);
+  for (int round = 0; round < 2; ++round) {  // the second round shows that ended slots are returned
+    std::list<SharedLimit::Slot> slots;
+    std::string granted;
+    for (const char* owner : {"a", "b", "c", "d", "e", "f"}) {
+      while (!slots.emplace_back(limit, owner).exceeds_limit()) granted += owner;
+    }
+    EXPECT_EQ(granted, "aaaaaabbbbbcccde");
+  }
+}
+
 TEST(MemoryBudget, OneOwnerCannotUseItUpAndSmallSharesAreFree) {
   MemoryBudget budget(400);
   for (int round = 0; round < 2; ++round) {  // the second round shows that ended shares are returned

@@ -1,5 +1,6 @@
 // helium_proxy is the single entry point for the clients of all endpoints. See src/proxy/README.md.
 
+#include <sys/resource.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -72,6 +73,8 @@ int main(int argc, char** argv) {
   };
   add_number_option("threads", options.threads, "Number of threads that serve clients");
   add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
+  add_number_option("sessions", options.limits.sessions,
+                    "Maximum number of sessions. One project can use half of those that the others leave");
   add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint,
                     "Maximum number of sessions per endpoint, including clients that wait for it to start");
   add_number_option(
@@ -97,6 +100,9 @@ int main(int argc, char** argv) {
   app.parse_or_exit(argc, argv);
   set_own_cluster(cluster);
   options.cluster = dir;
+  // A session can need two descriptors, so a project that uses its whole share leaves a third of them.
+  if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0)
+    options.limits.sessions = static_cast<uint32_t>(std::min<rlim_t>(options.limits.sessions, files.rlim_cur / 3 * 2));
 
   std::fprintf(stderr, "helium_proxy: %s\n",
                run(options, listen, listen_http, load_balancers, local_networks).error().full_text().c_str());

@@ -23,11 +23,16 @@ struct Shared {
   const Directory directory;
   const std::function<void(const std::string&)> on_unknown_cancel_key;
   PendingAuthLimiter pending_auth{limits.max_unauthenticated};
-  RoleLookupLimiter role_lookups{limits.max_unauthenticated};
+  // Unauthenticated clients that wait for a role lookup, by project and by address within a project. They keep their
+  // file descriptors open while they wait, even if `pending_auth` has evicted them.
+  SharedLimit role_lookups{4 * size_t{limits.max_unauthenticated}};
+  SharedLimit role_lookups_by_address{SIZE_MAX, limits.max_unauthenticated};
+  SharedLimit sessions{limits.sessions}, sessions_by_endpoint{SIZE_MAX, limits.sessions_per_endpoint};
   PasswordThrottle password_throttle{limits.guesses_per_minute};
   KeyCache key_cache;
   MemoryBudget http_memory{size_t{limits.http_megabytes} << 20};
   MemoryBudget statement_memory{size_t{limits.statement_megabytes} << 20};
+  MemoryBudget message_memory{size_t{limits.statement_megabytes} << 20};  // incomplete messages of pooled clients
   CancelKeys cancel_keys;
   Metrics metrics;
   std::atomic<bool> is_draining = false;  // a new proxy has taken over

@@ -8,8 +8,8 @@
 #include <memory>
 #include <string>
 
+#include "proxy/fair_queue.h"
 #include "proxy/routing/endpoints.h"
-#include "proxy/session/credential_queue.h"
 
 namespace helium::proxy {
 
@@ -17,13 +17,16 @@ class Pool;
 
 struct Worker {
   Worker(Shared& shared, std::deque<Worker>& all, asio::io_context& hashing, asio::io_context& parsing)
-      : shared(shared), all(all), parsing(parsing), credential_checks(hashing, shared.limits.max_unauthenticated) {}
+      : shared(shared),
+        all(all),
+        credential_checks(hashing, shared.limits.max_unauthenticated),
+        parsing(parsing, shared.limits.sessions) {}
 
   Shared& shared;
-  std::deque<Worker>& all;    // all workers of the proxy; constant once it accepts clients
-  asio::io_context& parsing;  // runs on another thread and parses large requests
+  std::deque<Worker>& all;  // all workers of the proxy; constant once it accepts clients
   asio::io_context io{1};
-  CredentialQueue credential_checks;
+  FairQueue credential_checks;  // hashes passwords and checks tokens, by network_key()
+  FairQueue parsing;            // parses large requests, by project
   Endpoints endpoints{io, shared};
   std::map<std::string, std::shared_ptr<Pool>> pools;  // of the endpoints whose home is this worker (pool/pool.h)
   // When this worker has recently requested a new fetch of a branch's signing keys, by branch (sql/token_login.h).

@@ -14,7 +14,8 @@ namespace {
 constexpr size_t kHeaderBytes = wire::kMessageHeaderSize;
 constexpr size_t kNamesBytesMax = 64 << 10;         // how far the names at the start of a message are searched
 constexpr size_t kDeallocationBytesMax = 200;       // a longer Query is not examined
-constexpr size_t kSmallUnnamedBytes = 16 << 10;     // a smaller unnamed statement does not count against the store
+constexpr size_t kSmallUnnamedBytes = 16 << 10;     // a smaller unnamed statement does not count against the store,
+constexpr size_t kShortPipeline = 16;               // unless this many requests are queued
 constexpr size_t kExaminedResponseBytes = 1 << 20;  // a larger message from the server is passed on unread
 constexpr size_t kRequestsMax = 1024;               // a further message waits until the server has responded to some
 // The server does not know a client's statement by its name, so DEALLOCATE is replaced by this command. It does
@@ -250,7 +251,7 @@ Conversation::Wait Conversation::translate_unnamed_parse(const Incoming& message
   if (is_replaced) query = kInsteadOfDeallocate;
 
   Request request{.type = 'P', .effect = Effect::kDefinesUnnamed, .is_change = !server_has_unnamed_ && unnamed_};
-  if (message.size <= kSmallUnnamedBytes) {
+  if (message.size <= kSmallUnnamedBytes && requests_.size() < kShortPipeline) {
     request.statement.definition =
         std::make_shared<const StatementDefinition>(StatementDefinition{"", std::string(query), std::string(types)});
   } else if (message.size <= kStatementBytesMax) {

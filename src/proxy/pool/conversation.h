@@ -65,6 +65,7 @@ class Conversation {
   void reject(const Refusal& refusal, std::string& to_client);
 
   const Settings& overrides() const { return overrides_; }
+  size_t buffer_bytes() const { return input_.capacity() + response_start_.capacity(); }  // for incomplete messages
 
  private:
   enum class Effect : uint8_t {

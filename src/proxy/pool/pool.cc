@@ -81,6 +81,7 @@ class Pool : public std::enable_shared_from_this<Pool> {
     group = std::make_shared<PoolGroup>();
     groups_[group->id = ++last_id] = group.get();
     group->client = client;
+    group->client.route.tokens = {};  // it can be large, and only authentication needs it
     group->client.greeting.minor_version = 0;
     group->client.greeting.parameters.emplace_back(kPooledParameter, "on");
     // The role may have become a superuser by the time that a connection is opened, so log_in() must check again.

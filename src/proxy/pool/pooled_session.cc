@@ -14,6 +14,10 @@ namespace {
 
 constexpr const char* kAdminShutdown = "57P01";
 
+std::unexpected<Refusal> no_memory_for_messages() {
+  return refuse("53200", "the pool has no memory left for the large messages of this project");
+}
+
 // Returns an empty buffer that is valid until the caller suspends. Stream::write() copies what it cannot send at once.
 std::string& scratch_buffer() {
   static thread_local std::string buffer;
@@ -43,7 +47,8 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
         connection_(std::move(connection)),
         client_(connection_->stream),
         endpoint_(client.greeting.target.id),
-        member_(home, client, client_) {}
+        member_(home, client, client_),
+        memory_(shared_.message_memory, client.route.project) {}
   ~PooledSession() override { shared_.cancel_keys.remove(cancel_key_); }
 
   // Logs the client in, and starts the task that serves it.
@@ -61,7 +66,8 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
 
   Task<> on_data(std::string_view bytes) override {
     std::string& to_client = scratch_buffer();
-    const ClientResult<void> translated = conversation_->from_server(bytes, to_client);
+    ClientResult<void> translated = conversation_->from_server(bytes, to_client);
+    if (translated && !memory_.resize(conversation_->buffer_bytes())) translated = no_memory_for_messages();
     connection_->usage().egress_bytes.Increment(static_cast<double>(to_client.size()));
     is_responding_ = true;
     const bool is_connected = co_await client_.write(to_client);
@@ -140,6 +146,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
       std::string& out = scratch_buffer();
       const uint64_t responses_seen = response_count_;
       ClientResult<Conversation::Needs> needs = conversation_->advance(out);
+      if (needs && !memory_.resize(conversation_->buffer_bytes())) needs = no_memory_for_messages();
       if (!out.empty() && member_.is_paused()) {
         const ClientResult<void> sent = co_await resume_and_send(out);
         if (!sent) needs = std::unexpected(sent.error());
@@ -261,6 +268,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   Stream& client_;
   const std::string endpoint_;
   PoolMember member_;
+  MemoryBudget::Share memory_;
   std::optional<Conversation> conversation_;
   std::string cancel_key_, timeline_;
   std::weak_ptr<AgentLink> link_;  // of the compute that the client used last

@@ -70,7 +70,7 @@ class RestCall {
     const std::function<void()> parse = [&] { request = parse_request(std::move(*body)); };
     const size_t received_bytes = body->size();
     const bool is_csv = postgrest::to_lower(exchange_.request.header("content-type")).contains("csv");
-    co_await run_parser(received_bytes >= kLargeInputBytes || is_csv, parse);
+    HELIUM_CO_TRY(co_await run_parser(received_bytes >= kLargeInputBytes || is_csv, parse));
     if (!request) co_return std::unexpected(request.error());
     // The conversion to JSON can enlarge the body.
     if (!exchange_.reserve_memory(std::max(request->message.body.size(), received_bytes) - received_bytes))
@@ -134,7 +134,7 @@ class RestCall {
       HELIUM_CO_TRY(co_await run(begin, postgrest::catalog_statements(request), on_rows));
       RestResult<std::optional<postgrest::Plan>> plan;
       const std::function<void()> translate = [&] { plan = postgrest::make_plan(request, catalog); };
-      co_await run_parser(catalog.size() >= kLargeInputBytes || request.embeds_tables, translate);
+      HELIUM_CO_TRY(co_await run_parser(catalog.size() >= kLargeInputBytes || request.embeds_tables, translate));
       if (!plan) co_return std::unexpected(std::move(plan).error());
       if (*plan) co_return std::move(**plan);
     }
@@ -153,11 +153,14 @@ class RestCall {
   }
 
   // Work that may be slow runs on another thread, so that it does not delay this worker's other clients.
-  Task<> run_parser(bool may_be_slow, const std::function<void()>& parse) {
+  Task<RestResult<void>> run_parser(bool may_be_slow, const std::function<void()>& parse) {
+    ClientResult<void> parsed;
     if (!may_be_slow)
       parse();
     else
-      co_await call_on(exchange_.worker.parsing, parse);
+      parsed = co_await exchange_.worker.parsing.run(client_.route.project, parse);
+    if (parsed) co_return RestResult<void>();
+    co_return std::unexpected(postgrest::proxy_error(to_rest_error(parsed.error()), has_token_));
   }
 
   // Runs statements that each return one row. `on_rows` gets these rows, and returns the end of the transaction.

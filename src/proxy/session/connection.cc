@@ -118,13 +118,22 @@ void Connection::restart_login_timeout() { stream.set_deadline(Clock::now() + sh
 ClientResult<void> Connection::begin_session(const Client& client) {
   usage_ = shared_.metrics.usage(client.greeting.target.id, client.route);
   usage_->sessions.Increment();
-  const uint32_t limit = shared_.limits.sessions_per_endpoint;
-  if (usage_->sessions.Value() <= limit) return {};
-  return refuse(kTooManyConnections,
-                fmt::format("too many connections to this endpoint: the proxy allows at most {}", limit));
+  // Anybody may be able to send a request with a token or an anonymous one, so these have shares of their own.
+  const char* const kind = client.has_token ? " tokens" : "";
+  if (endpoint_slot_.emplace(shared_.sessions_by_endpoint, client.greeting.target.id + kind).exceeds_limit()) {
+    return refuse(kTooManyConnections, fmt::format("too many connections to this endpoint: the proxy allows at most {}",
+                                                   shared_.limits.sessions_per_endpoint));
+  }
+  if (project_slot_.emplace(shared_.sessions, client.route.project + kind).exceeds_limit()) {
+    return refuse(kTooManyConnections, "too many connections to this project: it has used up its share of the proxy",
+                  "Close some connections, or ask the server's operator to raise the proxy's --sessions.");
+  }
+  return {};
 }
 
 void Connection::end_session() {
+  endpoint_slot_.reset();
+  project_slot_.reset();
   if (usage_) std::exchange(usage_, nullptr)->sessions.Decrement();
 }
 

@@ -25,8 +25,8 @@ class Connection {
   bool is_evicted() const { return is_evicted_; }
   void restart_login_timeout();
 
-  // Counts the connection as a session of the client's endpoint, until end_session() or the end of the connection.
-  // Fails with kTooManyConnections.
+  // Counts the connection as a session of the client's endpoint and project, until end_session() or the end of the
+  // connection. Fails with kTooManyConnections.
   ClientResult<void> begin_session(const Client& client);
   void end_session();
   Usage& usage() { return *usage_; }  // valid during a session
@@ -44,6 +44,7 @@ class Connection {
   Shared& shared_;
   std::atomic<bool> is_evicted_ = false;
   std::optional<PendingAuthLimiter::Slot> pending_auth_slot_;
+  std::optional<SharedLimit::Slot> endpoint_slot_, project_slot_;  // during a session
   std::shared_ptr<Usage> usage_;
 };
 

@@ -47,8 +47,10 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
   HELIUM_CO_TRY(check_route_admits(*route, client_));
   client_.route = std::move(*route);
 
-  const RoleLookupLimiter::Slot lookup_slot(shared_.role_lookups, target.id);
-  if (lookup_slot.exceeds_limit())
+  const std::string network = network_key(client_.address);
+  const SharedLimit::Slot address_slot(shared_.role_lookups_by_address, client_.route.project + network);
+  const SharedLimit::Slot project_slot(shared_.role_lookups, client_.route.project);
+  if (address_slot.exceeds_limit() || project_slot.exceeds_limit())
     co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target.id));
   connection_.stream.set_deadline(kNever);
   const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();
@@ -110,6 +112,7 @@ ClientResult<void> PasswordCheck::accept() {
 Task<ClientResult<void>> PasswordCheck::check_cleartext(const std::string& password) {
   HELIUM_CO_TRY(co_await find_verifier());
   if (client_.verifier.iterations > kMaxCleartextIterations) co_return wrong_password();
+  const std::string network = network_key(client_.address);
   std::optional<auth::ScramKey> key = shared_.key_cache.find(Clock::now(), client_.verifier, password);
   if (!key) {
     const std::function<void()> hash = [&] {
@@ -119,9 +122,10 @@ Task<ClientResult<void>> PasswordCheck::check_cleartext(const std::string& passw
       if (!key) key = auth::check_password(client_.verifier, sasl_prepared(password));
       if (key) shared_.key_cache.add(Clock::now(), client_.verifier, password, *key);
     };
-    HELIUM_CO_TRY(co_await worker_.credential_checks.run(client_.address, hash));
+    HELIUM_CO_TRY(co_await worker_.credential_checks.run(network, hash));
   } else if (!client_.has_token) {
-    HELIUM_CO_TRY(co_await worker_.credential_checks.wait_for_earlier_checks(client_.address));
+    // Otherwise an attacker could recognize a correct guess by its earlier response, before the wrong ones are counted.
+    HELIUM_CO_TRY(co_await worker_.credential_checks.wait_for_earlier_work(network));
   }
   HELIUM_CO_TRY(co_await wait_for_throttle());
   if (!key) co_return wrong_password();

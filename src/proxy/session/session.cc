@@ -165,6 +165,7 @@ Task<> serve_postgres(Worker& worker, std::unique_ptr<Connection> connection) {
     co_return;
   }
   connection->stream.set_deadline(kNever);
+  client.route.tokens = {};  // it can be large, and the client may have to wait long
   if (uses_pool(client.greeting)) {
     start_pooled_session(worker, std::move(connection), std::move(client));
     co_return;

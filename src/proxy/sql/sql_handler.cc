@@ -27,21 +27,22 @@ Task<ClientResult<void>> authenticate_request(Exchange& exchange, Client& client
 }
 
 // A large body is parsed on another thread, so that it does not delay this worker's other clients.
-Task<ClientResult<SqlRequest>> parse_body(Worker& worker, const std::string& body) {
+Task<ClientResult<SqlRequest>> parse_body(Worker& worker, const std::string& project, const std::string& body) {
   constexpr size_t kLargeBodyBytes = 32 << 10;
   ClientResult<SqlRequest> request;
   const std::function<void()> parse = [&] { request = parse_sql_request(body); };
-  if (body.size() < kLargeBodyBytes)
+  if (body.size() < kLargeBodyBytes) {
     parse();
-  else
-    co_await call_on(worker.parsing, parse);
+  } else {
+    HELIUM_CO_TRY(co_await worker.parsing.run(project, parse));
+  }
   co_return request;
 }
 
 // Runs the statements of the request, and returns the body of the response.
 Task<ClientResult<std::string>> execute(Exchange& exchange, const Client& client, TokenLogin& token,
                                         const std::string& body) {
-  HELIUM_CO_ASSIGN(SqlRequest request, co_await parse_body(exchange.worker, body));
+  HELIUM_CO_ASSIGN(SqlRequest request, co_await parse_body(exchange.worker, client.route.project, body));
   // A parameter can take twenty times as much memory as its JSON text.
   size_t parameter_count = 0;
   for (const SqlStatement& statement : request.statements) parameter_count += statement.parameters.size();

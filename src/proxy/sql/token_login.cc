@@ -92,7 +92,8 @@ Task<ClientResult<void>> TokenLogin::verify() {
     if (!exchange_.connection->is_evicted())
       verified = verify_client_token(client_.route.tokens, token, client_.greeting);
   };
-  HELIUM_CO_TRY(co_await exchange_.worker.credential_checks.run(client_.address, check));
+  const std::string network = network_key(client_.address);
+  HELIUM_CO_TRY(co_await exchange_.worker.credential_checks.run(network, check));
   if (!verified && verified.error().code == ErrorCode::kNotFound) co_await request_key_refresh();
   if (!verified) co_return refuse(kNotAuthorized, verified.error().message);
   claims_ = std::move(verified->claims);

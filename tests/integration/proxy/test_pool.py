@@ -202,6 +202,18 @@ def test_the_endpoints_of_a_project_share_its_memory_for_prepared_statements(api
         assert statements_that_fit(third) == 3
 
 
+def test_a_project_has_a_share_of_the_sessions_and_of_the_memory_for_messages(api, main):
+    child, neighbor = main.child(), api.project()
+    with proxy_with(api.cluster, sessions=4, statement_megabytes=4):
+        first, second = raw_pooled(main), raw_pooled(child)
+        with pytest.raises(Refused, match="its share of the proxy"):
+            raw_pooled(main, suffix="")
+        assert raw_pooled(neighbor).query("SELECT 1").value() == "1"
+        with pytest.raises((Refused, ConnectionError)):  # the pool must have all of a Parse message before it can send it on
+            first.send(b"P" + struct.pack("!I", 4_000_000) + bytes(3_000_000)).value()
+        assert second.query("TABLE t").value() == "1" and wait_until(lambda: try_to_connect(main))
+
+
 def try_to_connect(branch):
     with contextlib.suppress(psycopg.OperationalError):
         return pooled(branch)

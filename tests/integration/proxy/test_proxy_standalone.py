@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pathlib
+import select
 import ssl
 import struct
 import subprocess
@@ -11,7 +12,7 @@ import time
 import pytest
 
 from harness.cluster import wait_until
-from harness.proxy_support import LOGIN_COMPLETE, SSL_REQUEST, Client, Refused, StandaloneProxy, message, metric, startup
+from harness.proxy_support import LOGIN_COMPLETE, SSL_REQUEST, Client, PgConnection, Refused, StandaloneProxy, message, metric, startup
 
 pytestmark = pytest.mark.sanitized_long
 
@@ -147,6 +148,13 @@ def test_unauthenticated_waiters_are_limited_even_after_they_disconnect(proxy):
     with pytest.raises(Refused, match="53300"):
         Client(proxy.port).begin_login("ann@ep-a")
     assert metric(proxy.port + 1, "helium_proxy_connections") < 30
+    other = Client(proxy.port, "127.0.0.2").send(startup(user="ann@ep-a"))
+    proxy.link = PgConnection(proxy.agent.accept()[0])
+    proxy.send_line("open 1 de")
+    while not select.select([other.socket], [], [], 0)[0]:
+        if select.select([proxy.link.socket], [], [], 0.01)[0]:
+            proxy.send_role()
+    other.begin_scram()
 
 
 def test_key_derivations_for_unauthenticated_clients_are_limited(proxy):

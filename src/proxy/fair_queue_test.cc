@@ -1,31 +1,32 @@
 // Goal: the checks of one network delay neither other networks, nor reveal which of its passwords is cached.
 // Method: the test runs the worker and the checking thread by turns, so the order of events is fixed.
 
-#include "proxy/session/credential_queue.h"
+#include "proxy/fair_queue.h"
 
 #include <gtest/gtest.h>
 
 #include <string>
 
+#include "proxy/limits.h"
+
 namespace helium::proxy {
 namespace {
 
 // Appends `name` to `events` when the client is admitted, and '!' when it is refused.
-Task<> pass_credential_queue(CredentialQueue& queue, const char* address, bool is_cached, char name,
-                             std::string& events) {
-  const wire::IpAddress ip = wire::parse_ip_range(address).value().first;
+Task<> pass_fair_queue(FairQueue& queue, const char* address, bool is_cached, char name, std::string& events) {
+  const std::string network = network_key(wire::parse_ip_range(address).value().first);
   const std::function<void()> check = [] {};
-  Task<ClientResult<void>> task = is_cached ? queue.wait_for_earlier_checks(ip) : queue.run(ip, check);
+  Task<ClientResult<void>> task = is_cached ? queue.wait_for_earlier_work(network) : queue.run(network, check);
   const ClientResult<void> passed = co_await std::move(task);
   events += passed ? name : '!';
 }
 
-TEST(CredentialQueue, NetworksTakeTurnsAndACachedPasswordWaitsForEarlierGuesses) {
+TEST(FairQueue, NetworksTakeTurnsAndACachedPasswordWaitsForEarlierGuesses) {
   asio::io_context worker, thread;
-  CredentialQueue queue(thread, 3);
+  FairQueue queue(thread, 3);
   std::string events;
   const auto arrive = [&](const char* address, bool is_cached, char name) {
-    spawn(worker, pass_credential_queue(queue, address, is_cached, name, events));
+    spawn(worker, pass_fair_queue(queue, address, is_cached, name, events));
     worker.restart();
     worker.poll();
   };
