@@ -353,6 +353,8 @@ Conversation::Wait Conversation::translate_close(const Incoming& message, std::s
       append_message(out, 'C', {"S", server_name, kZeroByte});
       enqueue({.type = 'C', .effect = Effect::kCloses, .is_change = true, .name = name, .statement = node.mapped()});
       return drop(message);
+    } else {
+      server_->statements.erase(name);  // it may be the server's name for a statement of other clients
     }
   }
   enqueue(std::move(request));
@@ -584,6 +586,7 @@ bool Conversation::on_setting(std::string_view payload) {
     reported_ = server_->reported;
     return true;
   }
+  server_->must_reset_shared = true;
   SessionReport report = parse_session_report(value);
   if (report.may_have_added_state || (report.may_have_removed_state && has_state_)) needs_check_ = true;
   has_large_settings_ = !report.settings;

@@ -11,14 +11,15 @@
 namespace helium::proxy {
 namespace {
 
-// The steps of DISCARD ALL, which cannot be combined with other commands, and a new seed for random().
-//
-// Prepared statements and cached plans must go too. A client could replace a statement from within a function, or have
-// it planned under its own settings, and would thus decide what the next client runs.
+// DISCARD ALL, except that prepared statements and plans remain.
 constexpr std::string_view kResetSession =
-    "RESET ALL;SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;CLOSE ALL;DEALLOCATE ALL;UNLISTEN *;DISCARD PLANS;"
-    "DISCARD TEMP;DISCARD SEQUENCES;SELECT pg_catalog.pg_advisory_unlock_all(),"
-    "pg_catalog.setseed(pg_catalog.float8div(pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(),0),1e19));";
+    "RESET ALL;SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;CLOSE ALL;UNLISTEN *;DISCARD TEMP;DISCARD SEQUENCES;"
+    "SELECT pg_catalog.pg_advisory_unlock_all();";
+// Removes what a client could have changed for the next: prepared statements, plans, and the seed of random().
+constexpr std::string_view kResetShared =
+    "DEALLOCATE ALL;DISCARD PLANS;"
+    "SELECT pg_catalog.setseed(pg_catalog.float8div(pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(),0),1e19));";
+constexpr size_t kStatementsPerConnection = 2000;
 
 // Returns an SQL expression for `value`. It consists of ASCII without backslashes, so it means the same under any
 // settings of the previous user.
@@ -74,11 +75,20 @@ void ServerState::record_setting(const std::string& name, const std::string& val
 }
 
 std::string ServerState::clean() {
-  statements.clear();
-  return std::string(std::exchange(user, 0) == 0 ? "" : kResetSession);
+  std::string sql(std::exchange(user, 0) == 0 ? "" : kResetSession);
+  if (std::exchange(must_reset_shared, false) || statements.size() > kStatementsPerConnection) {
+    sql += kResetShared;
+    statements.clear();
+  }
+  return sql;
 }
 
 std::string ServerState::hand_over(uint64_t new_user, const Settings& overrides) {
+  Settings relevant = overrides;
+  relevant.erase("application_name");
+  if (statement_settings && relevant != *statement_settings) must_reset_shared = true;
+  statement_settings = std::move(relevant);
+
   std::string sql = clean();
   user = new_user;
   if (overrides.empty()) return sql;

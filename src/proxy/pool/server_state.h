@@ -38,7 +38,7 @@ struct ServerState {
   // this object as if it had succeeded. Returns an empty string if there is nothing to do. If the SQL fails, the
   // connection must be closed.
   //
-  // The reset does not depend on the reports, so a fault in them cannot pass one client's state to another.
+  // Only prepared statements, plans and the seed of random() can remain, unless `must_reset_shared` is set.
   std::string hand_over(uint64_t new_user, const Settings& overrides);
   // Like hand_over(), but leaves the connection without a user.
   std::string clean();
@@ -47,8 +47,13 @@ struct ServerState {
   uint64_t user = 0;  // the client whose state the session may have, or 0
   Settings defaults;  // the reported settings at login
   Settings reported;  // their current values
-  // The statements of `user` that are prepared on this connection, by StatementDefinition::server_name.
+  // The pool's statements that are prepared on this connection, by StatementDefinition::server_name.
   std::unordered_map<std::string, std::shared_ptr<StatementShape>> statements;
+  // The overrides of the latest user. The meaning of a statement can depend on them, for example on TimeZone.
+  std::optional<Settings> statement_settings;
+  // The user may have replaced a statement, or may have had one analyzed under other settings, even if only within a
+  // transaction. Each SessionReport can mean that.
+  bool must_reset_shared = false;
   bool sends_reports = false;  // true after the first SessionReport
   bool is_reusable = true;     // if false, the connection is closed when its client returns it
 };

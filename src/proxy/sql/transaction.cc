@@ -47,6 +47,7 @@ Task<> run_at_home(Worker& home, const Client& client, Stream& stream, const Sql
   outcome = co_await member.borrow(no_overrides, deadline);
   if (!outcome) co_return;
   ServerConnection& server = *member.server();
+  server.state.must_reset_shared = true;
   // Each login at a point in time checks the role's current privileges (routing/point_in_time.h).
   if (client.greeting.target.is_point_in_time()) server.state.is_reusable = false;
   outcome = co_await run_statements(server, stream, transaction, deadline);

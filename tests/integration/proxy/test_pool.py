@@ -15,7 +15,7 @@ import pytest
 
 from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin, node_modules
-from harness.proxy_support import Client, Refused, metric
+from harness.proxy_support import Client, Refused, message, metric
 from test_proxy import OWNER, ca, proxy_with, require_path, wait_for_idle_suspend
 
 pytestmark = [pytest.mark.own_cluster, pytest.mark.sanitized_long]
@@ -146,7 +146,10 @@ def test_no_client_changes_what_another_runs(api, main):
     with proxy_with(api.cluster, pool_size=1), pooled(main) as victim, pooled(main) as attacker:
         assert victim.execute(epoch, prepare=True).fetchone() == (86_400,)
         name = value(victim, "SELECT name FROM pg_prepared_statements")
-        assert value(attacker, "SELECT count(*) FROM pg_prepared_statements") == 0
+        assert value(attacker, "SELECT name FROM pg_prepared_statements") == name  # Clients share it while that is safe.
+        closer = raw_pooled(main).send(message(b"C", b"S%s\0" % name.encode()) + message(b"S", b""))
+        closer.read_until(b"Z")
+        assert victim.execute(epoch, prepare=True).fetchone() == (86_400,)
         with attacker.transaction():
             attacker.execute("SET LOCAL TimeZone = 'Asia/Tokyo'")
             assert attacker.execute(epoch, prepare=True).fetchone()[0] == value(attacker, "SELECT epoch()") == 54_000

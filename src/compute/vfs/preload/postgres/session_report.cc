@@ -1,9 +1,10 @@
 // Reports the session state of a pooled connection to the proxy, so that the pool never drops it unnoticed. The
 // protocol shows neither what a function does, nor most settings.
 //
-// The report is a ParameterStatus message before ReadyForQuery, outside a transaction and only if something has
-// changed. It has the session's settings, and says whether other state may have been added or removed. The proxy then
-// checks that with a query. docs/protocols/serverless.md has the format. Only sessions with the startup parameter
+// The report is a ParameterStatus message before ReadyForQuery, outside a transaction. It is sent only if the session
+// has run something that can change it: a utility command, or a function that is not built in or has such an effect.
+// It has the session's settings, and says whether other state may have been added or removed. The proxy then checks
+// that with a query. docs/protocols/serverless.md has the format. Only sessions with the startup parameter
 // helium.pooled get the hooks.
 //
 // Threads: Only the process's main thread.
@@ -57,8 +58,9 @@ struct SessionSymbols {
 
 const SessionSymbols& session_symbols() { return postgres_symbols<SessionSymbols>(); }
 
-// ---- State that belongs to the backend
+// ---- What the session runs
 
+bool g_needs_report = true;
 bool g_may_have_added_state = false, g_may_have_removed_state = false;
 UtilityHook g_next_utility_hook = nullptr;
 AccessHook g_next_access_hook = nullptr;
@@ -66,6 +68,9 @@ AccessHook g_next_access_hook = nullptr;
 void watch_utility(void* statement, const char* text, bool is_read_only, int context, void* parameters,
                    void* environment, void* destination, void* completion) {
   const std::string_view tag = session_symbols().tag_name(session_symbols().tag_of(statement));
+  if (tag != "BEGIN" && tag != "START TRANSACTION" && tag != "COMMIT" && tag != "ROLLBACK" && tag != "SAVEPOINT" &&
+      tag != "RELEASE")
+    g_needs_report = true;
   if (tag == "LISTEN" || tag == "PREPARE" || tag == "DECLARE CURSOR") g_may_have_added_state = true;
   if (tag == "UNLISTEN" || tag.starts_with("DEALLOCATE") || tag.starts_with("CLOSE") || tag.starts_with("DISCARD"))
     g_may_have_removed_state = true;
@@ -76,7 +81,10 @@ void watch_access(int access, uint32_t catalog, uint32_t object, int column, voi
   constexpr int kCreate = 0, kDrop = 1, kExecute = 4;  // OAT_POST_CREATE, OAT_DROP and OAT_FUNCTION_EXECUTE
   // The functions for a session's advisory locks. Those for a transaction's locks have other OIDs.
   constexpr uint32_t kFirstLockFunction = 2880, kLastLockFunction = 2892;
-  if (access == kExecute && object >= kFirstLockFunction && object <= kLastLockFunction) {
+  constexpr uint32_t kSetSeed = 1599, kSetConfig = 2078, kFirstUserObject = 16384;
+  if (access == kExecute && (object == kSetSeed || object == kSetConfig || object >= kFirstUserObject)) {
+    g_needs_report = true;
+  } else if (access == kExecute && object >= kFirstLockFunction && object <= kLastLockFunction) {
     const bool unlocks = object == 2884 || object == 2885 || object >= 2890;
     (unlocks ? g_may_have_removed_state : g_may_have_added_state) = true;
   } else if (access == kCreate || access == kDrop) {
@@ -172,19 +180,17 @@ bool append_session_settings(SessionReport& report) {
 const ProtocolMethods* g_socket_methods = nullptr;
 
 void send_session_report() {
-  static SessionReport report, previous;
+  if (!g_needs_report && !g_may_have_added_state && !g_may_have_removed_state) return;
+  static SessionReport report;
   memcpy(report.bytes, SessionReport::kStart.data(), report.size = SessionReport::kStart.size());
   if (!append_session_settings(report)) {
     report.size = SessionReport::kStart.size();
     report.append('*');
   }
   report.append(0);
-  const bool has_changed = report.size != previous.size || memcmp(report.bytes, previous.bytes, report.size) != 0;
-  if (!has_changed && !g_may_have_added_state && !g_may_have_removed_state) return;
-  memcpy(previous.bytes, report.bytes, previous.size = report.size);
   if (g_may_have_added_state || g_may_have_removed_state)
     report.bytes[SessionReport::kStart.size() - 1] = g_may_have_added_state ? '+' : '-';
-  g_may_have_added_state = g_may_have_removed_state = false;
+  g_needs_report = g_may_have_added_state = g_may_have_removed_state = false;
   g_socket_methods->put_message('S', report.bytes, report.size);
 }
 
