@@ -36,8 +36,8 @@ bool is_usable(const ServerConnection& server) {
 std::string pool_key(const Target& target) { return target.id + target.lsn + target.timestamp; }
 
 std::string group_key(const Client& client) {
-  std::string key =
-      fmt::format("{} {} {}", client.route.timeline, client.role_oid, auth::format_verifier(client.verifier));
+  std::string key = fmt::format("{} {} {} {}", client.route.timeline, client.role_oid, client.has_token,
+                                auth::format_verifier(client.verifier));
   for (const auto& [name, value] : client.greeting.parameters)
     key.append(kZeroByte).append(name).append(kZeroByte).append(value);
   return key;
@@ -83,7 +83,7 @@ class Pool : public std::enable_shared_from_this<Pool> {
     group->client = client;
     group->client.route.tokens = {};  // it can be large, and only authentication needs it
     group->client.greeting.minor_version = 0;
-    group->client.greeting.parameters.emplace_back(kPooledParameter, "on");
+    group->client.greeting.parameters.emplace_back(kPooledParameter, client.has_token ? "tokens" : "on");
     // The role may have become a superuser by the time that a connection is opened, so log_in() must check again.
     group->client.role_is_from_copy = true;
     return group;

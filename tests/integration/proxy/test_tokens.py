@@ -104,6 +104,8 @@ def test_a_role_of_tokens_has_only_its_grants(branch, provider):
 
     assert all("pen" in each for each in [*responses("product"), token_sql(branch, provider, "early", "TABLE product")])
     assert all("permission denied" in each for each in [*responses("payroll"), token_sql(branch, provider, "web_user", "TABLE pg_authid")])
+    for attack in ("pg_terminate_backend(0)", "set_config('helium.pooled', 'on', false), query_to_xml('SELECT pg_cancel_backend(0)', true, true, '')"):
+        assert "cannot cancel or terminate" in token_sql(branch, provider, "web_user", "SELECT " + attack)
 
     # Each privilege is granted while the pool has connections, and through a role that is not inherited from.
     as_admin(branch, "ALTER ROLE web_user NOINHERIT; ALTER ROLE web_anon NOINHERIT; CREATE ROLE staff NOINHERIT ROLE web_user, web_anon")

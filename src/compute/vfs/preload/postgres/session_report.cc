@@ -7,6 +7,9 @@
 // that with a query. docs/protocols/serverless.md has the format. Only sessions with the startup parameter
 // helium.pooled get the hooks.
 //
+// With the value "tokens", the hooks also keep the session from canceling or terminating others. PostgreSQL allows that
+// within one role, and all holders of tokens share a role.
+//
 // Threads: Only the process's main thread.
 // Source: PostgreSQL 14 to 19 libpq.h, utility.h, objectaccess.h, pg_proc.dat, and serialize_variable() in guc.c.
 
@@ -17,6 +20,7 @@
 #include <initializer_list>
 #include <string_view>
 
+#include "compute/vfs/preload/postgres/raise_error.h"
 #include "compute/vfs/preload/postgres/server_version.h"
 
 namespace helium::vfs {
@@ -44,6 +48,7 @@ struct SessionSymbols {
   const char* (*initial_value)(const char* name);
   size_t (*settings_size)();
   void (*serialize_settings)(size_t size, char* to);
+  bool (*is_in_security_definer)();
   bool is_complete;
 
   bool load() {
@@ -52,7 +57,9 @@ struct SessionSymbols {
            find_symbol(tag_of, "CreateCommandTag") && find_symbol(tag_name, "GetCommandTagName") &&
            find_symbol(temporary_schemas, "GetTempNamespaceState") && find_symbol(current_value, "GetConfigOption") &&
            find_symbol(initial_value, "GetConfigOptionResetString") &&
-           find_symbol(settings_size, "EstimateGUCStateSpace") && find_symbol(serialize_settings, "SerializeGUCState");
+           find_symbol(settings_size, "EstimateGUCStateSpace") &&
+           find_symbol(serialize_settings, "SerializeGUCState") &&
+           find_symbol(is_in_security_definer, "InLocalUserIdChange");
   }
 };
 
@@ -60,6 +67,7 @@ const SessionSymbols& session_symbols() { return postgres_symbols<SessionSymbols
 
 // ---- What the session runs
 
+bool g_is_for_tokens = false;
 bool g_needs_report = true;
 bool g_may_have_added_state = false, g_may_have_removed_state = false;
 UtilityHook g_next_utility_hook = nullptr;
@@ -82,6 +90,10 @@ void watch_access(int access, uint32_t catalog, uint32_t object, int column, voi
   // The functions for a session's advisory locks. Those for a transaction's locks have other OIDs.
   constexpr uint32_t kFirstLockFunction = 2880, kLastLockFunction = 2892;
   constexpr uint32_t kSetSeed = 1599, kSetConfig = 2078, kFirstUserObject = 16384;
+  constexpr uint32_t kTerminateBackend = 2096, kCancelBackend = 2171;
+  if (access == kExecute && (object == kTerminateBackend || object == kCancelBackend) && g_is_for_tokens &&
+      !session_symbols().is_in_security_definer())
+    raise_error("42501", "a request with a token cannot cancel or terminate a session");
   if (access == kExecute && (object == kSetSeed || object == kSetConfig || object >= kFirstUserObject)) {
     g_needs_report = true;
   } else if (access == kExecute && object >= kFirstLockFunction && object <= kLastLockFunction) {
@@ -197,10 +209,12 @@ void send_session_report() {
 // Installs the hooks if the session is pooled, and otherwise removes put_message_after_report().
 bool begin_session_reports() {
   const SessionSymbols& pg = session_symbols();
-  if (pg.current_value("helium.pooled", true, false) == nullptr) {
+  const char* const kind = pg.current_value("helium.pooled", true, false);
+  if (kind == nullptr) {
     *pg.methods = g_socket_methods;
     return false;
   }
+  g_is_for_tokens = strcmp(kind, "tokens") == 0;
   g_next_utility_hook = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.run_utility;
   g_next_access_hook = *pg.access_hook;
   *pg.utility_hook = watch_utility;
