@@ -3922,6 +3922,11 @@ components:
           description: The kind of rule. A request may omit it if it has one of the next two fields.
         masking_value: {type: string, description: The value of a constant.}
         masking_function: {type: string, description: 'An SQL expression, or a call of a supported `anon` function.'}
+        join_group:
+          type: string
+          description: >-
+            A name that you choose, for the kinds `email`, `name`, `number` and `uuid`. Columns with the same one get equal
+            results for equal values, so they still join. Columns that a foreign key connects do not need it.
       required: [database_name, schema_name, table_name, column_name]
     MaskingColumn:
       type: object

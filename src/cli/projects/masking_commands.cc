@@ -12,7 +12,7 @@ namespace {
 using nlohmann::json;
 
 struct MaskingArguments {
-  std::string branch, column, kind, file;
+  std::string branch, column, kind, file, join_group;
   std::optional<std::string> value;
   bool only_missing = false;
 };
@@ -128,6 +128,7 @@ Status set_masking_rule(const BranchRules& branch, const MaskingArguments& argum
   json rule = column_fields(column);
   rule["kind"] = arguments.kind;
   if (arguments.value) rule[arguments.kind == "constant" ? "masking_value" : "masking_function"] = *arguments.value;
+  if (!arguments.join_group.empty()) rule["join_group"] = arguments.join_group;
   HELIUM_ASSIGN(const json stored, branch.load());
   json rules = without_rule_for(stored, column);
   rules.push_back(rule);
@@ -272,6 +273,8 @@ void add_masking_commands(CommandLine& line) {
   set->add_option("kind", arguments.kind, "keep, null, constant, expression, email, name, number or uuid.")->required();
   set->add_option_function<std::string>(
       "value", [](const std::string& value) { arguments.value = value; }, "The constant, or the SQL expression.");
+  not_empty(set->add_option("--join-group", arguments.join_group,
+                            "Name of a group of columns that must join although no foreign key connects them."));
   with_column(add("unset", "Remove the masking rule of a column.", unset_masking_rule));
   add("keep-remaining", "Give the rule 'keep' to each column that needs a rule.", keep_remaining_columns);
   add("export", "Print the masking rules as JSON.", export_masking_rules);

@@ -23,6 +23,7 @@ export interface Rule extends ColumnName {
   kind: Kind;
   masking_value?: string;
   masking_function?: string;
+  join_group?: string;
 }
 
 /** The edited rules by keyOf(). Null removes the column's rule. */
@@ -31,7 +32,9 @@ export type RuleDrafts = ReadonlyMap<string, Rule | null>;
 export const keyOf = (column: ColumnName) =>
   JSON.stringify([column.database_name, column.schema_name, column.table_name, column.column_name]);
 
-/** `argument` is the constant or the expression. The other kinds have none. */
+export const isHash = (kind: Kind) => ['email', 'name', 'number', 'uuid'].includes(kind);
+
+/** `argument` is the constant, the expression, or the join group of a hash. The other kinds have none. */
 export function ruleFor(column: ColumnName, kind: Kind, argument = ''): Rule {
   const { database_name, schema_name, table_name, column_name } = column;
   return {
@@ -42,6 +45,7 @@ export function ruleFor(column: ColumnName, kind: Kind, argument = ''): Rule {
     kind,
     ...(kind === 'constant' && { masking_value: argument }),
     ...(kind === 'expression' && { masking_function: argument }),
+    ...(isHash(kind) && argument !== '' && { join_group: argument }),
   };
 }
 

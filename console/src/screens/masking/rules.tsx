@@ -20,6 +20,7 @@ import {
   type Rule,
   type RuleDrafts,
   applyDrafts,
+  isHash,
   keyOf,
   ruleFor,
 } from './rule_edits';
@@ -110,8 +111,22 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
               label: KINDS[value],
             })),
           ]}
-          onChange={({ target }) => edit([[column, target.value ? ruleFor(column, target.value as Kind) : null]])}
+          onChange={({ target }) => {
+            const kind = target.value as Kind | '';
+            edit([[column, kind ? ruleFor(column, kind, isHash(kind) ? rule?.join_group : '') : null]]);
+          }}
         />
+        {rule && isHash(rule.kind) && (
+          <TextInput
+            size="xs"
+            w={220}
+            aria-label={`Join group of ${column.column_name}`}
+            placeholder="Join group (optional)"
+            autoComplete="off"
+            value={rule.join_group ?? ''}
+            onChange={({ target }) => edit([[column, ruleFor(column, rule.kind, target.value)]])}
+          />
+        )}
         {(rule?.kind === 'constant' || rule?.kind === 'expression') && (
           <TextInput
             size="xs"

@@ -43,7 +43,8 @@ Result<std::vector<MaskingRule>> read_job_rules(const json& job) {
                      rule.at("schema"),
                      rule.at("table"),
                      rule.at("column"),
-                     {static_cast<MaskKind>(kind - std::begin(kMaskKindNames)), rule.value("argument", "")}});
+                     {static_cast<MaskKind>(kind - std::begin(kMaskKindNames)), rule.value("argument", "")},
+                     rule.value("join_group", "")});
   }
   return rules;
 }
@@ -204,8 +205,9 @@ class CopyJob {
     // The functions of constraints and views often rely on the default search path.
     HELIUM_TRY(loader.run("SET search_path = public"));
     if (has_rows_) {
-      HELIUM_ASSIGN(const uint64_t rows,
-                    RowCopy(source_, source, databases_[index], hash_).copy_tables(loader, progress_));
+      HELIUM_ASSIGN(
+          const uint64_t rows,
+          RowCopy(source_, source, databases_[index], hash_).copy_tables(loader, server.path_of(""), progress_));
       rows_ += rows;
     }
     progress_.report("Creating the indexes and constraints of " + name);
@@ -239,6 +241,9 @@ class CopyJob {
     warn_about("These tables of extensions have no rules, so they have only their initial rows", extension_tables);
     warn_about("These masked columns are partition keys, and the bounds of their partitions were copied unchanged",
                labels_of([](const SourceColumn& column) { return column.is_partition_key && column.is_masked(); }));
+    warn_about(
+        "Check the defaults and check constraints of these masked columns, whose constants were copied unchanged",
+        labels_of([](const SourceColumn& column) { return column.has_constants && column.is_masked(); }));
     warnings_.push_back("Text inside the schema, such as defaults, comments, enum labels and function bodies, was "
                         "copied unchanged.");
     return {{"databases", names_.size()},    {"tables", tables},     {"rows", rows_}, {"masked_columns", masked},

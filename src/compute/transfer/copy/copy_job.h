@@ -3,7 +3,7 @@
 // A job is a JSON object:
 //   action          "schema_only", "anonymized", or "columns", which only lists the columns and their masks
 //   socket_dir, port, pg_version   The source. For a copy, it must be read-only and trust all local logins.
-//   rules           [{"database", "schema", "table", "column", "kind", "argument"}]
+//   rules           [{"database", "schema", "table", "column", "kind", "argument", "join_group"}]
 //   keeps_unlisted  Whether a column without a rule is kept. Otherwise it stops the copy.
 //   work_dir, bin_dir   A directory that must not exist, and PostgreSQL's programs.
 //   library_settings    The settings with which the source preloads libraries, by name (postgres_launcher.h).

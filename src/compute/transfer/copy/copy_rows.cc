@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <map>
 #include <set>
+#include <utility>
 
+#include "compute/transfer/copy/row_shuffle.h"
 #include "compute/transfer/copy/source_tables.h"
 #include "compute/transfer/source_config.h"
 #include "common/sandbox/bubblewrap.h"
@@ -162,42 +164,60 @@ Error RowCopy::explain_load_error(const SqlFailure& failure, const SourceTable& 
           .hint = "Choose a rule whose values fit the column's type and constraints."};
 }
 
-Result<uint64_t> RowCopy::copy_part(const SourceTable& table, const SourceTable::Part& part, CopySession& loader,
-                                    CopyProgress& progress) {
-  const RowMasker masker(table, hash_);
+Status RowCopy::read_part(const SourceTable& table, const SourceTable::Part& part, const RowMasker& masker,
+                          const std::function<Status(std::string_view)>& consume) {
   HELIUM_ASSIGN(CopySession * reader, choose_reader(table, part, masker));
   const std::string read = reader == &admin_ ? part.sql_name + column_list(masker.read_columns())
                                              : "(" + select_sql(table, part, masker.read_columns()) + ")";
-  // Rows go to the root table, because a masked key can belong to another partition.
-  const std::string load =
-      fmt::format("COPY {}{} FROM STDIN", qualified_name(table), column_list(masker.loaded_columns()));
-  const std::string message = fmt::format("Copying {}: {}.{}", database_.name, table.schema, table.name);
-  const uint64_t end = progress.done + part.bytes;
-  progress.report(message);
-  std::string batch;
-  uint64_t rows = 0;
-  const auto load_batch = [&]() -> Status {
-    const Status loaded = batch.empty() ? Status() : loader.copy_in(load, batch);
-    if (!loaded)
-      return fail(loaded.error().code == ErrorCode::kClosed ? loaded.error()
-                                                            : explain_load_error(loader.failure(), table));
-    progress.done = std::min(end, progress.done + batch.size());
-    batch.clear();
-    return {};
-  };
+  std::string row;
   const Status copied = reader->copy_out("COPY " + read + " TO STDOUT", [&](std::string_view line) -> Status {
-    if (!masker.append(line, batch)) {
-      return fail(kCopyRefused, fmt::format("an expression for {}.{}.{} returns more than one column", database_.name,
-                                            table.schema, table.name));
-    }
-    ++rows;
-    if (batch.size() < kBatchBytes) return {};
-    HELIUM_TRY(load_batch());
-    progress.report(message);
-    return {};
+    row.clear();
+    if (masker.append(line, row)) return consume(row);
+    return fail(kCopyRefused, fmt::format("an expression for {}.{}.{} returns more than one column", database_.name,
+                                          table.schema, table.name));
   });
   if (!copied && copied.error().code == ErrorCode::kInternal) return fail(explain_read_error(*reader, table, part));
-  HELIUM_TRY(copied);
+  return copied;
+}
+
+// The rows of all partitions are shuffled together and go to the root table, because a masked key can belong to
+// another partition.
+Result<uint64_t> RowCopy::copy_table(const SourceTable& table, CopySession& loader, const std::string& temp_dir,
+                                     CopyProgress& progress) {
+  const RowMasker masker(table, hash_);
+  const std::string message = fmt::format("Copying {}: {}.{}", database_.name, table.schema, table.name);
+  uint64_t end = progress.done, unreported_bytes = 0, rows = 0;
+  for (const SourceTable::Part& part : table.parts) end += part.bytes;
+  // Reading a row and loading it each count for half of its size.
+  const auto count_progress = [&](std::string_view row) {
+    if ((unreported_bytes += row.size()) < kBatchBytes) return;
+    progress.done = std::min(end, progress.done + std::exchange(unreported_bytes, 0) / 2);
+    progress.report(message);
+  };
+  progress.report(message);
+  RowShuffle shuffle(temp_dir);
+  for (const SourceTable::Part& part : table.parts) {
+    HELIUM_TRY(read_part(table, part, masker, [&](std::string_view row) {
+      ++rows;
+      count_progress(row);
+      return shuffle.add(row);
+    }));
+  }
+
+  const std::string load =
+      fmt::format("COPY {}{} FROM STDIN", qualified_name(table), column_list(masker.loaded_columns()));
+  std::string batch;
+  const auto load_batch = [&]() -> Status {
+    const Status loaded = batch.empty() ? Status() : loader.copy_in(load, batch);
+    batch.clear();
+    if (loaded || loaded.error().code == ErrorCode::kClosed) return loaded;
+    return fail(explain_load_error(loader.failure(), table));
+  };
+  HELIUM_TRY(shuffle.finish([&](std::string_view row) {
+    count_progress(row);
+    batch += row;
+    return batch.size() < kBatchBytes ? Status() : load_batch();
+  }));
   HELIUM_TRY(load_batch());
   progress.done = end;
   return rows;
@@ -234,14 +254,12 @@ Status RowCopy::copy_sequences(CopySession& loader) {
   return {};
 }
 
-Result<uint64_t> RowCopy::copy_tables(CopySession& loader, CopyProgress& progress) {
+Result<uint64_t> RowCopy::copy_tables(CopySession& loader, const std::string& temp_dir, CopyProgress& progress) {
   uint64_t rows = 0;
   for (const SourceTable& table : database_.tables) {
     if (!table.is_copied) continue;
-    for (const SourceTable::Part& part : table.parts) {
-      HELIUM_ASSIGN(const uint64_t copied, copy_part(table, part, loader, progress));
-      rows += copied;
-    }
+    HELIUM_ASSIGN(const uint64_t copied, copy_table(table, loader, temp_dir, progress));
+    rows += copied;
   }
   HELIUM_TRY(copy_sequences(loader));
   return rows;

@@ -5,7 +5,10 @@
 // COPY of whole tables and reads of sequences, which call no function of a tenant. Queries with an expression run in a
 // session of an ordinary role, and the target's session is that of kLoaderRole.
 //
-// Memory: one batch of 8 MB, and one row. An error never quotes a value. Not thread safe.
+// The rows of every table are shuffled after they are masked, because their order can reveal a masked value, such as a
+// serial key. The source does not sort them, because planning a query there can run a tenant's index expressions.
+//
+// Memory: that of a RowShuffle, and one batch of 8 MB. An error never quotes a value. Not thread safe.
 
 #pragma once
 
@@ -22,16 +25,20 @@ class RowCopy {
 
   // Fails if PostgreSQL rejects an expression, or if no ordinary role may evaluate it. Reads no rows.
   Status check_expressions();
-  // Copies the rows and the sequences' positions, and returns the number of rows.
-  Result<uint64_t> copy_tables(CopySession& loader, CopyProgress& progress);
+  // Copies the rows and the sequences' positions, and returns the number of rows. `temp_dir` needs room for the masked
+  // rows of the largest table.
+  Result<uint64_t> copy_tables(CopySession& loader, const std::string& temp_dir, CopyProgress& progress);
 
  private:
   // Returns the SELECT that reads these columns of a part.
   std::string select_sql(const SourceTable& table, const SourceTable::Part& part,
                          const std::vector<const SourceColumn*>& columns) const;
   Result<CopySession*> choose_reader(const SourceTable& table, const SourceTable::Part& part, const RowMasker& masker);
-  Result<uint64_t> copy_part(const SourceTable& table, const SourceTable::Part& part, CopySession& loader,
-                             CopyProgress& progress);
+  // Passes the masked rows to `consume`.
+  Status read_part(const SourceTable& table, const SourceTable::Part& part, const RowMasker& masker,
+                   const std::function<Status(std::string_view)>& consume);
+  Result<uint64_t> copy_table(const SourceTable& table, CopySession& loader, const std::string& temp_dir,
+                              CopyProgress& progress);
   Error explain_read_error(CopySession& reader, const SourceTable& table, const SourceTable::Part& part) const;
   Error explain_load_error(const SqlFailure& failure, const SourceTable& table) const;
   Status copy_sequences(CopySession& loader);

@@ -56,6 +56,11 @@ Sha256::Digest KeyedHash::digest(std::string_view purpose, std::string_view valu
   return hmac_sha256(key_, {as_bytes(purpose), as_bytes(text)});
 }
 
+KeyedHash KeyedHash::for_group(std::string_view name) const {
+  const Sha256::Digest key = digest("group:", name, {});
+  return KeyedHash(Bytes(key.begin(), key.end()));
+}
+
 std::string KeyedHash::email(std::string_view value, const HashFormat& format) const {
   const size_t length = within_limit(kEmailHashLength + kEmailSuffixLength, format.max_length) - kEmailSuffixLength;
   return hash_characters(digest("email:", value, format), length) + "@example.com";
@@ -116,21 +121,24 @@ std::string KeyedHash::number(std::string_view value) const {
     rest.remove_prefix(digits.size());
     return std::string(digits);
   };
-  const std::string original = take_digits();
-  std::string whole = original, fraction;
+  std::string whole = take_digits(), fraction;
   if (rest.starts_with('.')) {
     rest.remove_prefix(1);
     fraction = take_digits();
   }
   // Applying the permutation until the result is acceptable gives a permutation of the acceptable values.
+  // Each part depends on the other one and on the rest, so a known 52.5 reveals nothing about 52.25, -52.5 or 52.5e+30.
+  const auto tweak = [&](const char* part, const std::string& other) {
+    return fmt::format("{} {} {} {}", part, other, is_negative, rest);
+  };
+  fraction.erase(fraction.find_last_not_of('0') + 1);  // 1.50 equals 1.5.
+  while (!fraction.empty() && (fraction = permute(std::move(fraction), tweak("after", whole))).back() == '0') continue;
   if (!whole.empty() && whole[0] != '0') {
     const int size_class = integer_size_class(whole, is_negative);
     do {
-      whole = permute(std::move(whole), "whole");
+      whole = permute(std::move(whole), tweak("before", fraction));
     } while (whole[0] == '0' || integer_size_class(whole, is_negative) != size_class);
   }
-  fraction.erase(fraction.find_last_not_of('0') + 1);  // 1.50 equals 1.5.
-  while (!fraction.empty() && (fraction = permute(std::move(fraction), "after " + original)).back() == '0') continue;
   return fmt::format("{}{}{}{}{}", is_negative ? "-" : "", whole, fraction.empty() ? "" : ".", fraction, rest);
 }
 

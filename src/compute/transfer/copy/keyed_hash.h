@@ -15,7 +15,7 @@
 
 namespace helium::transfer {
 
-// Describes the values of a column. Columns that a foreign key connects must use the same format.
+// Describes the values of a column. Columns that join must use the same format.
 struct HashFormat {
   size_t max_length = 0;  // In characters. 0 means no limit.
   bool is_unique = false;
@@ -31,6 +31,10 @@ inline constexpr size_t kEmailSuffixLength = 12, kUuidLength = 36, kUniqueHashLe
 class KeyedHash {
  public:
   explicit KeyedHash(Bytes key) : key_(std::move(key)) {}
+
+  // Returns a hash with a key of its own for the columns that have this name as their group. What someone learns about
+  // the pseudonyms of one group says nothing about those of another.
+  KeyedHash for_group(std::string_view name) const;
 
   // Returns "HASH@example.com". `format.max_length` must be 0 or above kEmailSuffixLength.
   std::string email(std::string_view value, const HashFormat& format) const;

@@ -45,6 +45,45 @@ TEST(KeyedHash, EqualNumbersStayEqualAndSpecialOnesStay) {
   EXPECT_EQ(hash.number(ones).find("111111111"), std::string::npos);
 }
 
+// The attacker knows one value with its pseudonym, and searches for the pseudonyms of similar values.
+TEST(KeyedHash, AKnownValueRevealsNoPartOfASimilarOne) {
+  const KeyedHash hash = hash_with_key(1);
+  const std::string known = hash.number("5200000.25"), whole = known.substr(0, 7);
+  for (const char* similar : {"5200000", "5200000.5", "5200000.26", "-5200000.25", "5200000.25e+30", "5200001.25"})
+    EXPECT_FALSE(hash.number(similar).contains(whole)) << similar;
+
+  // Neighboring values keep neither their order, nor their distance, nor any of their characters' positions.
+  const auto masks = [&](int value) {
+    const std::string text = std::to_string(value);
+    return std::vector{hash.number(text), hash.digits_of_text(text, {}), hash.email(text, {}).substr(0, 16),
+                       hash.uuid(text, {}).substr(0, 8), hash.name(text, {.max_length = 10, .is_unique = true})};
+  };
+  std::vector<int> rises(5), equal_starts(5), equal_ends(5);
+  std::set<int> distances;
+  for (int value = 5'200'000; value < 5'200'200; ++value) {
+    const std::vector<std::string> own = masks(value), next = masks(value + 1);
+    distances.insert(std::stoi(next[0]) - std::stoi(own[0]));
+    for (size_t i = 0; i < own.size(); ++i) {
+      rises[i] += next[i] > own[i];
+      equal_starts[i] += next[i].front() == own[i].front();
+      equal_ends[i] += next[i].back() == own[i].back();
+    }
+  }
+  EXPECT_GT(distances.size(), 195u);
+  for (size_t i = 0; i < rises.size(); ++i) {
+    EXPECT_NEAR(rises[i], 100, 20) << i;
+    EXPECT_LT(std::max(equal_starts[i], equal_ends[i]), 40) << i;
+  }
+}
+
+TEST(KeyedHash, NumbersWithAFractionStayDifferent) {
+  const KeyedHash hash = hash_with_key(1);
+  std::set<double> seen;
+  for (int value = 0; value < 300; ++value)
+    seen.insert(std::stod(hash.number(std::to_string(value / 10) + "." + std::to_string(value % 10))));
+  EXPECT_EQ(seen.size(), 300u);
+}
+
 TEST(KeyedHash, TextKeepsOnlyItsPunctuation) {
   const KeyedHash hash = hash_with_key(1);
   const std::string phone = hash.digits_of_text("(555) 010-1234", {});

@@ -23,6 +23,27 @@ struct Inheritance {
   std::optional<size_t> key;
 };
 
+// Divides columns into disjoint sets. A column that was never joined is alone in its set.
+class ColumnSets {
+ public:
+  // Returns the same column for all columns of a set.
+  const SourceColumn* find(const SourceColumn* column) {
+    for (auto link = links_.find(column); link != links_.end(); link = links_.find(column)) {
+      if (const auto next = links_.find(link->second); next != links_.end()) link->second = next->second;
+      column = link->second;
+    }
+    return column;
+  }
+  void join(const SourceColumn* a, const SourceColumn* b) {
+    a = find(a);
+    b = find(b);
+    if (a != b) links_[b] = a;
+  }
+
+ private:
+  std::map<const SourceColumn*, const SourceColumn*> links_;
+};
+
 class MaskingPlanner {
  public:
   explicit MaskingPlanner(SourceDatabase& database) : database_(database) {}
@@ -46,6 +67,7 @@ class MaskingPlanner {
       if (column.origin == MaskOrigin::kNone) column.mask.reset();
     });
     share_formats();
+    choose_keys();
     check_foreign_keys();
     for_each_column([&](const SourceTable& table, SourceColumn& column) { check_fit(table, column); });
     return problems_;
@@ -83,6 +105,7 @@ class MaskingPlanner {
       } else {
         column->mask = rule.mask;
         column->origin = MaskOrigin::kRule;
+        column->join_group = rule.join_group;
         table->second->is_copied = !table->second->is_unlogged;
       }
     }
@@ -127,20 +150,56 @@ class MaskingPlanner {
     }
   }
 
-  // Gives the columns that foreign keys connect one format, so that equal values get equal pseudonyms.
+  // Gives the columns that can join one format, so that equal values get equal pseudonyms.
   void share_formats() {
-    for (bool has_changed = true; std::exchange(has_changed, false);) {
-      for (const Inheritance& each : inheritances_) {
-        HashFormat &a = each.from->format, &b = each.to->format;
-        if (!each.key || a == b) continue;
-        const size_t shorter = std::min(a.max_length, b.max_length);
-        a = b = {.max_length = shorter != 0 ? shorter : std::max(a.max_length, b.max_length),
-                 .is_unique = a.is_unique || b.is_unique,
-                 .ignores_case = a.ignores_case || b.ignores_case,
-                 .ignores_padding = a.ignores_padding || b.ignores_padding};
-        has_changed = true;
-      }
+    ColumnSets sets;
+    for (const Inheritance& each : inheritances_) sets.join(each.from, each.to);
+    std::map<std::string, const SourceColumn*> groups;
+    for_each_column([&](const SourceTable&, SourceColumn& column) {
+      if (!column.join_group.empty()) sets.join(groups.emplace(column.join_group, &column).first->second, &column);
+    });
+    std::map<const SourceColumn*, HashFormat> formats;
+    for_each_column([&](const SourceTable&, SourceColumn& column) {
+      HashFormat &a = formats[sets.find(&column)], &b = column.format;
+      const size_t shorter = std::min(a.max_length, b.max_length);
+      a = {.max_length = shorter != 0 ? shorter : std::max(a.max_length, b.max_length),
+           .is_unique = a.is_unique || b.is_unique,
+           .ignores_case = a.ignores_case || b.ignores_case,
+           .ignores_padding = a.ignores_padding || b.ignores_padding};
+    });
+    for_each_column([&](const SourceTable&, SourceColumn& column) { column.format = formats[sets.find(&column)]; });
+  }
+
+  // Columns share a key only if they must join. Otherwise someone who knows the original values of one column, as
+  // anyone does for a serial key, could look up those of the others.
+  void choose_keys() {
+    ColumnSets sets;
+    for (const Inheritance& each : inheritances_) {
+      if (each.from->mask && each.to->mask && each.from->mask->kind == each.to->mask->kind)
+        sets.join(each.from, each.to);
     }
+    std::map<const SourceColumn*, std::string> group_of_set, name_of_set;
+    std::map<std::string, MaskKind> kind_of_group;
+    for_each_column([&](const SourceTable& table, SourceColumn& column) {
+      name_of_set.emplace(sets.find(&column), quote_identifier(database_.name) + "." + quote_identifier(table.schema) +
+                                                  "." + quote_identifier(table.name) + "." +
+                                                  quote_identifier(column.name));
+      if (column.join_group.empty()) return;
+      const std::string& group = group_of_set.emplace(sets.find(&column), column.join_group).first->second;
+      const MaskKind kind = kind_of_group.emplace(column.join_group, column.mask->kind).first->second;
+      if (group != column.join_group) {
+        problems_.push_back(fmt::format("{} has the join group '{}', but a foreign key or a parent table connects it "
+                                        "to the join group '{}'",
+                                        database_.label(table, column), column.join_group, group));
+      } else if (kind != column.mask->kind) {
+        problems_.push_back(fmt::format("{} has the rule '{}', but another column of the join group '{}' has '{}'",
+                                        database_.label(table, column), name_of(column.mask->kind), group,
+                                        name_of(kind)));
+      }
+    });
+    for (const auto& [set, group] : group_of_set) name_of_set[set] = "group " + group;
+    for_each_column(
+        [&](const SourceTable&, SourceColumn& column) { column.key_name = name_of_set[sets.find(&column)]; });
   }
 
   void check_foreign_keys() {
@@ -157,7 +216,9 @@ class MaskingPlanner {
   }
 
   void check_fit(const SourceTable& table, const SourceColumn& column) {
-    const std::string reason = column.mask ? why_unfit(column.mask->kind, column) : "";
+    std::string reason = column.mask ? why_unfit(column.mask->kind, column) : "";
+    if (column.is_list_key && column.is_masked() && column.mask->kind != MaskKind::kExpression)
+      reason = "the bounds of its list partitions would show its original values";
     if (reason.empty()) return;
     problems_.push_back(fmt::format("{} cannot have the rule '{}', because {}", database_.label(table, column),
                                     name_of(column.mask->kind), reason));
@@ -231,10 +292,11 @@ std::string value_sql(const SourceDatabase& database, const SourceTable& table, 
                      quote_identifier(referenced.name));
 }
 
-RowMasker::RowMasker(const SourceTable& table, const KeyedHash& hash) : hash_(hash) {
+RowMasker::RowMasker(const SourceTable& table, const KeyedHash& hash) {
   for (const SourceColumn& column : table.columns) {
     if (column.is_generated) continue;
     loaded_.push_back(&column);
+    hashes_.push_back(hash.for_group(column.key_name));
     if (is_read(column)) read_.push_back(&column);
   }
   if (read_.empty() && !loaded_.empty()) read_.push_back(loaded_.front());  // COPY needs a column to list the rows.
@@ -244,8 +306,10 @@ bool RowMasker::append(std::string_view line, std::string& out) const {
   if (!line.ends_with('\n')) return false;
   if (read_.empty() ? line.size() != 1 : static_cast<size_t>(std::ranges::count(line, '\t')) + 1 != read_.size())
     return false;
-  for (const SourceColumn* column : loaded_) {
-    if (column != loaded_.front()) out += '\t';
+  for (size_t i = 0; i < loaded_.size(); ++i) {
+    const SourceColumn* column = loaded_[i];
+    const KeyedHash& hash = hashes_[i];
+    if (i > 0) out += '\t';
     std::string_view field = "\\N";
     if (is_read(*column)) {
       field = line.substr(0, std::min(line.find('\t'), line.size() - 1));
@@ -258,13 +322,13 @@ bool RowMasker::append(std::string_view line, std::string& out) const {
     else if (field == "\\N" || kind == kKeep || kind == kExpression)
       out += field;
     else if (kind == kEmail)
-      out += hash_.email(field, column->format);
+      out += hash.email(field, column->format);
     else if (kind == kName)
-      out += hash_.name(field, column->format);
+      out += hash.name(field, column->format);
     else if (kind == kUuid)
-      out += hash_.uuid(field, column->format);
+      out += hash.uuid(field, column->format);
     else
-      out += column->type == ValueType::kNumber ? hash_.number(field) : hash_.digits_of_text(field, column->format);
+      out += column->type == ValueType::kNumber ? hash.number(field) : hash.digits_of_text(field, column->format);
   }
   out += '\n';
   return true;

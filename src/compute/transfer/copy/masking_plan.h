@@ -25,6 +25,7 @@ struct Mask {
 struct MaskingRule {
   std::string database, schema, table, column;
   Mask mask;
+  std::string join_group{};  // Columns with the same one get equal pseudonyms for equal values.
 };
 
 // Where a column's mask comes from. kDefault means that it has no rule, and is kept on request.
@@ -36,7 +37,9 @@ struct SourceColumn {
   ValueType type = ValueType::kOther;
   HashFormat format{};  // `is_unique` is set if any unique index or exclusion constraint uses the column.
   bool is_nullable = true, is_unique_alone = false, is_generated = false, is_partition_key = false;
-  std::string sequence{};  // The SQL name of the sequence that fills the column, if there is one.
+  bool is_list_key = false;    // It is a key of a table that is partitioned by list.
+  bool has_constants = false;  // Its default or one of its check constraints contains a constant.
+  std::string sequence{};      // The SQL name of the sequence that fills the column, if there is one.
 
   // plan_masking() sets the following fields.
   std::optional<Mask> mask{};
@@ -44,6 +47,8 @@ struct SourceColumn {
   std::optional<size_t> via_key{};  // The foreign key through which the mask came.
   std::string references{};         // "schema.table.column", if the column can inherit that column's mask.
   bool needs_rule = false;
+  std::string join_group{};  // That of its own rule.
+  std::string key_name{};    // Selects the key of its hash. Only columns that must join have the same one.
 
   bool is_masked() const { return mask && mask->kind != MaskKind::kKeep; }
 };
@@ -102,7 +107,7 @@ std::string value_sql(const SourceDatabase& database, const SourceTable& table, 
 // Turns the rows that are read from a table into the rows that are loaded. Both are lines of COPY's text format.
 class RowMasker {
  public:
-  // The arguments must outlive the object, and all columns that are not generated must have a mask.
+  // The table must outlive the object, and all columns that are not generated must have a mask.
   RowMasker(const SourceTable& table, const KeyedHash& hash);
 
   // The columns to read, in order. Those that get NULL or a constant are not read, unless no other column is.
@@ -112,8 +117,8 @@ class RowMasker {
   bool append(std::string_view line, std::string& out) const;
 
  private:
-  const KeyedHash& hash_;
   std::vector<const SourceColumn*> read_, loaded_;
+  std::vector<KeyedHash> hashes_;  // One for each of `loaded_`.
 };
 
 }  // namespace helium::transfer

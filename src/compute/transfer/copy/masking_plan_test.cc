@@ -76,6 +76,80 @@ TEST(MaskingPlan, GeneratedColumnsAndTablesOfExtensionsNeedNoRule) {
   EXPECT_EQ(plan_masking(with_rule, {key_rule("a", MaskKind::kNull)}, false).size(), 1u);
 }
 
+// Returns a table that has only the column `key`, and no foreign key.
+SourceTable lone_table(const char* name, ValueType type = ValueType::kText) {
+  return {"s", name, {{.name = "key", .type = type}}};
+}
+
+std::string masked_key(const SourceTable& table, const std::string& value) {
+  std::string row;
+  EXPECT_TRUE(RowMasker(table, KeyedHash(Bytes(32))).append(value + "\n", row));
+  return row;
+}
+
+// The attacker knows every original value of table a with its pseudonym, and looks up those of the other tables.
+TEST(MaskingPlan, KnownValuesRevealOnlyTheColumnsThatMustJoin) {
+  using enum MaskKind;
+  for (const auto& [kind, type] :
+       {std::pair(kEmail, ValueType::kText), std::pair(kName, ValueType::kText), std::pair(kUuid, ValueType::kText),
+        std::pair(kNumber, ValueType::kText), std::pair(kNumber, ValueType::kNumber)}) {
+    SourceDatabase database = chain_of_tables();
+    for (const char* name : {"child", "grouped", "unrelated", "other group", "erased"})
+      database.tables.push_back(lone_table(name));
+    for (SourceTable& table : database.tables) table.columns[0].type = type;
+    database.tables[3].parents = {0};
+    database.tables[3].columns[0].format.is_unique = database.tables[4].columns[0].format.ignores_case = true;
+    // A column that becomes NULL refers to two tables, and does not connect their keys.
+    for (const size_t referenced : {0, 5}) database.foreign_keys.push_back({7, referenced, "", {{"key", "key", "="}}});
+    std::vector<MaskingRule> rules{key_rule("a", kind), key_rule("grouped", kind), key_rule("other group", kind),
+                                   key_rule("unrelated", kind), key_rule("erased", kNull)};
+    rules[0].join_group = rules[1].join_group = "g";
+    rules[2].join_group = "h";
+    // The second database has a table with the same name as one in the first, and a member of the group.
+    SourceDatabase second{"second", {database.tables[5], database.tables[3]}};
+    second.tables[1].parents.clear();
+    rules.push_back({"second", "s", "unrelated", "key", {kind}});
+    rules.push_back({"second", "s", "child", "key", {kind}, "g"});
+    ASSERT_TRUE(plan_masking(database, rules, false).empty());
+    ASSERT_TRUE(plan_masking(second, rules, false).empty());
+
+    const auto count_found = [](const SourceTable& known, const SourceTable& attacked) {
+      int found = 0;
+      for (int value = 123'456; value < 123'476; ++value)
+        found += masked_key(known, std::to_string(value)) == masked_key(attacked, std::to_string(value));
+      return found;
+    };
+    for (size_t table = 1; table < 8; ++table)
+      EXPECT_EQ(count_found(database.tables[0], database.tables[table]), table <= 4 ? 20 : 0) << name_of(kind) << table;
+    EXPECT_EQ(count_found(database.tables[0], second.tables[1]), 20) << name_of(kind);
+    EXPECT_EQ(count_found(database.tables[5], second.tables[0]), 0) << name_of(kind);
+  }
+}
+
+TEST(MaskingPlan, AJoinGroupHasOneKindAndOneName) {
+  SourceDatabase database = chain_of_tables();
+  database.tables.push_back(lone_table("d"));
+  const auto count_problems = [&](const char* table, MaskKind kind, const char* group) {
+    SourceDatabase planned = database;
+    return plan_masking(planned,
+                        {{"db", "s", "a", "key", {MaskKind::kUuid}, "g"}, {"db", "s", table, "key", {kind}, group}},
+                        true)
+        .size();
+  };
+  EXPECT_EQ(count_problems("c", MaskKind::kUuid, "g"), 0u);
+  EXPECT_EQ(count_problems("c", MaskKind::kUuid, "h"), 1u);
+  EXPECT_EQ(count_problems("d", MaskKind::kName, "g"), 1u);
+}
+
+TEST(MaskingPlan, TheBoundsOfListPartitionsMustNotShowMaskedValues) {
+  for (const MaskKind kind : {MaskKind::kKeep, MaskKind::kExpression, MaskKind::kName, MaskKind::kNull}) {
+    SourceDatabase database = chain_of_tables();
+    database.tables[2].columns[0].is_list_key = true;
+    EXPECT_EQ(plan_masking(database, {key_rule("a", kind, "f(key)")}, false).empty(),
+              kind == MaskKind::kKeep || kind == MaskKind::kExpression);
+  }
+}
+
 TEST(RowMasker, ReadsOnlyWhatItNeedsAndEscapesConstants) {
   const KeyedHash hash(Bytes(32));
   SourceTable table{"s", "t"};
@@ -85,7 +159,7 @@ TEST(RowMasker, ReadsOnlyWhatItNeedsAndEscapesConstants) {
   const RowMasker masker(table, hash);
   EXPECT_TRUE(masker.append("k\\t\t\\N\n", out));
   EXPECT_TRUE(masker.append("\t\n", out));
-  EXPECT_EQ(out, "\\N\ta\\t\\\\N\tk\\t\t\\N\n\\N\ta\\t\\\\N\t\t" + hash.email("", {}) + "\n");
+  EXPECT_EQ(out, "\\N\ta\\t\\\\N\tk\\t\t\\N\n\\N\ta\\t\\\\N\t\t" + hash.for_group("").email("", {}) + "\n");
   EXPECT_FALSE(masker.append("a\tb\tc\n", out));
 
   table.columns.resize(1);

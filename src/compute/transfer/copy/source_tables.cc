@@ -38,7 +38,8 @@ constexpr const char* kSelectParents = R"(
   WHERE inhrelid IN (SELECT oid FROM tables) AND inhparent IN (SELECT oid FROM tables) ORDER BY inhrelid, inhseqno)";
 
 // `types` resolves each domain to its base type. An index depends on the columns that its expressions use, and a
-// partitioned table's key columns depend on the table (partition.c).
+// partitioned table's key columns depend on the table (partition.c). A constant of the type regclass (2205) names a
+// sequence, and is not a value.
 constexpr const char* kSelectColumns = R"(,
   types (oid, base, modifier, is_not_null) AS (
     SELECT oid, oid, -1, false FROM pg_type WHERE typtype <> 'd'
@@ -53,9 +54,15 @@ constexpr const char* kSelectColumns = R"(,
                                        AND objid = indexrelid AND refobjid = m.oid AND refobjsubid = attnum)))
     GROUP BY root, attname),
   partition_keys AS (
-    SELECT DISTINCT root, attname FROM members m JOIN pg_attribute ON attrelid = m.oid
+    SELECT root, attname, bool_or(partstrat = 'l') AS is_list
+    FROM members m JOIN pg_partitioned_table ON partrelid = m.oid JOIN pg_attribute ON attrelid = m.oid
     JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = m.oid AND objsubid = attnum AND refobjid = m.oid
-    WHERE deptype = 'i')
+    WHERE deptype = 'i' GROUP BY root, attname),
+  with_constants AS (
+    SELECT DISTINCT root, attname FROM members m JOIN pg_attribute ON attrelid = m.oid JOIN (
+      SELECT conrelid, unnest(conkey), conbin::text FROM pg_constraint WHERE contype = 'c'
+      UNION ALL SELECT adrelid, adnum, adbin::text FROM pg_attrdef) e (relation, number, tree)
+    ON relation = m.oid AND number = attnum WHERE tree ~ '[{]CONST :consttype (?!2205 )')
   SELECT t.oid, a.attname, format_type(atttypid, atttypmod),
          CASE WHEN b.typcategory = 'S' THEN 'text' WHEN b.oid = 'uuid'::regtype THEN 'uuid'
               WHEN b.oid = ANY (ARRAY['int2', 'int4', 'int8', 'numeric', 'float4', 'float8']::regtype[]) THEN 'number' END,
@@ -69,11 +76,13 @@ constexpr const char* kSelectColumns = R"(,
                AND refobjid = t.oid AND refobjsubid = attnum
              UNION ALL
              SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON classid = d.tableoid AND objid = d.oid
-             WHERE adrelid = t.oid AND adnum = attnum) LIMIT 1) END
+             WHERE adrelid = t.oid AND adnum = attnum) LIMIT 1) END,
+         k.is_list, w.root IS NOT NULL
   FROM tables t JOIN pg_attribute a ON attrelid = t.oid AND attnum > 0 AND NOT attisdropped
   JOIN types ON types.oid = atttypid JOIN pg_type b ON b.oid = base
   LEFT JOIN unique_columns u ON u.root = t.oid AND u.attname = a.attname
   LEFT JOIN partition_keys k ON k.root = t.oid AND k.attname = a.attname
+  LEFT JOIN with_constants w ON w.root = t.oid AND w.attname = a.attname
   ORDER BY t.oid, attnum)";
 
 constexpr const char* kSelectForeignKeys = R"(
@@ -100,6 +109,8 @@ SourceColumn column_from_row(const CopySession::Row& row) {
           .is_unique_alone = is_true(9),
           .is_generated = is_true(10),
           .is_partition_key = is_true(11),
+          .is_list_key = is_true(13),
+          .has_constants = is_true(14),
           .sequence = row[12]};
 }
 

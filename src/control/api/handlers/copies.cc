@@ -23,12 +23,13 @@ MaskingRules read_masking_rules(const Input& list) {
   MaskingRules rules;
   std::set<std::vector<std::string>> columns;
   for (const Input& item : list.items(kMaskingRulesMax)) {
-    item.check_known_fields(
-        {"database_name", "schema_name", "table_name", "column_name", "kind", "masking_value", "masking_function"});
+    item.check_known_fields({"database_name", "schema_name", "table_name", "column_name", "kind", "masking_value",
+                             "masking_function", "join_group"});
     control::MaskingRule rule{item["database_name"].text(), item["schema_name"].text(), item["table_name"].text(),
                               item["column_name"].text(), item["kind"].text()};
     if (item["masking_value"]) rule.masking_value = item["masking_value"].text();
     rule.masking_function = item["masking_function"].text();
+    rule.join_group = item["join_group"].text();
     rules.push_back(or_throw(control::complete_masking_rule(rule)));
     if (!columns.insert({rule.database_name, rule.schema_name, rule.table_name, rule.column_name}).second)
       item.reject(fmt::format("is a second rule for {}.{}", rule.table_name, rule.column_name));

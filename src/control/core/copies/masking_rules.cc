@@ -27,25 +27,30 @@ constexpr std::pair<const char*, std::string_view> kHashedFunctions[] = {
      "random_id_int "},
     {"uuid", " dummy_uuidv4 hash digest "}};
 
-// The functions that become an expression. {0} stands for the first argument.
+// The functions that become an expression. {0} stands for the first argument, and {random} for kSecureRandomSql.
 struct ExpressionFunction {
   std::string_view name;
   size_t argument_count;
   const char* expression;
 };
 constexpr ExpressionFunction kExpressionFunctions[] = {
-    {"random_string", 1, "left(repeat(upper(md5(random()::text)), ({0}) / 32 + 1), {0})"},
-    {"random_int_between", 2, "({0}) + floor(random() * (({1})::numeric - ({0}) + 1))::bigint"},
-    {"random_bigint_between", 2, "({0}) + floor(random()::numeric * (({1})::numeric - ({0}) + 1))"},
-    {"random_date", 0, "timestamptz '1900-01-01' + random() * (now() - timestamptz '1900-01-01')"},
-    {"random_date_between", 2, "({0})::timestamptz + random() * (({1})::timestamptz - ({0})::timestamptz)"},
-    {"random_in", 1, "({0})[1 + floor(random() * cardinality({0}))::int]"},
+    {"random_string", 1, "left(repeat(upper(md5(gen_random_uuid()::text)), ({0}) / 32 + 1), {0})"},
+    {"random_int_between", 2, "({0}) + floor({random} * (({1})::numeric - ({0}) + 1))::bigint"},
+    {"random_bigint_between", 2, "({0}) + floor({random}::numeric * (({1})::numeric - ({0}) + 1))"},
+    {"random_date", 0, "timestamptz '1900-01-01' + {random} * (now() - timestamptz '1900-01-01')"},
+    {"random_date_between", 2, "({0})::timestamptz + {random} * (({1})::timestamptz - ({0})::timestamptz)"},
+    {"random_in", 1, "({0})[1 + floor({random} * cardinality({0}))::int]"},
     {"partial", 4,
      "CASE WHEN length(({0})::text) <= ({1}) + ({3}) THEN ({2})::text "
      "ELSE left(({0})::text, {1}) || ({2}) || right(({0})::text, {3}) END"},
-    {"noise", 2, "round(({0})::numeric * (1 + (2 * random() - 1) * ({1}))::numeric, scale(({0})::numeric))"},
-    {"dnoise", 2, "({0}) + (2 * random() - 1) * ({1})::interval"},
+    {"noise", 2, "round(({0})::numeric * (1 + (2 * {random} - 1) * ({1}))::numeric, scale(({0})::numeric))"},
+    {"dnoise", 2, "({0}) + (2 * {random} - 1) * ({1})::interval"},
     {"lorem_ipsum", 0, "'Lorem ipsum dolor sit amet, consectetur adipiscing elit.'"}};
+
+// A number in [0, 1) from the last 48 bits of a random UUID. Someone who knows a few results of PostgreSQL's random()
+// can compute all others, and could then subtract the noise from every row.
+constexpr const char* kSecureRandomSql =
+    "(('x' || right(gen_random_uuid()::text, 12))::bit(48)::int8 / 2::float8 ^ 48)";
 
 std::string_view trim_spaces(std::string_view text) {
   text.remove_prefix(std::min(text.find_first_not_of(" \t\n"), text.size()));
@@ -87,6 +92,7 @@ std::optional<Translation> translate_function(std::string_view function) {
     if (each.name != name || (each.argument_count != arguments->size() && name != "lorem_ipsum")) continue;
     fmt::dynamic_format_arg_store<fmt::format_context> store;
     for (const std::string& argument : *arguments) store.push_back(std::string(trim_spaces(argument)));
+    store.push_back(fmt::arg("random", kSecureRandomSql));
     return Translation{"expression", fmt::vformat(each.expression, store)};
   }
   return std::nullopt;
@@ -111,12 +117,14 @@ void to_json(nlohmann::json& out, const MaskingRule& rule) {
          {"kind", rule.kind}};
   if (rule.masking_value) out["masking_value"] = *rule.masking_value;
   if (!rule.masking_function.empty()) out["masking_function"] = rule.masking_function;
+  if (!rule.join_group.empty()) out["join_group"] = rule.join_group;
 }
 
 void from_json(const nlohmann::json& in, MaskingRule& rule) {
   rule = {in.at("database_name"), in.at("schema_name"), in.at("table_name"), in.at("column_name"), in.at("kind")};
   if (in.contains("masking_value")) rule.masking_value = in["masking_value"].get<std::string>();
   rule.masking_function = in.value("masking_function", "");
+  rule.join_group = in.value("join_group", "");
 }
 
 Result<MaskingRule> complete_masking_rule(MaskingRule rule) {
@@ -156,6 +164,10 @@ Result<MaskingRule> complete_masking_rule(MaskingRule rule) {
   if (!std::string_view(" keep null constant expression email name number uuid ").contains(" " + kind + " ") ||
       kind.contains(' '))
     return refuse("needs one of the kinds keep, null, constant, expression, email, name, number and uuid");
+  if (!rule.join_group.empty() && !std::string_view(" email name number uuid ").contains(" " + kind + " "))
+    return refuse("has a join_group, which only the kinds email, name, number and uuid can have");
+  if (rule.join_group.size() > kNameBytes)
+    return refuse(fmt::format("has a join_group of more than {} bytes", kNameBytes));
   if (kind == "expression" && !has_function) return refuse("needs a masking_function");
   if ((kind == "constant") != rule.masking_value.has_value())
     return refuse(kind == "constant" ? "needs a masking_value" : "has a masking_value, which only a constant can have");
@@ -170,6 +182,7 @@ nlohmann::json rules_for_job(const std::vector<MaskingRule>& rules) {
                     {"table", rule.table_name},
                     {"column", rule.column_name},
                     {"kind", rule.kind},
+                    {"join_group", rule.join_group},
                     {"argument", rule.masking_value.value_or(
                                      translate_function(rule.masking_function).value_or(Translation()).expression)}});
   }

@@ -18,6 +18,7 @@ struct MaskingRule {
   std::string kind{};  // keep, null, constant, expression, email, name, number or uuid.
   std::optional<std::string> masking_value{};
   std::string masking_function{};
+  std::string join_group{};  // Columns with the same one get equal keyed hashes for equal values.
 };
 void to_json(nlohmann::json& out, const MaskingRule& rule);
 void from_json(const nlohmann::json& in, MaskingRule& rule);

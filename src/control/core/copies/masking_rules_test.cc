@@ -26,11 +26,28 @@ TEST(MaskingRules, ValuesAreSqlOnlyWithoutAKind) {
 TEST(MaskingRules, TranslatesTheFunctionsOfAnonymizer) {
   EXPECT_EQ(job_rule("", {}, " anon.fake_email() "), "email:");
   EXPECT_EQ(job_rule("expression", {}, "anon.hash(c)"), "uuid:");
-  EXPECT_EQ(job_rule("", {}, "anon.dnoise(f(a, ')'), '1,5')"),
-            "expression:(f(a, ')')) + (2 * random() - 1) * ('1,5')::interval");
+  const std::string noise = job_rule("", {}, "anon.dnoise(f(a, ')'), '1,5')");
+  EXPECT_TRUE(noise.starts_with("expression:(f(a, ')')) + (2 * (") && noise.ends_with(") - 1) * ('1,5')::interval"))
+      << noise;
   EXPECT_EQ(job_rule("", {}, "pg_catalog.md5(c)"), "expression:pg_catalog.md5(c)");
   for (const char* function : {"anon.unknown()", "anon.noise(a)", "anon.hash(a) || f(b)", "anon.fake_email"})
     EXPECT_EQ(job_rule("", {}, function), "error") << function;
+}
+
+TEST(MaskingRules, NoFunctionUsesThePredictableRandomOfPostgresql) {
+  for (const char* function : {"anon.random_string(1)", "anon.random_int_between(1, 2)", "anon.random_date()",
+                               "anon.random_bigint_between(1, 2)", "anon.random_date_between(a, b)",
+                               "anon.random_in(a)", "anon.noise(a, 1)", "anon.dnoise(a, b)"}) {
+    const std::string rule = job_rule("", {}, function);
+    EXPECT_TRUE(rule.contains("gen_random_uuid()") && !rule.contains("random()")) << rule;
+  }
+}
+
+TEST(MaskingRules, OnlyAKeyedHashHasAJoinGroup) {
+  const Result<MaskingRule> rule = complete_masking_rule({"d", "s", "t", "c", "", {}, "anon.hash(c)", "g"});
+  ASSERT_TRUE(rule);
+  EXPECT_EQ(rules_for_job({nlohmann::json(*rule).get<MaskingRule>()}).at(0).at("join_group"), "g");
+  EXPECT_FALSE(complete_masking_rule({"d", "s", "t", "c", "keep", {}, "", "g"}));
 }
 
 TEST(MaskingRules, RefusesRulesThatContradictThemselves) {

@@ -1,0 +1,61 @@
+"""Goal: someone who has an anonymized branch, and knows the values of a serial key, cannot find other original values.
+Method: one copy in each isolation mode, which the tests attack with SQL. masking_plan_test.cc attacks each kind of mask.
+"""
+
+import pytest
+
+from harness.isolation_modes import api_of_each_mode  # noqa: F401
+from masking_support import Copy, rule, store_rules
+from request_support import rows, run
+
+SCHEMA = """
+CREATE TABLE customers (id serial PRIMARY KEY, position int);
+INSERT INTO customers (position) SELECT generate_series(1, 9999);
+CREATE TABLE staff (desk int, salary int CHECK (salary <> 77), pin int, bonus int, customer int);
+INSERT INTO staff SELECT i, 1000 + i * 37, 9999 - i * 11, 1000000, i FROM generate_series(1, 200) i;
+CREATE TABLE visits (position int, customer int REFERENCES customers) PARTITION BY RANGE (customer);
+CREATE TABLE early_visits PARTITION OF visits FOR VALUES FROM (1) TO (5000);
+CREATE TABLE late_visits PARTITION OF visits DEFAULT;
+INSERT INTO visits SELECT position, id FROM customers WHERE id >= 1000;
+CREATE TABLE plain AS SELECT generate_series(1, 2000) AS position"""
+
+
+@pytest.fixture(scope="module")
+def source(api_of_each_mode):  # noqa: F811
+    branch = api_of_each_mode.project()
+    branch.sql(SCHEMA)
+    store_rules(branch, rule("customers.id", "number") | {"join_group": "ids"}, rule("staff.salary", "number"),
+                rule("staff.pin", "number"), rule("staff.bonus", "expression", "anon.noise(bonus, 0.5)"))
+    run(branch, "masking", "set", "staff.customer", "number", "--join-group", "ids")
+    return branch
+
+
+@pytest.fixture(scope="module")
+def copy(source):
+    return Copy(source)
+
+
+def test_a_serial_key_reveals_only_the_columns_that_join_it(source, copy):
+    masked = copy.branch()
+    # The kept column `position` gives the attacker each original key. Chance alone is right for 1 in 9,000 values.
+    for column, least, most in (("salary", 0, 5), ("pin", 0, 5), ("customer", 200, 200)):
+        guessed = rows(masked, f"SELECT desk, position FROM staff JOIN customers ON id = {column}")
+        right = set(guessed) & set(rows(source, f"SELECT desk, {column} FROM staff"))
+        assert len(guessed) == 200 and least <= len(right) <= most, column
+    assert masked.sql("SELECT count(*) FROM visits JOIN customers USING (position) WHERE customer = id") == 9000
+    assert masked.sql("SELECT min(bonus) BETWEEN 500000 AND 700000 AND max(bonus) BETWEEN 1300000 AND 1500000 FROM staff")
+
+
+def test_the_order_of_the_rows_is_lost(source, copy):
+    # The bound is 9 standard deviations for the smallest table.
+    for table in ("customers", "early_visits", "plain"):
+        query = f"SELECT abs(corr(position, stored)) FROM (SELECT position, row_number() OVER (ORDER BY ctid) AS stored FROM {table}) t"
+        assert copy.branch().sql(query) < 0.2 and source.sql(query) > 0.99, table
+
+
+def test_original_values_in_the_schema_are_reported_or_refused(source, copy):
+    (warning,) = [each for each in copy.wait("finished")["report"]["warnings"] if "check constraints" in each]
+    assert warning.endswith(": neondb.public.staff.salary.")
+    source.sql("CREATE TABLE by_customer (customer int REFERENCES customers) PARTITION BY LIST (customer)")
+    (problem,) = source.api("GET", f"{source.path}/masking_columns")["problems"]
+    assert "by_customer.customer" in problem and "list partitions" in problem
