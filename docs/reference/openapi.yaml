@@ -3915,11 +3915,13 @@ components:
         database_name: {type: string, description: The database.}
         schema_name: {type: string, description: The schema.}
         table_name: {type: string, description: 'The table. For a partition, name its root table.'}
-        column_name: {type: string, description: The column.}
+        column_name: {type: string, description: 'The column, or `*` for the whole table.'}
         kind:
           type: string
-          enum: [keep, 'null', constant, expression, email, name, number, uuid]
-          description: The kind of rule. A request may omit it if it has one of the next two fields.
+          enum: [keep, 'null', constant, expression, email, name, number, uuid, empty]
+          description: >-
+            The kind of rule. A whole table can have `keep` or `empty`. A request may omit the kind if it has one of the next
+            two fields.
         masking_value: {type: string, description: The value of a constant.}
         masking_function: {type: string, description: 'An SQL expression, or a call of a supported `anon` function.'}
         join_group:
@@ -3943,7 +3945,7 @@ components:
         origin:
           type: string
           nullable: true
-          enum: [rule, foreign_key, parent_table, generated]
+          enum: [rule, foreign_key, parent_table, table, generated]
           description: Where the rule comes from. A generated column needs no rule.
         references: {type: string, description: The column from which this one can inherit through a foreign key.}
         needs_rule: {type: boolean, description: Whether the column makes an anonymized copy fail.}

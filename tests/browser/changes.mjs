@@ -344,6 +344,24 @@ const steps = {
     await copy('bare', 'Schema only');
     await finished('bare');
     assert.equal(await rowsOf(await uriOf('bare')), '');
+
+    await admin.click('Rules');
+    await select('Rule of the whole table', 'Copy no rows');
+    await select('Rule for constructor', 'Hash as a name');
+    await admin.fill('Join group of constructor', 'names');
+    await select('Rule for constructor', 'Hash as a UUID');
+    await admin.audit('the rule of a table');
+    await admin.click('Save the rules');
+    await admin.role('button', 'Discard').waitFor({ state: 'detached' });
+    const { id } = (await api('GET', `${path}/branches`)).branches.find((branch) => branch.default);
+    const { masking_rules } = await api('GET', `${path}/branches/${id}/masking_rules`);
+    assert.deepEqual(
+      masking_rules.slice(-2).map((rule) => [rule.column_name, rule.kind, rule.join_group]),
+      [
+        ['*', 'empty', undefined],
+        ['constructor', 'uuid', 'names'],
+      ],
+    );
   },
 
   async 'a copy stays in its project although the list of projects is stale'() {

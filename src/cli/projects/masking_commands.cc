@@ -45,6 +45,17 @@ Result<json> pick_column(const json& objects, const std::string& name, const cha
               "Name the column as TABLE.COLUMN, SCHEMA.TABLE.COLUMN or DATABASE.SCHEMA.TABLE.COLUMN.");
 }
 
+// Returns the tables of the listed columns, each as the column "*" with the kinds of rules that a table can have.
+json whole_tables(const json& columns) {
+  json tables = json::array();
+  for (const json& column : columns) {
+    json table = column_fields(column);
+    table.update({{"column_name", "*"}, {"kinds", json::array({"keep", "empty"})}});
+    if (tables.empty() || tables.back() != table) tables.push_back(std::move(table));
+  }
+  return tables;
+}
+
 // Reads a file that `helium masking export` has written, or standard input for "-".
 Result<json> read_rules_file(const std::string& path) {
   HELIUM_ASSIGN(const std::string text,
@@ -84,6 +95,7 @@ std::string describe_column_rule(const json& column) {
   const std::string kind = field_text(column, "kind"), origin = field_text(column, "origin");
   if (column.at("needs_rule") == true) return "MISSING";
   if (origin == "generated") return "(generated)";
+  if (origin == "table") return kind + " (whole table)";
   if (origin == "parent_table") return kind + " (from the parent table)";
   if (origin != "rule" && column.contains("references"))
     return fmt::format("{}(from {})", kind.empty() ? "" : kind + " ", field_text(column, "references"));
@@ -106,6 +118,8 @@ Status show_masking_columns(const BranchRules& branch, const MaskingArguments& a
 
 std::string explain_unfit_rule(const std::string& kind, const json& column) {
   const std::vector<std::string> known = {"keep", "null", "constant", "expression", "email", "name", "number", "uuid"};
+  if (!column.contains("type")) return fmt::format("a whole table cannot have the rule '{}'", kind);
+  if (kind == "empty") return "only a whole table can have the rule 'empty'. Name it as 'TABLE.*'";
   if (std::ranges::count(known, kind) == 0) return fmt::format("there is no rule '{}'", kind);
   const std::string reason = column.at("origin") == "generated"                 ? "it is generated"
                              : kind == "null" && column.at("nullable") == false ? "it is NOT NULL"
@@ -119,7 +133,9 @@ Status set_masking_rule(const BranchRules& branch, const MaskingArguments& argum
   if (arguments.value.has_value() != (arguments.kind == "constant" || arguments.kind == "expression"))
     return fail(ErrorCode::kInvalid, "the kinds constant and expression need a value, and the others take none");
   HELIUM_ASSIGN(const json listing, branch.columns());
-  HELIUM_ASSIGN(const json column, pick_column(listing.at("columns"), arguments.column, "column"));
+  HELIUM_ASSIGN(const json column, arguments.column.ends_with(".*")
+                                       ? pick_column(whole_tables(listing.at("columns")), arguments.column, "table")
+                                       : pick_column(listing.at("columns"), arguments.column, "column"));
   const auto kinds = column.at("kinds").get<std::vector<std::string>>();
   if (std::ranges::count(kinds, arguments.kind) == 0) {
     return fail(ErrorCode::kInvalid, explain_unfit_rule(arguments.kind, column),
@@ -263,19 +279,22 @@ void add_masking_commands(CommandLine& line) {
     return command;
   };
   const auto with_column = [](CLI::App* command) {
-    not_empty(command->add_option("column", arguments.column, "Column, as [[DATABASE.]SCHEMA.]TABLE.COLUMN."))
+    not_empty(command->add_option("column", arguments.column,
+                                  "Column, as [[DATABASE.]SCHEMA.]TABLE.COLUMN. TABLE.* is a whole table."))
         ->required();
     return command;
   };
   add("columns", "List the columns of all databases with their masking rules.", show_masking_columns)
       ->add_flag("--missing", arguments.only_missing, "List only the columns that need a rule.");
-  CLI::App* set = with_column(add("set", "Set the masking rule of a column.", set_masking_rule));
-  set->add_option("kind", arguments.kind, "keep, null, constant, expression, email, name, number or uuid.")->required();
+  CLI::App* set = with_column(add("set", "Set the masking rule of a column or a table.", set_masking_rule));
+  set->add_option("kind", arguments.kind,
+                  "keep, null, constant, expression, email, name, number or uuid. For a table, keep or empty.")
+      ->required();
   set->add_option_function<std::string>(
       "value", [](const std::string& value) { arguments.value = value; }, "The constant, or the SQL expression.");
   not_empty(set->add_option("--join-group", arguments.join_group,
                             "Name of a group of columns that must join although no foreign key connects them."));
-  with_column(add("unset", "Remove the masking rule of a column.", unset_masking_rule));
+  with_column(add("unset", "Remove the masking rule of a column or a table.", unset_masking_rule));
   add("keep-remaining", "Give the rule 'keep' to each column that needs a rule.", keep_remaining_columns);
   add("export", "Print the masking rules as JSON.", export_masking_rules);
   not_empty(add("import", "Replace the masking rules with those of a file.", import_masking_rules)

@@ -17,7 +17,10 @@ CREATE TABLE visits (position int, customer int REFERENCES customers) PARTITION 
 CREATE TABLE early_visits PARTITION OF visits FOR VALUES FROM (1) TO (5000);
 CREATE TABLE late_visits PARTITION OF visits DEFAULT;
 INSERT INTO visits SELECT position, id FROM customers WHERE id >= 1000;
-CREATE TABLE plain AS SELECT generate_series(1, 2000) AS position"""
+CREATE TABLE plain AS SELECT generate_series(1, 2000) AS position;
+CREATE TABLE sessions (id int PRIMARY KEY, token text); CREATE TABLE old_sessions () INHERITS (sessions);
+CREATE TABLE clicks (session int REFERENCES sessions, page text);
+INSERT INTO sessions VALUES (1, 'a'); INSERT INTO old_sessions VALUES (2, 'b'); INSERT INTO clicks VALUES (1, 'home')"""
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +28,9 @@ def source(api_of_each_mode):  # noqa: F811
     branch = api_of_each_mode.project()
     branch.sql(SCHEMA)
     store_rules(branch, rule("customers.id", "number") | {"join_group": "ids"}, rule("staff.salary", "number"),
-                rule("staff.pin", "number"), rule("staff.bonus", "expression", "anon.noise(bonus, 0.5)"))
+                rule("staff.pin", "number"), rule("staff.bonus", "expression", "anon.noise(bonus, 0.5)"),
+                rule("visits.*", "keep"), rule("sessions.*", "keep"), rule("clicks.*", "keep"), rule("clicks.session", "null"))
+    run(branch, "masking", "set", "sessions.*", "empty")
     run(branch, "masking", "set", "staff.customer", "number", "--join-group", "ids")
     return branch
 
@@ -51,6 +56,15 @@ def test_the_order_of_the_rows_is_lost(source, copy):
     for table in ("customers", "early_visits", "plain"):
         query = f"SELECT abs(corr(position, stored)) FROM (SELECT position, row_number() OVER (ORDER BY ctid) AS stored FROM {table}) t"
         assert copy.branch().sql(query) < 0.2 and source.sql(query) > 0.99, table
+
+
+def test_a_table_can_be_kept_or_emptied(source, copy):
+    assert rows(copy.branch(), "TABLE sessions") == [] and rows(copy.branch(), "TABLE clicks") == [(None, "home")]
+    listing = " ".join(run(source, "masking", "columns").stdout.split())
+    for line in ("visits.position integer keep (whole table)", "visits.customer integer number (from public.customers.id)",
+                 "public.sessions.token text empty (whole table)", "old_sessions.token text empty (from the parent table)"):
+        assert line in listing
+    assert "keep, empty" in run(source, "masking", "set", "sessions.*", "null", check=False).stderr
 
 
 def test_original_values_in_the_schema_are_reported_or_refused(source, copy):

@@ -9,6 +9,7 @@ export const KINDS = {
   name: 'Hash as a name',
   number: 'Hash as a number',
   uuid: 'Hash as a UUID',
+  empty: 'No rows',
 };
 export type Kind = keyof typeof KINDS;
 
@@ -31,6 +32,9 @@ export type RuleDrafts = ReadonlyMap<string, Rule | null>;
 
 export const keyOf = (column: ColumnName) =>
   JSON.stringify([column.database_name, column.schema_name, column.table_name, column.column_name]);
+
+/** Returns the name under which the rule for the column's whole table is stored. */
+export const tableOf = (column: ColumnName): ColumnName => ({ ...column, column_name: '*' });
 
 export const isHash = (kind: Kind) => ['email', 'name', 'number', 'uuid'].includes(kind);
 

@@ -23,13 +23,14 @@ import {
   isHash,
   keyOf,
   ruleFor,
+  tableOf,
 } from './rule_edits';
 
 interface Column extends ColumnName {
   type: string;
   kinds: Kind[];
   kind: Kind | null;
-  origin: 'rule' | 'foreign_key' | 'parent_table' | 'generated' | null;
+  origin: 'rule' | 'foreign_key' | 'parent_table' | 'table' | 'generated' | null;
   references?: string;
   needs_rule: boolean;
 }
@@ -77,8 +78,13 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
   const rules = new Map(applyDrafts(stored, drafts).map((rule) => [keyOf(rule), rule]));
   const edit = (edits: [ColumnName, Rule | null][]) =>
     setDrafts(new Map([...drafts, ...edits.map(([column, rule]) => [keyOf(column), rule] as const)]));
-  const lacksRule = (column: Column) =>
-    !rules.has(keyOf(column)) && (column.needs_rule || (column.origin === 'rule' && !column.references));
+  const tableKind = (column: Column) => rules.get(keyOf(tableOf(column)))?.kind;
+  function lacksRule(column: Column) {
+    if (rules.has(keyOf(column))) return false;
+    // The server's result already includes a saved rule of the table.
+    if (tableKind(column)) return column.needs_rule && !drafts.has(keyOf(tableOf(column)));
+    return column.needs_rule || column.origin === 'table' || (column.origin === 'rule' && !column.references);
+  }
 
   async function save() {
     // The request replaces all rules, so it starts from the newest ones, which somebody else may have changed.
@@ -95,7 +101,9 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
     if (column.origin === 'generated' && !rule) return <span className="dim">Computed from the other columns</span>;
     const inherited = column.references
       ? `As ${column.references}`
-      : column.origin === 'parent_table' && 'As in the parent table';
+      : column.origin === 'parent_table'
+        ? 'As in the parent table'
+        : tableKind(column) && 'As the whole table';
     return (
       <div className="row">
         <NativeSelect
@@ -146,6 +154,8 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
 
   function state(column: Column) {
     if (lacksRule(column)) return <Tag tone="warn">Needs a rule</Tag>;
+    if (tableKind(column) === 'empty' || (drafts.size === 0 && column.kind === 'empty'))
+      return <Tag tone="good">No rows</Tag>;
     // Only the server knows which rule a column inherits, so that is unknown until the edits are saved.
     const kind = rules.get(keyOf(column))?.kind ?? (drafts.size > 0 ? null : column.kind);
     return kind && (kind === 'keep' ? <Tag>Copied unchanged</Tag> : <Tag tone="good">Masked</Tag>);
@@ -172,6 +182,19 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
               <span className="dim">{schema_name}.</span>
               {table_name}
             </h2>
+            <NativeSelect
+              w={220}
+              aria-label="Rule of the whole table"
+              value={tableKind(own[0]!) ?? ''}
+              data={[
+                { value: '', label: 'A rule for each column' },
+                { value: 'keep', label: 'Keep columns without a rule' },
+                { value: 'empty', label: 'Copy no rows' },
+              ]}
+              onChange={({ target }) =>
+                edit([[tableOf(own[0]!), target.value ? ruleFor(tableOf(own[0]!), target.value as Kind) : null]])
+              }
+            />
             {missing.length > 0 && (
               <Button onClick={() => edit(missing.map((column) => [column, ruleFor(column, 'keep')]))}>
                 Keep the remaining columns
@@ -193,7 +216,7 @@ function Editor({ columns, problems, stored, reload }: Columns & { stored: Rule[
     };
   });
 
-  const known = new Set(columns.map(keyOf));
+  const known = new Set([...columns, ...columns.map(tableOf)].map(keyOf));
   const obsolete = [...rules.values()].filter((rule) => !known.has(keyOf(rule)));
   if (problems.length > 0)
     sections.unshift({

@@ -63,11 +63,15 @@ json column_view(const SourceDatabase& database, const SourceTable& table, const
                        : column.origin == MaskOrigin::kRule        ? json("rule")
                        : column.origin == MaskOrigin::kForeignKey  ? json("foreign_key")
                        : column.origin == MaskOrigin::kParentTable ? json("parent_table")
+                       : column.origin == MaskOrigin::kTable       ? json("table")
                                                                    : json()},
             {"needs_rule", column.needs_rule}};
   for (size_t kind = 0; kind < std::size(kMaskKindNames); ++kind) {
     if (why_unfit(static_cast<MaskKind>(kind), column).empty()) view["kinds"].push_back(kMaskKindNames[kind]);
   }
+  if (table.is_emptied) view["kind"] = "empty";
+  if (table.is_emptied && !column.is_generated && column.origin != MaskOrigin::kRule)
+    view["origin"] = table.rule ? "table" : "parent_table";
   if (!column.references.empty()) view["references"] = column.references;
   return view;
 }
@@ -221,12 +225,15 @@ class CopyJob {
   json report() {
     json masked = json::array();
     size_t tables = 0;
-    std::vector<std::string> extension_tables;
+    std::vector<std::string> extension_tables, emptied_tables;
     for (const SourceDatabase& database : databases_) {
       for (const SourceTable& table : database.tables) {
         tables += table.is_copied;
+        const std::string label = fmt::format("{}.{}.{}", database.name, table.schema, table.name);
         if (!table.is_copied && table.extension_filter)
-          extension_tables.push_back(fmt::format("{}.{}.{}", database.name, table.schema, table.name));
+          extension_tables.push_back(label);
+        else if (table.is_emptied)
+          emptied_tables.push_back(label);
       }
     }
     for_each_column([&](const SourceDatabase& database, const SourceTable& table, const SourceColumn& column) {
@@ -238,6 +245,7 @@ class CopyJob {
     };
     const auto unlisted = labels_of([](const SourceColumn& column) { return column.origin == MaskOrigin::kDefault; });
     warn_about("These columns have no rule, and were copied unchanged", unlisted);
+    warn_about("These tables have the rule 'empty', so their rows were not copied", emptied_tables);
     warn_about("These tables of extensions have no rules, so they have only their initial rows", extension_tables);
     warn_about("These masked columns are partition keys, and the bounds of their partitions were copied unchanged",
                labels_of([](const SourceColumn& column) { return column.is_partition_key && column.is_masked(); }));

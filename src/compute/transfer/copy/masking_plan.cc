@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <functional>
 #include <map>
 #include <set>
 #include <utility>
@@ -50,38 +51,54 @@ class MaskingPlanner {
 
   std::vector<std::string> run(const std::vector<MaskingRule>& rules, bool keeps_unlisted) {
     apply_rules(rules);
+    find_emptied_tables();
     find_inheritances();
+    // Masks spread first, so that a column is never kept because of its table's rule or of a second source.
+    inherit_masks(/*only_masked=*/true);
     inherit_masks();
-    // A column that can inherit waits for its source. Only a cycle of foreign keys leaves such a column without a mask.
+    const std::set<const SourceColumn*> unsafe_to_keep = find_references_to_masked_results();
+    // A column that can inherit waits for its source. It remains without a mask only in a cycle of foreign keys, or if
+    // the source's table is not copied.
     for (const bool includes_heirs : {false, true}) {
-      for_each_column([&](const SourceTable&, SourceColumn& column) {
+      for_each_column([&](const SourceTable& table, SourceColumn& column) {
         if (column.mask || (!includes_heirs && heirs_.contains(&column))) return;
         column.mask = Mask();
-        column.origin = keeps_unlisted ? MaskOrigin::kDefault : MaskOrigin::kNone;
-        column.needs_rule = !keeps_unlisted;
+        column.origin = table.rule && !unsafe_to_keep.contains(&column) ? MaskOrigin::kTable
+                        : keeps_unlisted                                ? MaskOrigin::kDefault
+                                                                        : MaskOrigin::kNone;
+        column.needs_rule = column.origin == MaskOrigin::kNone;
         if (includes_heirs) inherit_masks();
       });
       inherit_masks();
     }
-    for_each_column([&](const SourceTable&, SourceColumn& column) {
+    for_each_stored_column([&](const SourceTable&, SourceColumn& column) {
       if (column.origin == MaskOrigin::kNone) column.mask.reset();
     });
     share_formats();
     choose_keys();
     check_foreign_keys();
-    for_each_column([&](const SourceTable& table, SourceColumn& column) { check_fit(table, column); });
+    check_references_to_emptied_tables();
+    for_each_stored_column([&](const SourceTable& table, SourceColumn& column) { check_fit(table, column); });
     return problems_;
   }
 
  private:
-  // Visits the columns that need a mask.
-  template <typename Visit>
-  void for_each_column(Visit visit) {
+  using Visitor = std::function<void(const SourceTable&, SourceColumn&)>;
+
+  // Visits the columns that are not generated. Those of a table that is not copied can still pass on a mask.
+  void for_each_stored_column(const Visitor& visit) {
     for (SourceTable& table : database_.tables) {
       for (SourceColumn& column : table.columns) {
-        if (table.is_copied && !column.is_generated) visit(table, column);
+        if (!column.is_generated) visit(table, column);
       }
     }
+  }
+
+  // Visits the columns that need a mask.
+  void for_each_column(const Visitor& visit) {
+    for_each_stored_column([&](const SourceTable& table, SourceColumn& column) {
+      if (table.is_copied) visit(table, column);
+    });
   }
 
   void apply_rules(const std::vector<MaskingRule>& rules) {
@@ -95,12 +112,20 @@ class MaskingPlanner {
       const std::string label = fmt::format("{}.{}.{}.{}", rule.database, rule.schema, rule.table, rule.column);
       const auto table = tables.find({rule.schema, rule.table});
       SourceColumn* column = table == tables.end() ? nullptr : column_named(*table->second, rule.column);
-      if (column == nullptr) {
+      const MaskKind kind = rule.mask.kind;
+      if (table != tables.end() && rule.column == kWholeTable && (column == nullptr || kind == MaskKind::kEmpty)) {
+        if (kind == MaskKind::kKeep || kind == MaskKind::kEmpty) {
+          table->second->rule = kind;
+          table->second->is_copied = !table->second->is_unlogged;
+        } else {
+          problems_.push_back(label + " is a whole table, whose rule must be 'keep' or 'empty'");
+        }
+      } else if (column == nullptr) {
         problems_.push_back(
             fmt::format("the rule for {} names no column of a table{}", label,
                         table == tables.end() ? " (a partition uses the rules of its root table)" : ""));
       } else if (column->is_generated) {
-        if (rule.mask.kind != MaskKind::kKeep)
+        if (kind != MaskKind::kKeep)
           problems_.push_back(label + " is generated, so mask the columns from which it is computed instead");
       } else {
         column->mask = rule.mask;
@@ -111,15 +136,42 @@ class MaskingPlanner {
     }
   }
 
+  // A query on a table also returns the rows of its children, so they are emptied unless they have their own rule.
+  void find_emptied_tables() {
+    const auto is_emptied = [&](size_t index) { return database_.tables[index].is_emptied; };
+    for (bool has_changed = true; std::exchange(has_changed, false);) {
+      for (SourceTable& table : database_.tables) {
+        if (table.is_emptied) continue;
+        table.is_emptied = table.rule ? table.rule == MaskKind::kEmpty : std::ranges::any_of(table.parents, is_emptied);
+        table.is_copied &= !table.is_emptied;
+        has_changed |= table.is_emptied;
+      }
+    }
+  }
+
+  // Returns the foreign keys whose referenced column is generated, and may be computed from a masked column.
+  std::set<const SourceColumn*> find_references_to_masked_results() const {
+    std::set<const SourceColumn*> found;
+    for (const SourceForeignKey& key : database_.foreign_keys) {
+      const SourceTable& referenced = database_.tables[key.referenced_table];
+      for (const SourceForeignKey::Pair& pair : key.pairs) {
+        const SourceColumn* source = column_named(referenced, pair.referenced_column);
+        if (source && source->is_generated && std::ranges::any_of(referenced.columns, &SourceColumn::is_masked))
+          found.insert(column_named(database_.tables[key.table], pair.column));
+      }
+    }
+    return found;
+  }
+
   void find_inheritances() {
     const auto add = [&](SourceTable& from_table, const std::string& from_name, SourceTable& to_table,
                          const std::string& to_name, std::optional<size_t> key) {
       SourceColumn *from = column_named(from_table, from_name), *to = column_named(to_table, to_name);
-      if (!from_table.is_copied || !to_table.is_copied || !from || !to || from == to) return;
-      if (from->is_generated || to->is_generated) return;
+      if (!from || !to || from == to || from->is_generated || to->is_generated) return;
       inheritances_.push_back({&from_table, &to_table, from, to, key});
       heirs_.insert(to);
-      if (key) to->references = fmt::format("{}.{}.{}", from_table.schema, from_table.name, from_name);
+      if (key && from_table.is_copied)
+        to->references = fmt::format("{}.{}.{}", from_table.schema, from_table.name, from_name);
     };
     for (size_t index = 0; index < database_.foreign_keys.size(); ++index) {
       const SourceForeignKey& key = database_.foreign_keys[index];
@@ -137,10 +189,10 @@ class MaskingPlanner {
   }
 
   // A column that still needs a rule passes on its placeholder mask with the origin kNone.
-  void inherit_masks() {
+  void inherit_masks(bool only_masked = false) {
     for (bool has_changed = true; std::exchange(has_changed, false);) {
       for (const Inheritance& each : inheritances_) {
-        if (each.to->mask || !each.from->mask) continue;
+        if (each.to->mask || !each.from->mask || (only_masked && !each.from->is_masked())) continue;
         each.to->mask = each.from->mask;
         each.to->via_key = each.key ? each.key : each.from->via_key;
         if (each.from->origin != MaskOrigin::kNone)
@@ -155,7 +207,7 @@ class MaskingPlanner {
     ColumnSets sets;
     for (const Inheritance& each : inheritances_) sets.join(each.from, each.to);
     std::map<std::string, const SourceColumn*> groups;
-    for_each_column([&](const SourceTable&, SourceColumn& column) {
+    for_each_stored_column([&](const SourceTable&, SourceColumn& column) {
       if (!column.join_group.empty()) sets.join(groups.emplace(column.join_group, &column).first->second, &column);
     });
     std::map<const SourceColumn*, HashFormat> formats;
@@ -180,7 +232,7 @@ class MaskingPlanner {
     }
     std::map<const SourceColumn*, std::string> group_of_set, name_of_set;
     std::map<std::string, MaskKind> kind_of_group;
-    for_each_column([&](const SourceTable& table, SourceColumn& column) {
+    for_each_stored_column([&](const SourceTable& table, SourceColumn& column) {
       name_of_set.emplace(sets.find(&column), quote_identifier(database_.name) + "." + quote_identifier(table.schema) +
                                                   "." + quote_identifier(table.name) + "." +
                                                   quote_identifier(column.name));
@@ -204,7 +256,7 @@ class MaskingPlanner {
 
   void check_foreign_keys() {
     for (const Inheritance& each : inheritances_) {
-      if (!each.key || !each.from->mask || !each.to->mask) continue;
+      if (!each.key || !each.from->mask || !each.to->mask || !each.to_table->is_copied) continue;
       const MaskKind own = each.to->mask->kind, referenced = each.from->mask->kind;
       const bool is_chosen_value =
           each.to->origin == MaskOrigin::kRule && (own == MaskKind::kConstant || own == MaskKind::kExpression);
@@ -215,8 +267,23 @@ class MaskingPlanner {
     }
   }
 
+  // A foreign key with a NULL in one of its columns refers to no row.
+  void check_references_to_emptied_tables() {
+    for (const SourceForeignKey& key : database_.foreign_keys) {
+      const SourceTable &table = database_.tables[key.table], &referenced = database_.tables[key.referenced_table];
+      const auto becomes_null = [&](const SourceForeignKey::Pair& pair) {
+        const SourceColumn* column = column_named(table, pair.column);
+        return column && column->mask && column->mask->kind == MaskKind::kNull;
+      };
+      if (!table.is_copied || !referenced.is_emptied || std::ranges::any_of(key.pairs, becomes_null)) continue;
+      problems_.push_back(fmt::format(
+          "{}.{}.{}.{} refers to the empty table {}.{}, so it needs the rule 'null', or its table needs the rule 'empty'",
+          database_.name, table.schema, table.name, key.pairs.back().column, referenced.schema, referenced.name));
+    }
+  }
+
   void check_fit(const SourceTable& table, const SourceColumn& column) {
-    std::string reason = column.mask ? why_unfit(column.mask->kind, column) : "";
+    std::string reason = column.mask && table.is_copied ? why_unfit(column.mask->kind, column) : "";
     if (column.is_list_key && column.is_masked() && column.mask->kind != MaskKind::kExpression)
       reason = "the bounds of its list partitions would show its original values";
     if (reason.empty()) return;
@@ -252,6 +319,7 @@ std::vector<std::string> plan_masking(SourceDatabase& database, const std::vecto
 std::string why_unfit(MaskKind kind, const SourceColumn& column) {
   using enum MaskKind;
   if (kind == kKeep) return "";
+  if (kind == kEmpty) return "that is a rule for a whole table";
   if (column.is_generated) return "it is generated";
   if (kind == kNull) return column.is_nullable ? "" : "it is NOT NULL";
   if (kind == kConstant) return column.is_unique_alone ? "it is unique" : "";

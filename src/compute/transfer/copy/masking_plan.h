@@ -11,10 +11,10 @@
 
 namespace helium::transfer {
 
-enum class MaskKind { kKeep, kNull, kConstant, kExpression, kEmail, kName, kNumber, kUuid };
+enum class MaskKind { kKeep, kNull, kConstant, kExpression, kEmail, kName, kNumber, kUuid, kEmpty };
 // The names of the kinds in jobs and in the API, in the order of MaskKind.
-inline constexpr std::string_view kMaskKindNames[] = {"keep",  "null", "constant", "expression",
-                                                      "email", "name", "number",   "uuid"};
+inline constexpr std::string_view kMaskKindNames[] = {"keep", "null",   "constant", "expression", "email",
+                                                      "name", "number", "uuid",     "empty"};
 inline std::string_view name_of(MaskKind kind) { return kMaskKindNames[static_cast<size_t>(kind)]; }
 
 struct Mask {
@@ -22,14 +22,18 @@ struct Mask {
   std::string argument{};  // The text of a constant, or the SQL of an expression.
 };
 
+// A rule with this column is for the whole table, unless the table has a column of that name.
+inline constexpr std::string_view kWholeTable = "*";
+
 struct MaskingRule {
   std::string database, schema, table, column;
   Mask mask;
   std::string join_group{};  // Columns with the same one get equal pseudonyms for equal values.
 };
 
-// Where a column's mask comes from. kDefault means that it has no rule, and is kept on request.
-enum class MaskOrigin { kNone, kRule, kForeignKey, kParentTable, kDefault };
+// Where a column's mask comes from. kTable is the rule of its table. kDefault means that it has no rule, and is kept
+// on request.
+enum class MaskOrigin { kNone, kRule, kForeignKey, kParentTable, kTable, kDefault };
 enum class ValueType { kOther, kText, kNumber, kUuid };
 
 struct SourceColumn {
@@ -66,7 +70,11 @@ struct SourceTable {
   bool is_unlogged = false;
   // Set for a configuration table of an extension: its WHERE clause for the rows of users, which may be empty.
   std::optional<std::string> extension_filter{};
-  bool is_copied = true;  // plan_masking() clears it for unlogged tables, and for extensions' tables without a rule.
+
+  // plan_masking() sets the following fields.
+  std::optional<MaskKind> rule{};  // The rule for the whole table, which is kKeep or kEmpty.
+  bool is_emptied = false;         // It has the rule kEmpty, or inherits it from a parent table.
+  bool is_copied = true;           // False for emptied and unlogged tables, and for extensions' tables without a rule.
 };
 
 struct SourceForeignKey {

@@ -150,6 +150,67 @@ TEST(MaskingPlan, TheBoundsOfListPartitionsMustNotShowMaskedValues) {
   }
 }
 
+MaskingRule table_rule(const char* table, MaskKind kind) { return {"db", "s", table, "*", {kind}}; }
+
+TEST(MaskingPlan, TheRuleOfATableNeverUnmasksAColumn) {
+  using enum MaskKind;
+  // The mask of a.key reaches c through b and the child through its second parent, also if a and b are not copied.
+  for (const MaskKind kind : {kKeep, kEmpty}) {
+    SourceDatabase database = chain_of_tables();
+    for (const char* name : {"plain", "child"}) database.tables.push_back(lone_table(name));
+    database.tables[4].parents = {3, 1};
+    database.tables[2].columns.push_back({.name = "other"});
+    const std::vector<std::string> problems =
+        plan_masking(database,
+                     {key_rule("a", kName), table_rule("a", kind), table_rule("b", kind), table_rule("c", kKeep),
+                      key_rule("plain", kKeep), table_rule("child", kKeep)},
+                     false);
+    EXPECT_EQ(problems.size(), kind == kEmpty ? 1u : 0u) << "c cannot refer to an empty table";
+    for (const size_t table : {2, 4}) EXPECT_EQ(database.tables[table].columns[0].mask->kind, kName) << table;
+    EXPECT_EQ(database.tables[2].columns[1].origin, MaskOrigin::kTable);
+    EXPECT_EQ(database.tables[1].is_copied, kind == kKeep);
+    EXPECT_TRUE(database.tables[4].is_copied);
+  }
+
+  // The referenced column is computed from a masked one.
+  SourceDatabase database = chain_of_tables();
+  database.tables[0].columns[0].is_generated = true;
+  database.tables[0].columns.push_back({.name = "source"});
+  EXPECT_TRUE(plan_masking(database,
+                           {{"db", "s", "a", "source", {kNull}}, table_rule("b", kKeep), table_rule("c", kKeep)}, false)
+                  .empty());
+  EXPECT_TRUE(database.tables[1].columns[0].needs_rule);
+}
+
+TEST(MaskingPlan, AnEmptyTableEmptiesItsChildrenAndKeepsNothingElse) {
+  using enum MaskKind;
+  SourceDatabase database = chain_of_tables();
+  for (const char* name : {"grandchild", "child"}) database.tables.push_back(lone_table(name));
+  database.tables[3].parents = {4};
+  database.tables[4].parents = {0};
+  SourceDatabase without_null = database;
+  EXPECT_TRUE(plan_masking(database, {table_rule("a", kEmpty), key_rule("b", kNull)}, false).empty());
+  for (const SourceTable& table : database.tables) {
+    EXPECT_EQ(table.is_copied, table.name == "b" || table.name == "c");
+    EXPECT_FALSE(table.columns[0].needs_rule);
+  }
+  EXPECT_EQ(plan_masking(without_null, {table_rule("a", kEmpty)}, false).size(), 1u);
+  EXPECT_TRUE(without_null.tables[1].columns[0].needs_rule);
+}
+
+TEST(MaskingPlan, OnlyKeepAndEmptyAreRulesOfATable) {
+  for (const MaskingRule& rule :
+       {table_rule("d", MaskKind::kNull), table_rule("missing", MaskKind::kKeep), key_rule("d", MaskKind::kEmpty)}) {
+    SourceDatabase database{"db", {lone_table("d")}};
+    EXPECT_EQ(plan_masking(database, {rule}, true).size(), 1u);
+  }
+  // A column with the name * gets the rule, and the other columns are not kept.
+  SourceDatabase database{"db", {lone_table("d")}};
+  database.tables[0].columns.push_back({.name = "*"});
+  EXPECT_TRUE(plan_masking(database, {table_rule("d", MaskKind::kKeep)}, false).empty());
+  EXPECT_TRUE(database.tables[0].columns[0].needs_rule);
+}
+
 TEST(RowMasker, ReadsOnlyWhatItNeedsAndEscapesConstants) {
   const KeyedHash hash(Bytes(32));
   SourceTable table{"s", "t"};

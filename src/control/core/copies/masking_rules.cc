@@ -161,9 +161,11 @@ Result<MaskingRule> complete_masking_rule(MaskingRule rule) {
   }
   if (!rule.kind.empty() && rule.kind != kind) return refuse("has a masking_function that does not fit its kind");
   rule.kind = kind;
-  if (!std::string_view(" keep null constant expression email name number uuid ").contains(" " + kind + " ") ||
+  if (!std::string_view(" keep null constant expression email name number uuid empty ").contains(" " + kind + " ") ||
       kind.contains(' '))
-    return refuse("needs one of the kinds keep, null, constant, expression, email, name, number and uuid");
+    return refuse("needs one of the kinds keep, null, constant, expression, email, name, number, uuid and empty");
+  if (kind == "empty" && rule.column_name != "*")
+    return refuse("has the kind empty, which is only for a whole table", "Use the column_name '*'.");
   if (!rule.join_group.empty() && !std::string_view(" email name number uuid ").contains(" " + kind + " "))
     return refuse("has a join_group, which only the kinds email, name, number and uuid can have");
   if (rule.join_group.size() > kNameBytes)

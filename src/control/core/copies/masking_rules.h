@@ -14,8 +14,8 @@
 namespace helium::control {
 
 struct MaskingRule {
-  std::string database_name, schema_name, table_name, column_name;
-  std::string kind{};  // keep, null, constant, expression, email, name, number or uuid.
+  std::string database_name, schema_name, table_name, column_name;  // The column "*" stands for the whole table.
+  std::string kind{};  // keep, null, constant, expression, email, name, number, uuid or empty.
   std::optional<std::string> masking_value{};
   std::string masking_function{};
   std::string join_group{};  // Columns with the same one get equal keyed hashes for equal values.

@@ -51,7 +51,8 @@ TEST(MaskingRules, OnlyAKeyedHashHasAJoinGroup) {
 }
 
 TEST(MaskingRules, RefusesRulesThatContradictThemselves) {
-  for (const char* kind : {"", "constant", "expression", "keep null"}) EXPECT_EQ(job_rule(kind, {}), "error") << kind;
+  for (const char* kind : {"", "constant", "expression", "keep null", "empty"})
+    EXPECT_EQ(job_rule(kind, {}), "error") << kind;
   EXPECT_EQ(job_rule("keep", "a"), "error");
   EXPECT_EQ(job_rule("keep", {}, "anon.fake_email()"), "error");
   EXPECT_EQ(job_rule("", "a", "f()"), "error");
