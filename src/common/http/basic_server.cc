@@ -45,6 +45,8 @@ constexpr std::chrono::seconds kSlowClientThreshold{1};
 // The state of one request on a connection. While the connection is in the phase kHandling, only a worker thread may
 // access it.
 struct Exchange {
+  std::shared_ptr<void> large_body_admission;
+  uint64_t large_body_bytes = 0;  // The Content-Length, if it exceeds Limits::max_body_bytes.
   RequestParser parser;
   size_t received_bytes = 0;
   std::optional<Request> request;  // Set as soon as the headers are complete.
@@ -240,7 +242,7 @@ class BasicServer::Impl {
   void begin_request(const ConnectionPtr& connection) {
     RequestParser& parser = connection->exchange.emplace().parser;
     parser.header_limit(limits_.max_header_bytes);
-    parser.body_limit(limits_.max_body_bytes);
+    parser.body_limit(largest_body_bytes());
     enter_phase(*connection, Phase::kReceiving);
     parse(connection);
   }
@@ -254,7 +256,8 @@ class BasicServer::Impl {
     const auto on_read = [this, connection, space](error_code error, size_t size) {
       if (error || !connection->socket.is_open()) return close(connection);
       if (connection->phase != Phase::kDraining) return receive(connection, {static_cast<char*>(space.data()), size});
-      if ((connection->exchange->received_bytes += size) > 16 * max_request_bytes()) return close(connection);
+      if ((connection->exchange->received_bytes += size) > 16 * max_request_bytes() + 2 * limits_.max_large_body_bytes)
+        return close(connection);
       read(connection);
     };
     connection->socket.async_read_some(space, on_read);
@@ -282,6 +285,7 @@ class BasicServer::Impl {
   }
 
   uint64_t max_request_bytes() const { return limits_.max_header_bytes + limits_.max_body_bytes; }
+  uint64_t largest_body_bytes() const { return std::max(limits_.max_body_bytes, limits_.max_large_body_bytes); }
 
   // Parses the buffered input and starts the next step.
   void parse(const ConnectionPtr& connection) {
@@ -295,13 +299,18 @@ class BasicServer::Impl {
                                    .is_within_machine = connection->is_within_machine,
                                    .peer_key = connection->tls ? connection->tls->peer_key() : std::nullopt};
         exchange.validity = convert_headers(exchange.parser.get(), *exchange.request);
+        if (const uint64_t bytes = exchange.parser.content_length().value_or(0); bytes > limits_.max_body_bytes) {
+          exchange.large_body_bytes = bytes;
+          break;  // The parser would allocate the whole body when it gets its first byte.
+        }
+        exchange.parser.body_limit(limits_.max_body_bytes);
       }
     }
     if (const auto rejection = check_framing(exchange, error)) return reject(connection, *rejection);
     if (!exchange.request) return read(connection);
-    // Without an Options::check_headers callback, checking the headers cannot block, so it is done here on the I/O
-    // thread instead of on a worker.
-    if (!exchange.is_admitted && !options_.check_headers) {
+    // Without a callback, checking the headers cannot block, so it is done here on the I/O thread instead of on a
+    // worker.
+    if (!exchange.is_admitted && !options_.check_headers && exchange.large_body_bytes == 0) {
       if (const auto rejection = check_headers(exchange)) return reject(connection, *rejection);
       return admit(connection);
     }
@@ -322,8 +331,10 @@ class BasicServer::Impl {
                                    (exchange.request && exchange.request->headers.contains("transfer-encoding")))) {
       return options_.make_error(411, "this server requires Content-Length and does not support Transfer-Encoding");
     }
-    if (error == ParseError::body_limit || exchange.received_bytes > 2 * max_request_bytes()) {
-      return options_.make_error(413, fmt::format("the request body exceeds {} bytes", limits_.max_body_bytes));
+    if (error == ParseError::body_limit ||
+        exchange.received_bytes > 2 * max_request_bytes() + exchange.large_body_bytes) {
+      return options_.make_error(413, fmt::format("the request body exceeds {} bytes",
+                                                  exchange.request ? limits_.max_body_bytes : largest_body_bytes()));
     }
     if (error && error != ParseError::need_more) {
       return options_.make_error(400, "malformed HTTP request: " + error.message());
@@ -378,6 +389,11 @@ class BasicServer::Impl {
     try {
       if (!exchange.is_admitted) {
         if (auto rejection = check_headers(exchange)) return rejection;
+        if (exchange.large_body_bytes != 0) {
+          BodyAdmission admission = options_.admit_large_body(*exchange.request, exchange.large_body_bytes);
+          if (!admission) return admission.error();
+          exchange.large_body_admission = std::move(*admission);
+        }
       }
       if (!exchange.parser.is_done()) return std::nullopt;
       exchange.request->body = std::move(exchange.parser.get().body());
@@ -402,6 +418,11 @@ class BasicServer::Impl {
   void respond(const ConnectionPtr& connection, const Response& response) {
     Exchange& exchange = *connection->exchange;
     exchange.is_last |= is_stopping_;
+    if (exchange.large_body_bytes != 0) {  // Free it now, because the client may send its next request at once.
+      std::string().swap(exchange.parser.get().body());
+      std::string().swap(exchange.request->body);
+      exchange.large_body_admission.reset();
+    }
     const std::string_view reason = beast::http::obsolete_reason(beast::http::int_to_status(response.status));
     std::string output =
         fmt::format("HTTP/1.1 {} {}\r\nContent-Type: {}\r\nX-Content-Type-Options: nosniff\r\nConnection: {}\r\n",

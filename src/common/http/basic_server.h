@@ -13,6 +13,7 @@
 
 #pragma once
 
+#include <expected>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -27,6 +28,7 @@ namespace helium::http {
 struct Limits {
   uint32_t max_header_bytes = 16 << 10;
   uint64_t max_body_bytes = 64 << 10;
+  uint64_t max_large_body_bytes = 0;  // The limit for a body that Options::admit_large_body accepts.
   size_t max_connections = 1000;
   size_t max_workers = 64;
   // A worker thread that runs out of work exits if this many are already idle. The value must be at least 1.
@@ -44,7 +46,11 @@ struct Limits {
 
 class BasicServer {
  public:
-  // The functions are called concurrently. `handler` and `check_headers` run on workers and may block.
+  // The response that rejects a large body, or an object that is destroyed when the server has freed the body.
+  using BodyAdmission = std::expected<std::shared_ptr<void>, Response>;
+
+  // The functions are called concurrently. `handler`, `check_headers` and `admit_large_body` run on workers and may
+  // block.
   struct Options {
     std::function<Response(const Request&)> handler;
     // Builds the responses for errors that the server detects itself. It must not block or throw.
@@ -60,6 +66,9 @@ class BasicServer {
     std::function<TlsContext()> tls_context = {};
     // Optional. It is called for each accepted socket. If it returns true, plain HTTP is closed without a response.
     std::function<bool(const Fd& socket)> requires_tls = {};
+    // Required if Limits::max_large_body_bytes is set. It is called for a request whose Content-Length, `bytes`,
+    // exceeds Limits::max_body_bytes, before the server reads the body. A chunked body can never exceed that limit.
+    std::function<BodyAdmission(const Request&, uint64_t bytes)> admit_large_body = {};
   };
 
   // Starts serving on a listening TCP or Unix socket. Fails if the system has no free threads or descriptors.

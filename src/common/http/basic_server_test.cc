@@ -116,6 +116,32 @@ TEST_F(BasicServerTest, HeadersAreCheckedBeforeTheBodyIsRequested) {
   EXPECT_THAT(receive(socket), StartsWith("HTTP/1.1 401")) << "every request on a connection is checked";
 }
 
+TEST_F(BasicServerTest, ALargeBodyIsReadOnlyAfterItIsAdmitted) {
+  const auto admission = std::make_shared<int>();
+  options_.limits.max_large_body_bytes = 1'000'000;
+  options_.admit_large_body = [&](const Request& request, uint64_t bytes) -> BasicServer::BodyAdmission {
+    if (request.header("key") != "right") return std::unexpected(Response{401, ""});
+    EXPECT_EQ(bytes, 1'000'000u);
+    return admission;
+  };
+  start();
+  const std::string put = "PUT /a HTTP/1.1\r\n", right = put + "Key: right\r\n";
+  const std::string length = "Content-Length: 1000000\r\n", body = std::string(999'997, 'x') + "end";
+  EXPECT_THAT(receive(send(put + length + "\r\n")), StartsWith("HTTP/1.1 401"));
+  EXPECT_THAT(receive(send(put + length + "\r\n" + body)), StartsWith("HTTP/1.1 401"));
+  EXPECT_THAT(receive(send(right + "Content-Length: 1000001\r\n\r\n")), EndsWith("exceeds 1000000 bytes"));
+  EXPECT_THAT(receive(send(right + "Transfer-Encoding: chunked\r\n\r\n10001\r\n")), EndsWith("exceeds 65536 bytes"));
+  EXPECT_THAT(receive(send(right + length + "\r\n" + body + std::string(kLastRequest))),
+              HasSubstr(" " + body + "HTTP"));
+
+  const Fd socket = send(right + length + "Expect: 100-continue\r\n\r\n");
+  receive(socket, "100 Continue\r\n\r\n");
+  EXPECT_EQ(admission.use_count(), 2);
+  ASSERT_TRUE(send_all(socket, as_bytes(body)));
+  EXPECT_THAT(receive(socket, "xend"), StartsWith("HTTP/1.1 200"));
+  EXPECT_EQ(admission.use_count(), 1);
+}
+
 TEST_F(BasicServerTest, AnExceptionInTheHandlerGives500) {
   start();
   const std::string response = receive(send("GET /throw HTTP/1.1\r\n\r\n"));

@@ -13,15 +13,18 @@ TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
 
 }  // namespace
 
+std::string share_owner(Call& call) {
+  const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
+  const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
+  if (tenant == nullptr || !role_in_project(call, *tenant)) return fmt::format("key {} {}", call.key.id, call.key.name);
+  return to_string(*id) + (call.key.project.empty() ? " owners" : " project keys");
+}
+
 control::RequestShares::Slot admit_request(Call& call, const Route& route) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
   if (route.permission == Permission::kPublic)
     return or_throw(shares.acquire("address " + people::client_network(call.request.peer)));
-  const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
-  const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
-  if (tenant == nullptr || !role_in_project(call, *tenant))
-    return or_throw(shares.acquire(fmt::format("key {} {}", call.key.id, call.key.name)));
-  return or_throw(shares.acquire(to_string(*id) + (call.key.project.empty() ? " owners" : " project keys")));
+  return or_throw(shares.acquire(share_owner(call)));
 }
 
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id) {

@@ -14,6 +14,8 @@ inline constexpr size_t kRequestsPerProject = 32;
 // the project's owner. A request that names no project, or one that the caller cannot see, counts toward the caller.
 // One that needs no credentials counts toward its address.
 control::RequestShares::Slot admit_request(Call& call, const Route& route);
+// Returns the name of the share that admit_request() uses.
+std::string share_owner(Call& call);
 // `id` is the id of an endpoint or, for a point in time, of a branch.
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id);
 

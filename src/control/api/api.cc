@@ -16,6 +16,7 @@
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
 #include "common/auth/certificates.h"
+#include "control/api/large_bodies.h"
 #include "control/api/mcp_backend.h"
 #include "control/api/openapi.h"
 #include "control/api/handlers/job_requests.h"
@@ -208,7 +209,40 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
   });
 }
 
+http::Response check_large_request(control::Engine& engine, const http::Request& request,
+                                   const std::string& console_origin) {
+  return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
+    const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
+    Call call{engine, *cluster, {}, {}, {nullptr, ""}, {nullptr, ""}};
+    call.caller.console_origin = console_origin;
+    const Route* route = find_route(request, call);
+    if (route == nullptr || !accepts_large_body(route->method, route->pattern))
+      return {413, control::json_text({{"code", ""}, {"message", "the body of this request may have at most 64 kB"}})};
+    log_fields.route = fmt::format("{} {}", route->method, route->pattern);
+    try {
+      call.request = log_fields;
+      identify_caller(call, route, request, log_fields);
+      authorize(call, *route);
+      call.project();  // A key must not get a further share by naming a project that it cannot use.
+      return {200, share_owner(call)};
+    } catch (const Error& error) {
+      audit_refusal(call, error);
+      throw;
+    }
+  });
+}
+
 }  // namespace
+
+http::Response check_large_body(control::Engine& engine, const http::Request& request) {
+  return check_large_request(engine, request, "");
+}
+
+http::Response check_large_console_body(control::Engine& engine, const http::Request& forwarded) {
+  http::Request request = forwarded;
+  request.peer = forwarded.header("x-forwarded-for");
+  return check_large_request(engine, request, "https://" + forwarded.header("host"));
+}
 
 http::Response serve_api(control::Engine& engine, const http::Request& request) {
   return is_mcp_request(request) ? serve_mcp(engine, request) : serve_api_request(engine, request, "");

@@ -13,6 +13,12 @@ http::Response serve_api(control::Engine& engine, const http::Request& request);
 http::Response serve_admin(control::Engine& engine, const http::Request& request);
 // Like serve_api(), but also accepts console sessions and sign-ins. `origin` is the console's scheme, host and port.
 http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin);
+// Decides from the headers whether a request to serve_api() may have a large body (large_bodies.h). Returns the error
+// response, or else status 200 with the owner of the share that the body counts toward. The request is checked again
+// when it is served.
+http::Response check_large_body(control::Engine& engine, const http::Request& request);
+// The same for a request that the proxy forwards from the console's address.
+http::Response check_large_console_body(control::Engine& engine, const http::Request& forwarded);
 // Serves the proxy's POST /wake, /redeem, /recheck and /refresh_keys (docs/protocols/proxy.md). It responds to a wake
 // when the endpoint accepts connections.
 http::Response serve_proxy(control::Engine& engine, const http::Request& request);

@@ -82,10 +82,21 @@ http::BasicServer::Options ApiTls::secure(http::BasicServer::Options options) {
     const MutexLock lock(mutex_);
     return context_;
   };
-  options.handler = [this, handler = options.handler, make_error = options.make_error](const http::Request& request) {
-    if (request.is_tls || is_loopback_address(request.peer) || allows_plain_http_) return handler(request);
-    return make_error(403, "the API accepts plain HTTP only from its own machine. Use https:// with the same port, and "
-                           "replace any API key that was sent without encryption.");
+  const auto refusal_of = [this, make_error = options.make_error](const http::Request& request) {
+    if (request.is_tls || is_loopback_address(request.peer) || allows_plain_http_)
+      return std::optional<http::Response>();
+    return std::optional(
+        make_error(403, "the API accepts plain HTTP only from its own machine. Use https:// with the same port, and "
+                        "replace any API key that was sent without encryption."));
+  };
+  options.handler = [refusal_of, handler = options.handler](const http::Request& request) {
+    const std::optional<http::Response> refusal = refusal_of(request);
+    return refusal ? *refusal : handler(request);
+  };
+  options.admit_large_body = [refusal_of, admit = options.admit_large_body](
+                                 const http::Request& request, uint64_t bytes) -> http::BasicServer::BodyAdmission {
+    if (const std::optional<http::Response> refusal = refusal_of(request)) return std::unexpected(*refusal);
+    return admit(request, bytes);
   };
   return options;
 }

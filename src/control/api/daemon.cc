@@ -32,6 +32,7 @@
 #include "control/api/handlers/schedules.h"
 #include "control/api/storage_meter.h"
 #include "common/http/basic_server.h"
+#include "control/api/large_bodies.h"
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
 #include "common/wire/route.h"
@@ -303,18 +304,39 @@ Status serve_cluster() {
     return http::Response{code, control::json_text({{"code", ""}, {"message", message}})};
   };
   const http::Limits limits{.max_connections = 2 * kRequestThreads, .max_workers = kRequestThreads};
+  // The leader authenticates the sender of a large body, and the node that receives the body counts its memory.
+  LargeBodyBudget body_budget;
+  const auto with_large_bodies = [&](const char* name, auto* serve, auto* check) {
+    http::BasicServer::Options options{handler(name, serve), make_error, {}, {}, limits};
+    options.limits.max_large_body_bytes = kLargeBodyBytesMax;
+    const http::Server::Handler check_on_leader = node::on_leader(
+        std::string(name) + " body", [&engine, check](const http::Request& request) { return check(engine, request); });
+    options.admit_large_body = [&, check_on_leader](const http::Request& request,
+                                                    uint64_t bytes) -> http::BasicServer::BodyAdmission {
+      const http::Response checked = check_on_leader(request);
+      if (checked.status != 200) return std::unexpected(checked);
+      const Result<std::shared_ptr<void>> reserved = body_budget.reserve(checked.body, bytes);
+      if (reserved) return *reserved;
+      http::Response busy = make_error(429, control::public_text(reserved.error()));
+      busy.headers.emplace_back("Retry-After", "1");
+      return std::unexpected(busy);
+    };
+    return options;
+  };
+  http::Limits admin_limits = limits;  // Only the operator can open that socket.
+  admin_limits.max_body_bytes = kLargeBodyBytesMax;
   ApiTls tls(engine);
   HELIUM_ASSIGN(const auto api_server,
                 http::BasicServer::start(std::move(api_listener),
-                                         tls.secure({handler("api", serve_api), make_error, {}, {}, limits})));
+                                         tls.secure(with_large_bodies("api", serve_api, check_large_body))));
   HELIUM_ASSIGN(
       const auto wake_server,
       http::BasicServer::start(std::move(proxy_listener), {handler("wake", serve_proxy), make_error, {}, {}, limits}));
   HELIUM_ASSIGN(const auto admin_server,
-                http::BasicServer::start(std::move(admin_listener), {admin_handler, make_error, {}, {}, limits}));
+                http::BasicServer::start(std::move(admin_listener), {admin_handler, make_error, {}, {}, admin_limits}));
   HELIUM_ASSIGN(const auto console_server,
                 http::BasicServer::start(std::move(console_listener),
-                                         {handler("console", serve_console), make_error, {}, {}, limits}));
+                                         with_large_bodies("console", serve_console, check_large_console_body)));
   placement.start_detection();
   if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
   // The first run of several tasks covers all projects. With many of them, it would delay the first clients.

@@ -64,6 +64,7 @@ void replace_masking_rules(Call& call) {
   call.submit([&](control::Operation& operation, state::Instant) {
     check_may_use_rules(call);
     operation.shares = {operation.branch_id = call.branch().branch.id};
+    or_throw(control::check_space_for_masking_rules(call.cluster, call.project(), operation.branch_id, rules));
     or_throw(control::stage_copy_cleanup(call.cluster, call.project()));
     control::stage_masking_rules(call.cluster, operation.tenant, operation.branch_id, rules);
   });
@@ -167,6 +168,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
     stage_catalog_of_copy(call, source.catalog, /*keeps_passwords=*/false);
     // An expression can contain a secret, such as a salt, so the rules do not go to another project.
     if (is_same_project) {
+      or_throw(control::check_space_for_masking_rules(call.cluster, tenant, timeline.branch.id, rules));
       control::stage_masking_rules(call.cluster, tenant.id, timeline.branch.id,
                                    request.awaits_rows ? rules : rules_of_filled_copy(rules, from));
     }

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "control/core/documents.h"
+#include "control/core/error_codes.h"
 
 namespace helium::control {
 
@@ -15,6 +16,7 @@ namespace {
 
 constexpr const char *kCopyKind = "branch_copy", *kMaskingRulesKind = "masking_rules";
 constexpr state::UnixMillis kFailedCopyRetentionMs = 24 * 3600 * 1000;
+constexpr size_t kProjectRulesBytesMax = 64 << 20;
 
 }  // namespace
 
@@ -45,6 +47,23 @@ Result<std::vector<MaskingRule>> load_masking_rules(const state::Cluster& cluste
 void stage_masking_rules(state::Cluster& cluster, const TenantId& tenant, const std::string& owner_id,
                          const std::vector<MaskingRule>& rules) {
   cluster.stage({kMaskingRulesKind, owner_id, to_string(tenant), rules.empty() ? "" : json_text(rules)});
+}
+
+Status check_space_for_masking_rules(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                     const std::string& branch_id, const std::vector<MaskingRule>& rules) {
+  if (rules.empty()) return {};
+  std::set<std::string> others;
+  for (const state::TimelineConfig& timeline : tenant.timelines) others.insert(timeline.branch.id);
+  others.erase(branch_id);
+  HELIUM_ASSIGN(const std::vector<state::Document> documents,
+                cluster.state().list(kMaskingRulesKind, to_string(tenant.id)));
+  size_t bytes = json_text(rules).size();
+  for (const state::Document& document : documents) bytes += others.contains(document.id) ? document.body.size() : 0;
+  if (bytes <= kProjectRulesBytesMax) return {};
+  return fail(kNotAllowed,
+              fmt::format("the masking rules of a project's branches may have at most {} MB together",
+                          kProjectRulesBytesMax >> 20),
+              "Use rules for whole tables, or remove the rules of other branches. An anonymized branch has rules too.");
 }
 
 Status stage_copy_cleanup(state::Cluster& cluster, const state::TenantConfig& tenant) {

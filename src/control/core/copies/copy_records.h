@@ -33,6 +33,9 @@ void stage_copy(state::Cluster& cluster, const TenantId& tenant, const CopyRecor
 Result<std::vector<MaskingRule>> load_masking_rules(const state::Cluster& cluster, const std::string& owner_id);
 void stage_masking_rules(state::Cluster& cluster, const TenantId& tenant, const std::string& owner_id,
                          const std::vector<MaskingRule>& rules);
+// Returns kNotAllowed if the project would store too many rules after it has given these to the branch.
+Status check_space_for_masking_rules(const state::Cluster& cluster, const state::TenantConfig& tenant,
+                                     const std::string& branch_id, const std::vector<MaskingRule>& rules);
 
 // Removes the rules and the old records of branches that no longer exist.
 Status stage_copy_cleanup(state::Cluster& cluster, const state::TenantConfig& tenant);
