@@ -15,8 +15,9 @@ const Parameter kSqlValuesParameter{"parameters", Parameter::Type::kValues,
 const Parameter kTimeoutParameter{"timeout_seconds", Parameter::Type::kInteger,
                                   "The time after which the SQL is canceled. Default: 30.", false, kTimeoutSecondsMax};
 
-// Describes the tables and views as JSON, or only the one that $1 names. A description could exceed the limit on the
-// size of a value, so it is split into rows of 2,000 characters. The second column is true for the last of them.
+// Describes the tables and views as JSON, or only the one that $1 names. It skips the first $2. A description could
+// exceed the limit on the size of a value, so it is split into rows of 2,000 characters. The second column is true for
+// the last of them.
 constexpr const char* kTablesQuery = R"(
   WITH tables AS (
     SELECT nspname, relname, json_strip_nulls(json_build_object(
@@ -51,7 +52,8 @@ constexpr const char* kTablesQuery = R"(
     WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND CASE
       WHEN $1 IS NOT NULL THEN $1 IN (relname::text, nspname || '.' || relname, c.oid::regclass::text)
       ELSE NOT relispartition AND nspname !~ '^pg_' AND nspname NOT IN ('information_schema', 'helium') AND NOT EXISTS (
-        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') END)
+        SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') END
+    ORDER BY nspname, relname OFFSET $2)
   SELECT substr(description, start, 2000), start + 2000 > length(description)
   FROM tables, generate_series(1, length(description), 2000) start ORDER BY nspname, relname, start)";
 
@@ -137,9 +139,10 @@ json describe_schema(Backend& backend, const json& arguments) {
   const BranchLogin login = find_login(backend, arguments);
   ToolSession session = open_tool_session(backend, login, arguments);
   session.run_own("SET search_path = pg_catalog");
-  SqlSession::Parameters table(1);
-  if (arguments.contains("table")) table[0] = arguments.value("table", "");
-  const json result = session.run_own(kTablesQuery, table);
+  std::optional<std::string> table;
+  if (arguments.contains("table")) table = arguments.value("table", "");
+  const size_t offset = arguments.value("offset", size_t{0});
+  const json result = session.run_own(kTablesQuery, SqlSession::Parameters{table, std::to_string(offset)});
   json tables = json::array();
   std::string description;
   for (const json& row : result.at("rows")) {
@@ -148,10 +151,11 @@ json describe_schema(Backend& backend, const json& arguments) {
     if (is_nested_too_deeply(description)) throw ToolError{"the server has sent a malformed description"};
     tables.push_back(parse_json(std::exchange(description, "")));
   }
-  if (table[0] && tables.empty()) throw ToolError{fmt::format("table '{}' was not found", *table[0])};
+  if (table && tables.empty()) throw ToolError{fmt::format("table '{}' was not found", *table)};
   json output{{"database", login.database}, {"tables", tables}};
   if (result.contains("rows_truncated"))
-    output["note"] = "The list is incomplete. Describe other tables by their names.";
+    output["note"] = fmt::format("The list is incomplete. Call again with the offset {}.",
+                                 offset + std::max<size_t>(tables.size(), 1));
   return output;
 }
 
@@ -188,7 +192,9 @@ std::vector<Tool> sql_tools() {
   return {
       {"describe_schema",
        "Lists the tables and views of a database, with their columns, constraints, indexes and triggers.", kReads,
-       with_login({{"table", kText, "Describes only this table or view, including a view's definition."}}),
+       with_login({{"table", kText, "Describes only this table or view, including a view's definition."},
+                   {"offset", kInteger, "The number of tables to skip, if an earlier list was incomplete.", false,
+                    1'000'000}}),
        describe_schema},
       {"run_sql",
        "Runs SQL on a branch and commits it. Several statements run in one transaction. Returns at most 1,000 rows, with "

@@ -91,7 +91,7 @@ Status DiffWriter::finish() {
   return sync_dir(path_.has_parent_path() ? path_.parent_path() : ".");
 }
 
-Result<DiffReader> DiffReader::open(const std::filesystem::path& path) {
+Result<DiffReader> DiffReader::open_without_summary(const std::filesystem::path& path) {
   DiffReader reader;
   HELIUM_ASSIGN(reader.database_, Database::open_for_reading(path));
   HELIUM_ASSIGN(const int64_t application_id, reader.database_->query_number("PRAGMA application_id"));
@@ -102,6 +102,11 @@ Result<DiffReader> DiffReader::open(const std::filesystem::path& path) {
                 fmt::format("open the diff: its format {} is newer than this release", version),
                 "Create the diff again.");
   }
+  return reader;
+}
+
+Result<DiffReader> DiffReader::open(const std::filesystem::path& path) {
+  HELIUM_ASSIGN(DiffReader reader, open_without_summary(path));
   HELIUM_ASSIGN(const nlohmann::json summary, reader.document("summary"));
   HELIUM_ASSIGN(reader.summary_, parse_summary(summary));
   return reader;

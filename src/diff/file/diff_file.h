@@ -81,6 +81,8 @@ struct RowFilter {
 class DiffReader {
  public:
   static Result<DiffReader> open(const std::filesystem::path& path);
+  // Like open(), but leaves summary() empty. Parsing it takes time in proportion to the number of tables.
+  static Result<DiffReader> open_without_summary(const std::filesystem::path& path);
 
   const Summary& summary() const { return summary_; }
   // Errors: kNotFound if the file has no such document.

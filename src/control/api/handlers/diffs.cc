@@ -80,6 +80,22 @@ diff::DiffReader open_diff(const jobs::JobRecord& record) {
   return or_throw(diff::DiffReader::open(or_throw(jobs::diff_file(record.tenant, record.id))));
 }
 
+// Remembers the tables of the last diff, because a client requests the rows of one table after another. Parsing the
+// summary for each of them would take quadratic time.
+std::shared_ptr<const std::vector<diff::DiffTable>> tables_of_diff(const jobs::JobRecord& record) {
+  static struct {
+    Mutex mutex;
+    std::string id GUARDED_BY(mutex);
+    std::shared_ptr<const std::vector<diff::DiffTable>> tables GUARDED_BY(mutex);
+  } last;
+  const std::string id = to_string(record.tenant) + record.id;
+  if (const MutexLock lock(last.mutex); last.id == id) return last.tables;
+  auto tables = std::make_shared<const std::vector<diff::DiffTable>>(open_diff(record).summary().tables);
+  const MutexLock lock(last.mutex);
+  last.id = id;
+  return last.tables = std::move(tables);
+}
+
 json diff_response(const jobs::JobRecord& record) {
   json view = job_view(record);
   for (const char* side : {"from", "to"}) (view[side] = state_of_diff(record, side)).erase("timeline_id");
@@ -140,8 +156,10 @@ int64_t read_cursor(const Call& call) {
 
 json list_diff_rows(Call& call) {
   const jobs::JobRecord record = find_diff(call, call.path["diff"]);
-  const diff::DiffReader reader = open_diff(record);
-  const std::vector<diff::DiffTable>& tables = reader.summary().tables;
+  const auto reader =
+      or_throw(diff::DiffReader::open_without_summary(or_throw(jobs::diff_file(record.tenant, record.id))));
+  const auto all_tables = tables_of_diff(record);
+  const std::vector<diff::DiffTable>& tables = *all_tables;
   const int64_t table_id = call.query["table"].required().integer(1, INT32_MAX, 0);
   if (static_cast<size_t>(table_id) > tables.size())
     reject_request(control::kObjectNotFound, "the diff has no table with this id");
