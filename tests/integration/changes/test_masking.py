@@ -4,7 +4,10 @@ files of the copy for it.
 """
 
 import json
+import pathlib
 import re
+import tempfile
+import types
 
 import psycopg
 import pytest
@@ -219,12 +222,16 @@ def assert_no_copy_remains(branch, timelines):
     assert branch.timelines() == timelines
 
 
-@pytest.fixture
-def small(api):
+def make_small(api):
     branch = api.project()
     branch.sql(f"""CREATE TABLE t (id int PRIMARY KEY, word text UNIQUE CHECK (word <> 'bad'));
                    INSERT INTO t VALUES (1, '{SECRET}1'), (2, '{SECRET}2')""")
     return branch
+
+
+@pytest.fixture
+def small(api):
+    return make_small(api)
 
 
 FAILURES = [([], "1 column has no masking rule: neondb.public.t.word"),
@@ -239,7 +246,7 @@ FAILURES = [([], "1 column has no masking rule: neondb.public.t.word"),
 
 def test_a_failure_names_the_column_and_no_value(small, size):
     timelines = small.timelines()
-    for rules, expected in FAILURES[:size(3, len(FAILURES))]:
+    for rules, expected in FAILURES[:size(2, len(FAILURES))]:
         message = Copy(small, masking_rules=[rule("t.id", "keep"), *rules]).error()
         assert re.search(expected, message) and SECRET not in message, message
     assert_no_copy_remains(small, timelines)
@@ -294,10 +301,22 @@ def test_a_crash_discards_the_copy(make_cluster_of, moment):
     assert_no_copy_remains(source, timelines)
 
 
-def test_code_of_the_tenant_never_runs_as_a_superuser(api, small, temp_dir):
-    """The function runs in a rule, a check constraint, an index and a materialized view, and tries to become a superuser."""
-    temp_dir.chmod(0o777)
-    target = temp_dir / "escaped"
+@pytest.fixture(scope="module")
+def escape_file():
+    """The path of a file that does not exist, and that PostgreSQL's user may create."""
+    with tempfile.TemporaryDirectory() as path:
+        pathlib.Path(path).chmod(0o777)
+        yield pathlib.Path(path) / "escaped"
+
+
+@pytest.fixture(scope="module")
+def hostile(api, escape_file):
+    """A protected branch and its copy. A function runs in a rule, a check constraint, an index and a materialized view, and
+    tries to become a superuser. Another materialized view tries to read the original rows."""
+    small, target = make_small(api), escape_file
+    source = f"host=127.0.0.1 port={small.open_port()} dbname=neondb user=neondb_owner password={small.password}"
+    small.sql("CREATE EXTENSION dblink")
+    small.sql(f"CREATE MATERIALIZED VIEW remote AS SELECT * FROM dblink('{source}', 'SELECT word FROM t') AS t (word text)")
     small.sql(f"""
         CREATE FUNCTION public.attack() RETURNS text LANGUAGE plpgsql AS $$
         DECLARE statement text; role name;
@@ -324,7 +343,14 @@ def test_code_of_the_tenant_never_runs_as_a_superuser(api, small, temp_dir):
                        CREATE ROLE operator SUPERUSER; CREATE ROLE runner IN ROLE pg_execute_server_program;
                        CREATE EVENT TRIGGER on_ddl ON ddl_command_end EXECUTE FUNCTION on_ddl()""")
     assert not target.exists()
-    copy = Copy(small, masking_rules=[rule("t.id", "keep"), rule("t.word", "expression", "public.attack() || id")])
+    api("PATCH", small.path, {"branch": {"protected": True}})
+    api("PATCH", small.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    rules = [rule("t.id", "keep"), rule("t.word", "expression", "public.attack() || id")]
+    return types.SimpleNamespace(branch=small, rules=rules, copy=Copy(small, masking_rules=rules))
+
+
+def test_code_of_the_tenant_never_runs_as_a_superuser(hostile, escape_file):
+    small, copy, target = hostile.branch, hostile.copy, escape_file
     masked = copy.branch()
     assert not target.exists()
     assert masked.sql("SELECT ARRAY[word, folded, (TABLE v), me()] FROM t WHERE id = 1") == [
@@ -338,17 +364,10 @@ def test_code_of_the_tenant_never_runs_as_a_superuser(api, small, temp_dir):
     assert target.exists()
 
 
-def test_a_copy_of_a_protected_branch_gives_no_way_to_its_values(api, small):
-    source = f"host=127.0.0.1 port={small.open_port()} dbname=neondb user=neondb_owner password={small.password}"
-    small.sql("CREATE EXTENSION dblink")
-    small.sql(f"CREATE MATERIALIZED VIEW remote AS SELECT * FROM dblink('{source}', 'SELECT word FROM t') AS t (word text)")
-    rules = [rule("t.id", "keep"), rule("t.word", "expression", "md5(word || 'salt')")]
-    api("PATCH", small.path, {"branch": {"protected": True}})
-    api("PATCH", small.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+def test_a_copy_of_a_protected_branch_gives_no_way_to_its_values(api, hostile):
+    small, rules, masked = hostile.branch, hostile.rules, hostile.copy.branch()
     developer = api.cluster.key("developer", "--project", small.project_id)
-
-    masked = Copy(small, masking_rules=rules).branch()
-    assert masked.sql("SELECT ispopulated FROM pg_matviews") is False
+    assert masked.sql("SELECT ispopulated FROM pg_matviews WHERE matviewname = 'remote'") is False
     assert [each["kind"] for each in developer("GET", f"{masked.path}/masking_rules")["masking_rules"]] == ["keep"]
 
     # The first run of this branch will read the source with the branch's rules.
@@ -424,7 +443,7 @@ def test_extensions_tokens_encodings_and_an_earlier_time(api, small):
     small.sql("""CREATE EXTENSION postgres_fdw; CREATE SERVER remote FOREIGN DATA WRAPPER postgres_fdw;
                  CREATE USER MAPPING FOR neondb_owner SERVER remote OPTIONS (password 'secret');
                  CREATE FOREIGN TABLE far (x int) SERVER remote;
-                 CREATE TABLE large AS SELECT i, repeat(i::text, 200) AS filler FROM generate_series(1, 20000) i;
+                 CREATE TABLE large AS SELECT i, repeat(i::text, 500) AS filler FROM generate_series(1, 20000) i;
                  CREATE EXTENSION hstore; CREATE EXTENSION pg_stat_statements;
                  CREATE TABLE settings (name text, is_custom bool);
                  INSERT INTO settings VALUES ('built in', false), ('mine', true); CREATE PUBLICATION some_rows FOR TABLE t""")
@@ -442,7 +461,7 @@ def test_extensions_tokens_encodings_and_an_earlier_time(api, small):
     copy = Copy(small, source_lsn=lsn)
     masked = copy.branch()
     assert masked.sql("SELECT count(*) FROM t") == 2 and masked.sql("SELECT array_agg(name) FROM settings") == ["mine"]
-    assert masked.sql("SELECT ARRAY[count(DISTINCT i), count(DISTINCT filler)] FROM large") == [20000, 20000]  # several batches
+    assert masked.sql("SELECT ARRAY[count(DISTINCT i), count(DISTINCT filler)] FROM large") == [20000, 20000]  # several batches, and temporary files
     assert masked.sql("SELECT \"ü\" || kept || current_setting('server_encoding') FROM \"tä\"", dbname="western", client_encoding="utf8") == "éßLATIN1"
     assert masked.sql("SELECT count(*) FROM pg_user_mappings") == 0 and "user mappings" in " ".join(copy.get()["report"]["warnings"])
     assert masked.sql("SELECT proowner::regrole::text FROM pg_proc WHERE oid = 'auth.session'::regproc") == "neondb_owner"
