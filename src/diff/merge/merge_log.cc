@@ -15,10 +15,13 @@ namespace {
 constexpr int64_t kAdvisoryLockKey = 0x68656c69756d4d47;  // "heliumMG". All releases must use the same key.
 
 // The statistics target makes ANALYZE of a stage fast. Its key is unique, so a small sample describes it well.
+// Another replication role would skip the foreign keys, but not every role may name that setting.
 constexpr const char* kWritingSettings = R"(
   SET LOCAL synchronous_commit = on; SET LOCAL client_connection_check_interval = 1000;
   SET LOCAL idle_in_transaction_session_timeout = '10min'; SET LOCAL lock_timeout = '5s';
-  SET LOCAL work_mem = '32MB'; SET LOCAL cursor_tuple_fraction = 1; SET LOCAL default_statistics_target = 10)";
+  SET LOCAL work_mem = '32MB'; SET LOCAL cursor_tuple_fraction = 1; SET LOCAL default_statistics_target = 10;
+  SELECT set_config('session_replication_role', 'origin', true)
+  WHERE current_setting('session_replication_role') <> 'origin')";
 
 constexpr const char* kMergesColumns = R"(
   number bigint NOT NULL UNIQUE, request_id text PRIMARY KEY, kind text NOT NULL,
