@@ -42,7 +42,7 @@ struct RowSecuritySymbols {
 
 const RowSecuritySymbols& row_security_symbols() { return postgres_symbols<RowSecuritySymbols>(); }
 
-UtilityHook g_next_utility_hook = nullptr;
+UtilityHook g_utility_hook_after_exemption = nullptr;
 
 // `text` has all statements that the client sent together. The parse tree is not used, because its layout differs
 // between versions.
@@ -68,7 +68,7 @@ void on_utility_statement(void* statement, const char* text, bool is_read_only, 
   const bool is_exempt = context == kTopLevelUtility && !*pg.row_security &&
                          transfers_whole_table(pg.name_of_tag(pg.tag_of(statement)), text) && is_project_owner(role);
   if (is_exempt) pg.set_user(role, flags | kNoForceRowSecurity);
-  g_next_utility_hook(statement, text, is_read_only, context, parameters, environment, receiver, completion);
+  g_utility_hook_after_exemption(statement, text, is_read_only, context, parameters, environment, receiver, completion);
   if (is_exempt) pg.set_user(role, flags);
 }
 
@@ -87,7 +87,7 @@ void exempt_subscription_worker(int, void*) {
 void install_row_security_hooks() {
   const RowSecuritySymbols& pg = row_security_symbols();
   if (!pg.is_complete) return;
-  g_next_utility_hook = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.standard_utility;
+  g_utility_hook_after_exemption = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.standard_utility;
   *pg.utility_hook = on_utility_statement;
   // A build with assertions checks that a transaction starts without flags.
   if (strcmp(pg.setting("debug_assertions", false, false), "off") == 0)
