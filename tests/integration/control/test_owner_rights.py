@@ -166,7 +166,8 @@ def test_the_owner_dumps_and_loads_tables_that_force_row_security(dev):
         session.execute("SET row_security = on")
         assert session.execute("SELECT DISTINCT firm FROM fare").fetchall() == [("ours",)]
     as_admin(dev, "CREATE ROLE app LOGIN PASSWORD 'pw'")
-    check_refused(dev, "SET row_security = off; DECLARE _pg_dump_cursor CURSOR FOR TABLE fares", "row-level", user="app", password="pw")
+    for login in ({"user": "app", "password": "pw"}, new_role(dev, "member")):
+        check_refused(dev, "SET row_security = off; DECLARE _pg_dump_cursor CURSOR FOR TABLE fares", "row-level", **login)
 
     dev.sql("SELECT pg_replication_origin_create('mover'), pg_replication_origin_session_setup('mover')")
     check_refused(dev, "SELECT pg_replication_origin_drop('mover')", user="app", password="pw")

@@ -159,7 +159,9 @@ Status forbid_superuser_owners(PgConnection& connection, const EndpointSpec& spe
 }
 
 Status apply_origin_rights(PgConnection& connection, const EndpointSpec& spec) {
-  if (!spec.owner_rights.replication || spec.owner_rights.superuser) return {};
+  if (!spec.owner_rights.replication) return {};
+  HELIUM_ASSIGN(const OwnerRights rights, allowed_rights(connection, spec));
+  if (rights.superuser) return {};
   HELIUM_ASSIGN(const PgConnection::Rows databases,
                 connection.query(fmt::format(kListDatabasesWithoutOriginRights, spec.pg_version)));
   bool is_complete = true;

@@ -27,6 +27,10 @@ constexpr const char* kGrantMemberships = R"(
   WHERE m.rolname !~ '^(pg_|cloud_admin$)' AND r.rolname !~ '^(pg_(read|write|execute)_server_|cloud_admin$)'
   GROUP BY r.rolname, m.rolname)";
 
+// The owner's functions may name this setting, so the load needs the right before the agent would grant it.
+constexpr const char* kGrantReplicationRoleSetting = R"(
+  SELECT 'GRANT SET ON PARAMETER session_replication_role TO helium_owner' WHERE to_regrole('helium_owner') IS NOT NULL)";
+
 // The agent gives the members of helium_owner the attributes that their project allows.
 constexpr const char* kListDemotedRoles = R"(
   SELECT rolname FROM pg_authid r WHERE rolname !~ '^(pg_|cloud_admin$)' AND (
@@ -122,6 +126,7 @@ Status create_roles_and_databases(CopySession& source, CopySession& target, int 
                                     kLoaderRole, kCreatorsRole, pg_version >= 17 ? ", pg_maintain" : "")));
   HELIUM_TRY(target.run_all_from(source, fmt::format(fmt::runtime(kCreateRoles), kLoaderRole, kCreatorsRole)));
   HELIUM_TRY(target.run_all_from(source, kGrantMemberships));
+  if (pg_version >= 15) HELIUM_TRY(target.run_all_from(source, kGrantReplicationRoleSetting));
   HELIUM_ASSIGN(const std::vector<std::string> demoted, source.list(kListDemotedRoles));
   if (!demoted.empty())
     warnings.push_back(

@@ -52,10 +52,13 @@ bool transfers_whole_table(const char* command, const char* text) {
   return copy != nullptr && copy[4 + strspn(copy + 4, " \t\r\n")] != '(';
 }
 
-// Other roles must not get the flag, because a view of the table's owner would then show them all rows.
-bool is_project_owner(uint32_t role) {
-  const uint32_t group = row_security_symbols().find_role("helium_owner", true);
-  return group != 0 && row_security_symbols().has_privileges_of(role, group);
+// Other roles must not get the flag, because a view of the table's owner would then show them all rows. That includes
+// the other members of helium_owner, since an application may log in as one and rely on the policies.
+bool is_owner_of_database(uint32_t role) {
+  const RowSecuritySymbols& pg = row_security_symbols();
+  const uint32_t group = pg.find_role("helium_owner", true);
+  return group != 0 && pg.has_privileges_of(role, group) &&
+         pg.has_privileges_of(role, pg.find_role("pg_database_owner", false));
 }
 
 // After an error, PostgreSQL restores the flags when it aborts the transaction or the subtransaction.
@@ -66,7 +69,8 @@ void on_utility_statement(void* statement, const char* text, bool is_read_only, 
   int flags = 0;
   pg.get_user(&role, &flags);
   const bool is_exempt = context == kTopLevelUtility && !*pg.row_security &&
-                         transfers_whole_table(pg.name_of_tag(pg.tag_of(statement)), text) && is_project_owner(role);
+                         transfers_whole_table(pg.name_of_tag(pg.tag_of(statement)), text) &&
+                         is_owner_of_database(role);
   if (is_exempt) pg.set_user(role, flags | kNoForceRowSecurity);
   g_utility_hook_after_exemption(statement, text, is_read_only, context, parameters, environment, receiver, completion);
   if (is_exempt) pg.set_user(role, flags);
