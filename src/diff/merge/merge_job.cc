@@ -337,6 +337,13 @@ Status MergeAttempt::write() {
   for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_identities(table));
   HELIUM_ASSIGN(outcome_.problems, write_rows(session_, tables_));
   HELIUM_TRY(suspensions_.restore());
+  HELIUM_ASSIGN(const std::vector<Row> replication_role, session_.query("SHOW session_replication_role"));
+  if (replication_role.at(0).text(0) == "replica") {
+    outcome_.problems.push_back({.kind = "script",
+                                 .message = "a script or a trigger has left session_replication_role at replica, so "
+                                            "the foreign keys of the merged rows would not be checked",
+                                 .hint = "Make it reset that setting."});
+  }
   // A stage would keep the second script from changing or dropping a type.
   for (const StagedTable& table : tables_) HELIUM_TRY(session_.execute(table.sql().drop_stage()));
   return {};

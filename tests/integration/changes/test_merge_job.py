@@ -284,6 +284,7 @@ def test_scripts_are_checked_and_cannot_commit(fork):
     f.blocked("script", scripts={"before": before + "COMMIT; SELECT 1 / 0"})
     f.blocked("schema_mismatch", scripts={"after": before + "CREATE INDEX i ON product (note)"})
     f.blocked("schema_mismatch", scripts={"before": before})
+    f.blocked("script", scripts={"before": before + "SET LOCAL session_replication_role = replica"})
     f.merge(scripts={"before": before + "SET search_path = ''; SET extra_float_digits = -3", "after": "CREATE INDEX i ON product (note)"})
     assert f.target.value("SELECT note FROM product WHERE id = 1") == "x"
 
