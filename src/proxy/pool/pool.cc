@@ -312,7 +312,7 @@ Task<ClientResult<void>> PoolMember::borrow(const Settings& overrides, Clock::ti
     ClientResult<void> ready;
     if (server_->is_closed()) ready = close_silently();
     is_same_session_ = server_->state.user == id_;
-    const bool was_clean = server_->state.user == 0;
+    const bool was_clean = server_->state.user == 0, was_unused = !server_->state.statement_settings;
     if (ready) busy_.emplace(link);
     if (ready && !is_same_session_) {
       const std::string sql = server_->state.hand_over(id_, overrides);
@@ -323,8 +323,8 @@ Task<ClientResult<void>> PoolMember::borrow(const Settings& overrides, Clock::ti
       pool_->usage->pool_transactions.Increment();
       co_return ready;
     }
-    // If a connection without state refuses the client's settings, then all of them will.
-    if (!ready && was_clean && !server_->is_closed()) {
+    // If a new connection refuses the client's settings, then all of them will. A used one can refuse temp_buffers.
+    if (!ready && was_unused && !server_->is_closed()) {
       refusal_ = Refusal{ready.error().sqlstate,
                          "the pool could not restore the session's settings: " + ready.error().message, ""};
     }

@@ -68,10 +68,12 @@ SessionReport parse_session_report(std::string_view value) {
 void ServerState::record_setting(const std::string& name, const std::string& value) {
   constexpr size_t kSettingsMax = 100;       // only a hostile server reports more
   constexpr size_t kSettingBytesMax = 1024;  // each client has a copy, and search_path can have any length
-  if (name == kSessionReportName)
+  if (name == kSessionReportName) {
     sends_reports = true;
-  else if (reported.size() < kSettingsMax)
+    if (!parse_session_report(value).settings) is_reusable = false;
+  } else if (reported.size() < kSettingsMax) {
     reported[name.substr(0, wire::kSqlNameBytes)] = value.substr(0, kSettingBytesMax);
+  }
 }
 
 std::string ServerState::clean() {

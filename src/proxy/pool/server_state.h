@@ -27,7 +27,8 @@ inline constexpr std::string_view kPooledParameter = "helium.pooled", kSessionRe
 struct SessionReport {
   // These refer to the state that cannot move to another backend, such as advisory locks and temporary tables.
   bool may_have_added_state = false, may_have_removed_state = false;
-  // All settings that the session has changed, in the database's encoding. Unset if they are too large.
+  // All settings that the session has changed, in the database's encoding. Unset if the session cannot
+  // move at all, because they are too large or it has state that no reset removes.
   std::optional<Settings> settings;
 };
 // Parses the value of such a message. A malformed list of settings counts as too large.

@@ -103,6 +103,18 @@ def test_every_version_reports_session_state(make_cluster_of):
         check_session_state(api, api.project(pg_version=int(directory.name[1:])))
 
 
+def test_a_backend_with_a_temporary_slot_passes_to_no_other_client(api):
+    branch = api.project(settings={"enable_logical_replication": True})
+    slots = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'mine'"
+    with pooled(branch) as first, pooled(branch) as second:
+        first.execute("SELECT pg_create_logical_replication_slot('mine', 'test_decoding', temporary => true)")
+        backend = value(first, "SELECT pg_backend_pid()")
+        assert value(second, "SELECT pg_backend_pid()") != backend
+        assert value(second, slots) == 1
+        first.close()
+        wait_until(lambda: value(second, slots) == 0, what="the end of the slot's backend")
+
+
 def check_session_state(api, branch):
     as_admin(branch, f"CREATE ROLE clerk; GRANT clerk TO {OWNER}")
     settings = "SELECT user::text, current_setting('work_mem'), current_setting('search_path'), coalesce(current_setting('app.tenant', true), '')"

@@ -70,6 +70,7 @@ const SessionSymbols& session_symbols() { return postgres_symbols<SessionSymbols
 bool g_is_for_tokens = false;
 bool g_needs_report = true;
 bool g_may_have_added_state = false, g_may_have_removed_state = false;
+bool g_has_lasting_state = false;  // State that no query shows, and that only the end of the session removes.
 UtilityHook g_next_utility_hook = nullptr;
 AccessHook g_next_access_hook = nullptr;
 
@@ -85,6 +86,12 @@ void watch_utility(void* statement, const char* text, bool is_read_only, int con
   g_next_utility_hook(statement, text, is_read_only, context, parameters, environment, destination, completion);
 }
 
+// pg_backup_start(), pg_replication_origin_session_setup(), and the functions that can create a temporary slot.
+bool leaves_lasting_state(uint32_t function) {
+  return function == 2172 || function == 6006 || function == 3779 || function == 3786 ||
+         (function >= 4220 && function <= 4224);
+}
+
 void watch_access(int access, uint32_t catalog, uint32_t object, int column, void* argument) {
   constexpr int kCreate = 0, kDrop = 1, kExecute = 4;  // OAT_POST_CREATE, OAT_DROP and OAT_FUNCTION_EXECUTE
   // The functions for a session's advisory locks. Those for a transaction's locks have other OIDs.
@@ -96,6 +103,8 @@ void watch_access(int access, uint32_t catalog, uint32_t object, int column, voi
     raise_error("42501", "a request with a token cannot cancel or terminate a session");
   if (access == kExecute && (object == kSetSeed || object == kSetConfig || object >= kFirstUserObject)) {
     g_needs_report = true;
+  } else if (access == kExecute && leaves_lasting_state(object)) {
+    g_needs_report = g_has_lasting_state = true;
   } else if (access == kExecute && object >= kFirstLockFunction && object <= kLastLockFunction) {
     const bool unlocks = object == 2884 || object == 2885 || object >= 2890;
     (unlocks ? g_may_have_removed_state : g_may_have_added_state) = true;
@@ -195,7 +204,7 @@ void send_session_report() {
   if (!g_needs_report && !g_may_have_added_state && !g_may_have_removed_state) return;
   static SessionReport report;
   memcpy(report.bytes, SessionReport::kStart.data(), report.size = SessionReport::kStart.size());
-  if (!append_session_settings(report)) {
+  if (g_has_lasting_state || !append_session_settings(report)) {
     report.size = SessionReport::kStart.size();
     report.append('*');
   }
