@@ -23,9 +23,10 @@ struct Shared {
   const Directory directory;
   const std::function<void(const std::string&)> on_unknown_cancel_key;
   PendingAuthLimiter pending_auth{limits.max_unauthenticated};
-  // Unauthenticated clients that wait for a role lookup, by project and by address within a project. They keep their
-  // file descriptors open while they wait, even if `pending_auth` has evicted them.
+  // Unauthenticated clients that wait for a role lookup, by project, by endpoint and by address within an endpoint.
+  // They keep their file descriptors open while they wait, even if `pending_auth` has evicted them.
   SharedLimit role_lookups{4 * size_t{limits.max_unauthenticated}};
+  SharedLimit role_lookups_by_endpoint{SIZE_MAX, 3 * size_t{limits.max_unauthenticated} / 2};
   SharedLimit role_lookups_by_address{SIZE_MAX, limits.max_unauthenticated};
   SharedLimit sessions{limits.sessions}, sessions_by_endpoint{SIZE_MAX, limits.sessions_per_endpoint};
   PasswordThrottle password_throttle{limits.guesses_per_minute};

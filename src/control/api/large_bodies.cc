@@ -14,8 +14,9 @@ Result<std::shared_ptr<void>> LargeBodyBudget::reserve(const std::string& owner,
   {
     const MutexLock lock(mutex_);
     const auto used = bytes_by_owner_.find(owner);
-    if ((used == bytes_by_owner_.end() ? 0 : used->second) + bytes > kLargeBodyBytesMax ||
-        total_bytes_ + bytes > kLargeBodiesBytesMax) {
+    const uint64_t share = (used == bytes_by_owner_.end() ? 0 : used->second) + bytes;
+    const uint64_t reserved = share > kSmallShareBytesMax ? kLargeBodyBytesMax : 0;
+    if (share > kLargeBodyBytesMax || total_bytes_ + bytes + reserved > kLargeBodiesBytesMax) {
       return fail(control::kTooManyRequests, "too many large requests are in progress",
                   "Try again when some of them have finished.");
     }

@@ -13,7 +13,10 @@
 namespace helium::api {
 
 inline constexpr uint64_t kLargeBodyBytesMax = 10 << 20;  // For one body, and for all bodies of one owner together.
-inline constexpr uint64_t kLargeBodiesBytesMax = 40 << 20;
+inline constexpr uint64_t kLargeBodiesBytesMax = 50 << 20;
+// The last kLargeBodyBytesMax of the total are only for owners that use at most this much, so that a few owners with
+// the largest bodies cannot keep all others out.
+inline constexpr uint64_t kSmallShareBytesMax = 1 << 20;
 
 // `pattern` is that of a Route. The handlers of other routes may rely on the usual limit to bound what they store.
 bool accepts_large_body(std::string_view method, std::string_view pattern);

@@ -12,6 +12,7 @@ constexpr const char* kRequestKind = "merge_request";
 constexpr const char* kRecordKind = "merge_record";
 constexpr const char* kNeedsJobLabel = "needs_job";
 constexpr const char* kOpenLabel = "open";
+constexpr size_t kClosedRequestBytesMax = 64 << 10;
 
 // The functions visit_fields() list the stored fields once, for both a FieldWriter and a FieldReader.
 void visit_fields(jobs::State& state, auto& field) {
@@ -208,6 +209,9 @@ void update_branch_names(state::Cluster& cluster, MergeRequest& request) {
 
 Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   request.updated_at = state::unix_millis();
+  // A client could otherwise fill the state by opening and closing large requests. Nothing of a closed one has run.
+  if (request.status == RequestStatus::kClosed && encode_request(request).size() > kClosedRequestBytesMax)
+    request.choices = {};
   std::string body = encode_request(request);
   // A job must always be able to store its outcome, so only a request that is about to be prepared is refused.
   if (body.size() > kRequestBytesMax && request.status == RequestStatus::kPreparing) {

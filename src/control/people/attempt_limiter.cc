@@ -49,7 +49,9 @@ uint64_t AttemptLimiter::arrive(const Attempt& attempt, Clock::time_point now) {
     if (now >= source.window_end) source = {.window_end = now + kWindow};
     ++source.count;
   }
-  waiting_[++last_id_] = names;
+  const auto has_same_address = [&](const auto& each) { return each.second.address == names.address; };
+  if (std::ranges::count_if(waiting_, has_same_address) >= kWaitingPerAddressMax) return ++last_id_;
+  waiting_[++last_id_] = {names, now + kWaitMax};
   if (waiting_.size() > kWaitingMax) {
     uint64_t last = last_id_;
     for (const auto& [id, each] : waiting_) {
@@ -64,6 +66,10 @@ AttemptLimiter::State AttemptLimiter::poll(uint64_t id, Clock::time_point now) {
   const MutexLock lock(mutex_);
   const auto own = waiting_.find(id);
   if (own == waiting_.end()) return State::kRefused;
+  if (now >= own->second.deadline) {
+    waiting_.erase(own);
+    return State::kRefused;
+  }
   if (running_ >= limits_.concurrent || !is_due(own->second, now)) return State::kWaiting;
   for (const auto& [other, names] : waiting_) {
     if (is_due(names, now) && rank(other) < rank(id)) return State::kWaiting;

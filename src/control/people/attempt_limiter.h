@@ -1,5 +1,5 @@
 // AttemptLimiter decides in which order, and how fast, attempts to sign in are checked. Failed attempts slow down their
-// address and their account, but block neither, so an attacker cannot lock a user out.
+// address and their account, but block neither. So an attacker with a few addresses cannot lock a user out.
 //
 // After a number of attempts within 15 minutes that did not succeed, the attempts of an address or an account are
 // kInterval apart. Of those that may start, the one whose address has the fewest attempts goes first. An attempt counts
@@ -28,6 +28,8 @@ class AttemptLimiter {
   static constexpr std::chrono::seconds kInterval{2};
   static constexpr size_t kSourcesMax = 10'000;
   static constexpr size_t kWaitingMax = 48;  // Each occupies a thread. Beyond this, the last in line is refused.
+  static constexpr int kWaitingPerAddressMax = 16;
+  static constexpr std::chrono::seconds kWaitMax{60};
 
   struct Limits {
     size_t concurrent;             // attempts that are checked at the same time
@@ -39,7 +41,7 @@ class AttemptLimiter {
   explicit AttemptLimiter(Limits limits) : limits_(limits) {}
 
   // Waits until the attempt may be checked. The check counts as running until the result is destroyed.
-  // Errors: kTooManyRequests if it is the last in a full line.
+  // Errors: kTooManyRequests if it is the last in a full line, its address has too many in line, or after kWaitMax.
   using Turn = std::shared_ptr<void>;
   Result<Turn> wait_for_turn(const Attempt& attempt);
   // Takes back the count of one attempt that succeeded. Earlier failures stay.
@@ -56,6 +58,9 @@ class AttemptLimiter {
     Clock::time_point window_end{}, next_start{};
     int count = 0;
   };
+  struct Waiting : Attempt {  // The base is a result of source_names().
+    Clock::time_point deadline;
+  };
   static Attempt source_names(const Attempt& attempt);
   Source find(const std::string& name) const REQUIRES(mutex_);
   std::tuple<int, int, uint64_t> rank(uint64_t id) const REQUIRES(mutex_);  // The lowest goes first.
@@ -64,7 +69,7 @@ class AttemptLimiter {
   const Limits limits_;
   Mutex mutex_;
   std::map<std::string, Source> sources_ GUARDED_BY(mutex_);
-  std::map<uint64_t, Attempt> waiting_ GUARDED_BY(mutex_);  // The values are results of source_names().
+  std::map<uint64_t, Waiting> waiting_ GUARDED_BY(mutex_);
   uint64_t last_id_ GUARDED_BY(mutex_) = 0;
   size_t running_ GUARDED_BY(mutex_) = 0;
 };

@@ -74,6 +74,17 @@ TEST(AttemptLimiter, TheOwnerOfAnAccountGoesBeforeAFullLineOfGuesses) {
   EXPECT_EQ(limiter.poll(owner, now + 2s), AttemptState::kStarted);
 }
 
+TEST(AttemptLimiter, AnAddressGetsOnlyAPartOfTheLineAndNoAttemptWaitsForever) {
+  AttemptLimiter limiter({.concurrent = 0, .per_address = 30});
+  const AttemptLimiter::Clock::time_point now{};
+  uint64_t waiting = 0;
+  for (int i = 0; i < AttemptLimiter::kWaitingPerAddressMax; ++i) waiting = limiter.arrive({"10.0.0.1"}, now);
+  EXPECT_EQ(limiter.poll(limiter.arrive({"10.0.0.1"}, now), now), AttemptState::kRefused);
+  EXPECT_EQ(limiter.poll(limiter.arrive({"10.0.0.2"}, now), now), AttemptState::kWaiting);
+  EXPECT_EQ(limiter.poll(waiting, now + 59s), AttemptState::kWaiting);
+  EXPECT_EQ(limiter.poll(waiting, now + 60s), AttemptState::kRefused);
+}
+
 TEST(SqlTickets, ATicketWorksOnceAndExpires) {
   SqlTickets tickets;
   const SqlTickets::Clock::time_point now{};

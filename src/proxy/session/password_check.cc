@@ -48,9 +48,10 @@ Task<ClientResult<void>> PasswordCheck::find_verifier() {
   client_.route = std::move(*route);
 
   const std::string network = network_key(client_.address);
-  const SharedLimit::Slot address_slot(shared_.role_lookups_by_address, client_.route.project + network);
+  const SharedLimit::Slot address_slot(shared_.role_lookups_by_address, target.id + " " + network);
+  const SharedLimit::Slot endpoint_slot(shared_.role_lookups_by_endpoint, target.id);
   const SharedLimit::Slot project_slot(shared_.role_lookups, client_.route.project);
-  if (address_slot.exceeds_limit() || project_slot.exceeds_limit())
+  if (address_slot.exceeds_limit() || endpoint_slot.exceeds_limit() || project_slot.exceeds_limit())
     co_return refuse(kTooManyConnections, fmt::format("too many clients are waiting for {}", target.id));
   connection_.stream.set_deadline(kNever);
   const Clock::time_point deadline = Clock::now() + shared_.wait_timeout();

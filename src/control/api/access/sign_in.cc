@@ -162,6 +162,9 @@ json update_own_user(Call& call) {
   call.caller.user = or_throw(people::update_user(call.cluster, user.id, [&](people::User& stored) -> Status {
     stored.name = name;
     if (hash.empty()) return {};
+    // The check of the current password may have waited for a long time.
+    if (stored.password_hash != user.password_hash)
+      return fail(control::kPermissionDenied, "the password has changed in the meantime", "Sign in again.");
     stored.password_hash = hash;
     HELIUM_ASSIGN(const auto removals, people::session_removals(call.cluster, user.id, call.caller.session->id));
     return call.cluster.state().put(removals);
