@@ -22,7 +22,14 @@ const BASES = {
 /** What the rehearsal did to its copy of the target, or what the merge did to the target. */
 export function MergeSummary({ request }: { request: MergeRequest }) {
   const { branch } = useProjectScope();
-  const { totals, tables = [], problems = [], sequences = [], not_merged = [], stored_code = [] } = request.result ?? {};
+  const {
+    totals,
+    tables = [],
+    problems = [],
+    sequences = [],
+    not_merged = [],
+    stored_code = [],
+  } = request.result ?? {};
   const { base, source, reverted_merge_request_id: reverted } = request;
   return (
     <div className="scroll" tabIndex={0}>
