@@ -590,10 +590,8 @@ bool Conversation::on_setting(std::string_view payload) {
   SessionReport report = parse_session_report(value);
   if (report.may_have_added_state || (report.may_have_removed_state && has_state_)) needs_check_ = true;
   has_large_settings_ = !report.settings;
-  if (report.settings)
-    overrides_ = std::move(*report.settings);
-  else
-    server_->is_reusable = false;
+  if (report.settings) overrides_ = std::move(*report.settings);
+  if (report.has_lasting_state) server_->is_reusable = false;
   return false;
 }
 

@@ -50,6 +50,7 @@ SessionReport parse_session_report(std::string_view value) {
   constexpr size_t kReportBytesMax = 16 << 10;  // only a hostile server sends more
   SessionReport report{value.starts_with('+'), value.starts_with('-')};
   if (value.empty() || value.size() > kReportBytesMax) return report;
+  report.has_lasting_state = value.substr(1) == "!";
   Settings settings;
   for (value.remove_prefix(1); !value.empty();) {
     const std::string_view item = value.substr(0, value.find(' ', 1));
@@ -70,7 +71,7 @@ void ServerState::record_setting(const std::string& name, const std::string& val
   constexpr size_t kSettingBytesMax = 1024;  // each client has a copy, and search_path can have any length
   if (name == kSessionReportName) {
     sends_reports = true;
-    if (!parse_session_report(value).settings) is_reusable = false;
+    if (parse_session_report(value).has_lasting_state) is_reusable = false;
   } else if (reported.size() < kSettingsMax) {
     reported[name.substr(0, wire::kSqlNameBytes)] = value.substr(0, kSettingBytesMax);
   }

@@ -30,6 +30,7 @@ struct SessionReport {
   // All settings that the session has changed, in the database's encoding. Unset if the session cannot
   // move at all, because they are too large or it has state that no reset removes.
   std::optional<Settings> settings;
+  bool has_lasting_state = false;  // If so, the backend must not pass to another client.
 };
 // Parses the value of such a message. A malformed list of settings counts as too large.
 SessionReport parse_session_report(std::string_view value);

@@ -206,7 +206,7 @@ void send_session_report() {
   memcpy(report.bytes, SessionReport::kStart.data(), report.size = SessionReport::kStart.size());
   if (g_has_lasting_state || !append_session_settings(report)) {
     report.size = SessionReport::kStart.size();
-    report.append('*');
+    report.append(g_has_lasting_state ? '!' : '*');
   }
   report.append(0);
   if (g_may_have_added_state || g_may_have_removed_state)
