@@ -1,5 +1,5 @@
-// The precompiled header of control/core and the components above it, in addition to common.h. See precompiled.cmake. It
-// has the headers that most of their units include.
+// The precompiled header of control/core and the components above it, in addition to common.h. See precompiled.cmake.
+// It has the headers that most of their units include.
 
 #include "common/auth/credentials.h"
 #include "common/auth/keyring.h"

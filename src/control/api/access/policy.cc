@@ -14,7 +14,7 @@ Status deny(std::string message, std::string hint = "") {
 Status deny_protected(const AccessFacts& facts, std::string_view cause, std::string_view action) {
   return deny(fmt::format("branch '{}' is protected, {}so {} cannot {}", facts.protected_branch, cause,
                           facts.is_project_key ? "a project key" : "a member", action),
-              ask_an_admin(facts.is_project_key) + ".");
+              advice_for_non_admin(facts.is_project_key) + ".");
 }
 
 Status check_kind_of_caller(Permission permission, const AccessFacts& facts) {

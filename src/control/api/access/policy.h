@@ -61,6 +61,8 @@ Status decide_access(Permission permission, const AccessFacts& facts);
 inline constexpr const char* kCopySetting = "project_keys_copy_protected_branches";
 
 // Returns the advice for a caller who is not an admin, as a sentence without its period.
-inline std::string ask_an_admin(bool is_project_key) { return is_project_key ? "Use an owner key" : "Ask an admin"; }
+inline std::string advice_for_non_admin(bool is_project_key) {
+  return is_project_key ? "Use an owner key" : "Ask an admin";
+}
 
 }  // namespace helium::api

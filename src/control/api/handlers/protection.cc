@@ -30,7 +30,7 @@ Status check_password_not_protected(Call& call, const std::string& name, const c
     if (std::ranges::none_of(catalog.roles, has_password)) continue;
     return fail(control::kPermissionDenied,
                 fmt::format("role '{}' has the same password on the protected branch '{}'", name, timeline.branch_name),
-                ask_an_admin(!call.key.project.empty()) + ", or reset the password on this branch.");
+                advice_for_non_admin(!call.key.project.empty()) + ", or reset the password on this branch.");
   }
   return {};
 }
