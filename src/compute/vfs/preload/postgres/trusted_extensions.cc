@@ -59,7 +59,8 @@ struct ExtensionSymbols {
 // Without all symbols, a script could not be restricted. No extension is presented as trusted in that case.
 const ExtensionSymbols& extension_symbols() { return postgres_symbols<ExtensionSymbols>(); }
 
-Oid g_elevated_extension = 0;  // The extension whose script was opened last, if that was for an ordinary role.
+Oid g_elevated_extension = 0;       // The extension whose script was opened last, if that was for an ordinary role.
+bool g_is_from_allow_list = false;  // If not, PostgreSQL itself trusts that extension.
 bool g_has_function_hooks = false;
 ObjectAccessHook g_next_object_access_hook = nullptr;
 NeedsFmgrHook g_next_needs_fmgr_hook = nullptr;
@@ -99,6 +100,8 @@ bool is_unsafe_builtin(std::string_view name) {
 void check_function_call(Oid function) {
   const ExtensionSymbols& pg = extension_symbols();
   check_function_owner(function);
+  // The scripts that PostgreSQL trusts are written against such attacks, and some call set_config() for that purpose.
+  if (!g_is_from_allow_list) return;
   if (function >= kFirstNormalObjectId) {
     if (pg.volatility(function) != 'i' && pg.extension_of(kPgProc, function) != g_elevated_extension)
       refuse_function(function, "it is neither immutable nor part of the extension");
@@ -209,6 +212,7 @@ FILE* open_extension_file(const char* name) {
   // Such a script makes existing objects part of the extension, and later scripts would then trust them.
   if (file_name_of(path).contains("unpackaged"))
     raise_error("42501", "only a superuser can create an extension from unpackaged objects");
+  g_is_from_allow_list = is_allowed_extension(extension_of_file(path));
   begin_elevated_script();
   const char* const grants = grants_after_script(path);
   return *grants != 0 ? open_with_suffix(name, grants) : nullptr;
