@@ -421,6 +421,8 @@ void add_other_objects(std::vector<Branch>& all) {
 }
 
 // Privileges are listed for each grantee, where they differ from PostgreSQL's defaults. A star is the grant option.
+// The owner of an extension's schema is left out, like those of its other members. A restricted key's branch changes
+// it.
 constexpr char kObjectsQuery[] = R"(
 WITH extension_members AS MATERIALIZED (SELECT classid, objid FROM pg_depend WHERE objid >= 16384 AND deptype = 'e'),
 internal_objects AS MATERIALIZED (SELECT classid, objid FROM pg_depend WHERE objid >= 16384 AND deptype = 'i'),
@@ -428,7 +430,8 @@ relations AS MATERIALIZED (
   SELECT x.tableoid, x.* FROM pg_class x WHERE {user} AND relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't')
 SELECT concat_ws(':', catalog::regclass, o.oid, nullif(subid, 0)), kind, o.oid, number, parent, name, link,
   properties || jsonb_build_object(
-      'owner', CASE WHEN kind NOT IN ('column', 'default privileges') THEN owner::regrole::text END,
+      'owner', CASE WHEN kind NOT IN ('column', 'default privileges') AND NOT details @> '{{"of extension": true}}'
+                    THEN owner::regrole::text END,
       'comment', (SELECT description FROM pg_description
                   WHERE objoid = o.oid AND classoid = catalog AND objsubid = subid AND kind <> 'extension'))
     || coalesce((SELECT jsonb_object_agg('option ' || option_name, option_value) FROM pg_options_to_table(options)),
@@ -485,6 +488,7 @@ SELECT EXISTS (SELECT FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
           SELECT xmin, concat(proname, proacl) FROM pg_proc WHERE tableoid = classid AND oid = objid
           UNION ALL SELECT xmin, concat(relname, relacl, relnatts, relrowsecurity) FROM pg_class
                     WHERE tableoid = classid AND oid = objid
+          UNION ALL SELECT xmin, concat(nspname, nspowner) FROM pg_namespace WHERE tableoid = classid AND oid = objid
           UNION ALL SELECT xmin, pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid = objid
           UNION ALL SELECT xmin, pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = objid AND NOT tgisinternal
           UNION ALL SELECT xmin, concat(polname, polroles, polqual, polwithcheck) FROM pg_policy WHERE polrelid = objid

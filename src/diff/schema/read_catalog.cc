@@ -155,7 +155,7 @@ Result<Catalog> read_catalog(Session& session) {
         {"database_settings", "The settings, the privileges or the comment of the database differ.", present.text(4)});
   if (!present.is_null(5))
     catalog.skipped.push_back({"extension_members",
-                               "Tables or functions of an extension were changed after it was installed.",
+                               "Schemas, tables or functions of an extension were changed after it was installed.",
                                present.text(5)});
   if (present.boolean(3)) HELIUM_TRY(restore_sequence_limits(session, catalog, addresses));
   return catalog;

@@ -87,6 +87,7 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     api, main = cluster.api, protected_project(cluster, version)
     if cluster.is_isolated:
         main.sql("CREATE EXTENSION file_fdw; CREATE ROLE app; CREATE TABLE of_app (id int PRIMARY KEY); ALTER TABLE of_app OWNER TO app")
+        main.sql("CREATE SCHEMA of_extension; ALTER EXTENSION file_fdw ADD SCHEMA of_extension")
         assert main.sql("SELECT escapes()").count("; ") == 15  # Every attempt works for a superuser.
     else:
         main.sql("CREATE TABLE of_app (id int PRIMARY KEY)")
@@ -106,6 +107,7 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     password = agent("POST", work.path + "/roles", {"role": {"name": "later"}})["role"]["password"]
     agent("POST", work.endpoint + "/restart")
     assert work.sql("SELECT escapes()") == work.sql("SELECT escapes()", user="later", password=password) == ""
+    assert work.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'of_extension' AND nspowner = 10") == cluster.is_isolated
     assert not work.sql("SELECT bool_or(rolbypassrls) FROM pg_roles WHERE rolname <> 'cloud_admin'")
 
     work.sql("UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")

@@ -12,13 +12,17 @@ namespace {
 
 // An extension expects that a superuser owns its objects. The owner of cron.job could schedule a job for cloud_admin,
 // and the owner of a function in C may call it although its script has revoked that right. A table takes its sequences
-// with it.
+// with it. The owner of the schema cron could rename it, and put another table in the place of cron.job.
 constexpr const char* kTakeOverExtensionObjects = R"(
   SELECT format('ALTER %s %s OWNER TO cloud_admin', CASE WHEN p.oid IS NULL THEN 'TABLE' ELSE 'ROUTINE' END,
                 (pg_identify_object(classid, objid, 0)).identity)
   FROM pg_depend d LEFT JOIN pg_proc p ON (classid, objid) = (p.tableoid, p.oid)
                    LEFT JOIN pg_class c ON (classid, objid) = (c.tableoid, c.oid) AND relkind IN ('r', 'p', 'v', 'm')
-  WHERE deptype = 'e' AND coalesce(proowner, relowner) NOT IN ({}))";
+  WHERE deptype = 'e' AND coalesce(proowner, relowner) NOT IN ({0})
+  UNION ALL SELECT format('ALTER SCHEMA %I OWNER TO cloud_admin', nspname) FROM pg_namespace n
+  WHERE nspowner NOT IN ({0}) AND (
+    EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (n.tableoid, n.oid, 'e')) OR
+    nspname = 'cron' AND EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron')))";
 
 constexpr const char* kRevokeServerRoles = R"(
   SELECT format('REVOKE %s FROM %s', roleid::regrole, member::regrole)
