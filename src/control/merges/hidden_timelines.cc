@@ -2,6 +2,8 @@
 
 #include <thread>
 
+#include "control/core/endpoints/inherited_settings.h"
+#include "control/core/endpoints/library_settings.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/storage_errors.h"
 #include "control/merges/merge_program.h"
@@ -38,7 +40,8 @@ Status create_hidden_timeline(jobs::Job& job, state::Cluster& cluster,
   return cluster.refresh();
 }
 
-control::Endpoint rehearsal_endpoint(const control::Endpoint& primary, const state::TimelineConfig& branch) {
+control::Endpoint rehearsal_endpoint(const state::ClusterConfig& config, const control::Endpoint& primary,
+                                     const state::TimelineConfig& branch) {
   control::Endpoint endpoint{.name = "rehearsal-" + to_string(branch.id).substr(0, 20), .tenant = primary.tenant};
   endpoint.set_branch(branch);
   endpoint.has_fixed_ports = false;
@@ -52,8 +55,15 @@ control::Endpoint rehearsal_endpoint(const control::Endpoint& primary, const sta
                        // A script must not read the target's statement texts, which may contain its passwords.
                        {"pg_stat_statements.save", "off"},
                        {"autovacuum", "off"}};
-  // The scripts may need the target's libraries and limits. A setting that is listed above stays as it is.
-  endpoint.settings.insert(primary.settings.begin(), primary.settings.end());
+  // The scripts may need the target's libraries and limits. A setting that is listed above stays as it is. A script can
+  // read all settings, so those of applications, commands and connection strings are left out.
+  const auto of_libraries =
+      control::select_library_settings(control::effective_pg_settings(config, primary.tenant, primary.settings));
+  for (const auto& [name, value] : primary.settings) {
+    const bool is_of_application = name.contains('.') && !name.starts_with("helium.") && !of_libraries.contains(name);
+    if (!is_of_application && !name.ends_with("_command") && !name.ends_with("conninfo"))
+      endpoint.settings.emplace(name, value);
+  }
   return endpoint;
 }
 
@@ -103,7 +113,7 @@ Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeReq
   HELIUM_TRY(cluster->load(job.tenant()));
   const state::TimelineConfig* branch = cluster->config.find_timeline({job.tenant(), spec.id});
   if (branch == nullptr || branch->branch.is_purging) return fail(control::kObjectNotFound, "branch not found");
-  const control::Endpoint endpoint = rehearsal_endpoint(primary, *branch);
+  const control::Endpoint endpoint = rehearsal_endpoint(cluster->config, primary, *branch);
   HELIUM_TRY(control::store_endpoint(*cluster, endpoint, cluster->identity()));
   return endpoint;
 }

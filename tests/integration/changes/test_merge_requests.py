@@ -148,6 +148,9 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     request = open_merge(dev, shop, scripts={"before": f"DO $$ BEGIN RAISE 'found %', ({verifier}); END $$"})
     found = request.expect("conflicts")["result"]["problems"][0]["detail"]
     assert "found SCRAM-SHA-256" in found and shop.sql(verifier) not in found
+    api.cluster.helium("endpoint", "set", shop.endpoint_id, "-c", "app.signing=marker", "-c", "geqo_effort=7")
+    settings = "DO $$ BEGIN RAISE 'found % %', current_setting('app.signing', true), current_setting('geqo_effort'); END $$"
+    assert request.patch(scripts={"before": settings}).expect("conflicts")["result"]["problems"][0]["detail"] == "found <NULL> 7"
     request.post("close")
     wait_for_clean_up(shop, snapshots=0)
 
