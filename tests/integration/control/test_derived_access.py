@@ -35,12 +35,15 @@ def create_key(creator, path="/api_keys", **options):
 def test_other_addresses_get_no_rows(api, main, review):
     (dev, request), other = review, api.project()
     diff = f"{main.project}/diffs/" + api("GET", request)["merge_request"]["diff_id"]
+    expression = {"database_name": "neondb", "schema_name": "public", "table_name": "t", "column_name": "x", "kind": "expression",
+                  "masking_function": "1 / x"}
     requests = [("GET", request, None), ("GET", request + "/conflicts", None), ("POST", request + "/update", {}),
                 ("POST", main.project + "/merge_requests", {"source_branch_id": dev.id}),
                 ("POST", main.project + "/diffs", {"from": {"branch_id": main.id}, "to": {"branch_id": dev.id}}),
                 ("POST", main.project + "/row_histories", {"branch_id": main.id, "table": "t", "key": {"x": "1"}}),
                 ("GET", main.endpoint + "/sessions", None), ("GET", main.endpoint + "/slow_queries", None),
                 ("POST", main.path + "/logs/query", {}),
+                ("POST", main.project + "/branch_anonymized", {"masking_rules": [expression]}),
                 ("POST", other.project + "/branch_copies", {"source_project_id": main.project_id, "kind": "anonymized"})]
 
     def allow(addresses, only_protected=False):

@@ -11,8 +11,8 @@ Status deny(std::string message, std::string hint = "") {
   return fail(control::kPermissionDenied, std::move(message), std::move(hint));
 }
 
-Status deny_protected(const AccessFacts& facts, std::string_view cause, std::string_view action) {
-  return deny(fmt::format("branch '{}' is protected, {}so {} cannot {}", facts.protected_branch, cause,
+Status deny_protected(const AccessFacts& facts, std::string_view action) {
+  return deny(fmt::format("branch '{}' is protected, so {} cannot {}", facts.protected_branch,
                           facts.is_project_key ? "a project key" : "a member", action),
               advice_for_non_admin(facts.is_project_key) + ".");
 }
@@ -47,7 +47,7 @@ Status check_role(Permission permission, const AccessFacts& facts, people::Role 
 
 Status check_copy(const AccessFacts& facts) {
   if (facts.is_admin() || facts.allows_copies || facts.protected_branch.empty()) return {};
-  return deny_protected(facts, fmt::format("and the project's setting {} is false, ", kCopySetting), "copy its data");
+  return deny_protected(facts, fmt::format("copy its data while the project's setting {} is false", kCopySetting));
 }
 
 }  // namespace
@@ -61,8 +61,7 @@ Status decide_access(Permission permission, const AccessFacts& facts) {
     case kChange:
     case kPasswords:
       HELIUM_TRY(check_role(permission, facts, people::Role::kMember));
-      return facts.is_admin() || facts.protected_branch.empty() ? Status()
-                                                                : deny_protected(facts, "", "make this request");
+      return facts.is_admin() || facts.protected_branch.empty() ? Status() : deny_protected(facts, "make this request");
     case kAnyWriter:
     case kNewProject: return check_role(permission, facts, people::Role::kMember);
     case kAllProjects:

@@ -129,6 +129,12 @@ struct CopyRequest {
   bool is_anonymized = false, awaits_rows = false, keeps_unlisted = false;
 };
 
+// An expression can reveal any value of the source, through the success or failure of the copy.
+Permission permission_to_copy(const MaskingRules& rules) {
+  const auto is_expression = [](const control::MaskingRule& rule) { return rule.kind == "expression"; };
+  return std::ranges::any_of(rules, is_expression) ? Permission::kReadRows : Permission::kCopyBranch;
+}
+
 void submit_copy(Call& call, const CopyRequest& request) {
   json annotation = request.annotation.string_map();
   if (control::json_text(annotation).size() > 4096) request.annotation.reject("must not be larger than 4096 bytes");
@@ -149,7 +155,7 @@ void submit_copy(Call& call, const CopyRequest& request) {
     const state::TimelineConfig from = source_call.branch(source_id);
     if (const state::TimelineConfig* ancestor = source_call.project().find_timeline(source.spec.ancestor))
       // Another project may allow other addresses.
-      authorize(source_call, is_same_project ? Permission::kCopyBranch : Permission::kReadRows,
+      authorize(source_call, is_same_project ? permission_to_copy(rules) : Permission::kReadRows,
                 {.timeline = ancestor, .lsn = source.spec.creation.ancestor_lsn});
     const control::CopyStep step{.source_project_id = to_string(source_call.project().id),
                                  .source_branch_id = source_id,
@@ -339,7 +345,7 @@ void start_anonymization(Call& call) {
     record.awaits_rows = still_awaits_rows(record);
     const TimelineId target = call.branch().id;
     const state::TimelineConfig source = record.awaits_rows ? call.branch(record.source_branch_id) : call.branch();
-    authorize(call, Permission::kCopyBranch,
+    authorize(call, permission_to_copy(stored_masking_rules(call)),
               {.timeline = &source,
                .lsn = record.awaits_rows && !record.source_lsn.empty() ? parse_lsn(record.source_lsn).value_or(Lsn())
                                                                        : source.start_lsn});
