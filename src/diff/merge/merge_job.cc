@@ -340,7 +340,7 @@ Status MergeAttempt::write() {
   HELIUM_ASSIGN(const std::vector<Row> replication_role, session_.query("SHOW session_replication_role"));
   if (replication_role.at(0).text(0) == "replica") {
     outcome_.problems.push_back({.kind = "script",
-                                 .message = "a script or a trigger has left session_replication_role at replica, so "
+                                 .message = "a function has left session_replication_role at replica, so "
                                             "the foreign keys of the merged rows would not be checked",
                                  .hint = "Make it reset that setting."});
   }

@@ -73,8 +73,14 @@ def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_al
 def test_the_outcome_is_not_decided_while_the_backend_of_a_killed_job_can_still_commit(fork):
     f = fork(TWO_TABLES).change(CHANGE_BOTH)
     # The first script arranges that COMMIT waits for a lock of this test.
-    hold = """CREATE FUNCTION pg_temp.wait() RETURNS int LANGUAGE sql AS
-              'SELECT pg_advisory_xact_lock(1); SELECT 1'; DECLARE held CURSOR WITH HOLD FOR SELECT pg_temp.wait()"""
+    hold = """CREATE TEMP TABLE queue (); CREATE FUNCTION pg_temp.wait() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                IF current_query() = 'COMMIT' THEN PERFORM pg_advisory_xact_lock(1);
+                ELSE SET CONSTRAINTS ALL DEFERRED; INSERT INTO pg_temp.queue DEFAULT VALUES;
+                END IF;
+                RETURN NULL;
+              END $$;
+              CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON queue INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pg_temp.wait();
+              INSERT INTO queue DEFAULT VALUES"""
     with f.target.connect() as blocker:
         blocker.execute("SELECT pg_advisory_lock(1)")
         job = start_job(f.job(scripts={"before": hold}))
