@@ -137,6 +137,8 @@ class Pool : public std::enable_shared_from_this<Pool> {
   Worker& worker;
   const std::shared_ptr<Usage> usage;
   StatementStore statements;
+  // Its only owner may use a quarter, which is half of the project's share of Shared::message_memory.
+  MemoryBudget message_memory{size_t{worker.shared.limits.statement_megabytes} << 19};
   Lending lending;
   std::unordered_map<Id, PoolMember*> members;
   Id last_id = 0;  // of a group or a member
@@ -359,5 +361,7 @@ std::shared_ptr<const ServerConnection> PoolMember::sample_connection() const {
 }
 
 StatementStore& PoolMember::statements() { return pool_->statements; }
+
+MemoryBudget& PoolMember::message_memory() { return pool_->message_memory; }
 
 }  // namespace helium::proxy

@@ -47,6 +47,7 @@ class PoolMember {
   // Returns the connection that was opened last for clients like this one, if it is still usable. Otherwise null.
   std::shared_ptr<const ServerConnection> sample_connection() const;
   StatementStore& statements();
+  MemoryBudget& message_memory();  // for the incomplete messages of this endpoint's clients
 
  private:
   friend class Pool;

@@ -67,7 +67,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   Task<> on_data(std::string_view bytes) override {
     std::string& to_client = scratch_buffer();
     ClientResult<void> translated = conversation_->from_server(bytes, to_client);
-    if (translated && !memory_.resize(conversation_->buffer_bytes())) translated = no_memory_for_messages();
+    if (translated && !reserve_buffers()) translated = no_memory_for_messages();
     connection_->usage().egress_bytes.Increment(static_cast<double>(to_client.size()));
     is_responding_ = true;
     const bool is_connected = co_await client_.write(to_client);
@@ -92,6 +92,11 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   }
 
  private:
+  bool reserve_buffers() {
+    const size_t bytes = conversation_->buffer_bytes();
+    return endpoint_memory_.resize(bytes) && memory_.resize(bytes);
+  }
+
   Clock::time_point queue_deadline() const {
     return Clock::now() + std::chrono::seconds(shared_.limits.pool_wait_seconds);
   }
@@ -146,7 +151,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
       std::string& out = scratch_buffer();
       const uint64_t responses_seen = response_count_;
       ClientResult<Conversation::Needs> needs = conversation_->advance(out);
-      if (needs && !memory_.resize(conversation_->buffer_bytes())) needs = no_memory_for_messages();
+      if (needs && !reserve_buffers()) needs = no_memory_for_messages();
       if (!out.empty() && member_.is_paused()) {
         const ClientResult<void> sent = co_await resume_and_send(out);
         if (!sent) needs = std::unexpected(sent.error());
@@ -268,7 +273,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   Stream& client_;
   const std::string endpoint_;
   PoolMember member_;
-  MemoryBudget::Share memory_;
+  MemoryBudget::Share memory_, endpoint_memory_{member_.message_memory(), ""};
   std::optional<Conversation> conversation_;
   std::string cancel_key_, timeline_;
   std::weak_ptr<AgentLink> link_;  // of the compute that the client used last
