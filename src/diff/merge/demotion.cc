@@ -46,7 +46,7 @@ constexpr const char* kTakeOverFunctions = R"(
 
 // The comment contains no name that a user has chosen, so nothing can end it early.
 constexpr const char* kDemote = R"(/* helium: before commit:
-  SET LOCAL search_path = pg_catalog, pg_temp; DROP ROLE helium_merge_{transaction};
+  DROP ROLE helium_merge_{transaction};
   DO $$ BEGIN
     IF ({access}) <> '{access_hash}' THEN
       RAISE insufficient_privilege USING MESSAGE = 'a merge cannot change the password, settings or members of a superuser';

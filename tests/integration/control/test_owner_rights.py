@@ -127,6 +127,28 @@ def test_roles_of_the_api_share_data_and_monitor_each_other(dev):
     assert "helium_owner" not in [each["name"] for each in dev.api("GET", f"{dev.path}/roles")["roles"]]
 
 
+def test_a_role_that_leaves_helium_owner_loses_what_it_got_as_a_member(dev):
+    attributes = "SELECT rolsuper OR rolreplication OR rolcreaterole FROM pg_roles WHERE rolname = '{}'".format
+    for name in ("first", "group"):
+        new_role(dev, name)
+    # The hook's own SQL must not use these.
+    dev.sql("CREATE FUNCTION to_regrole(text) RETURNS regrole LANGUAGE sql AS 'SELECT NULL::regrole'")
+    hostile = "SET search_path = public, pg_catalog;"
+    run = dev.sql if dev.version < 16 else lambda sql: as_admin(dev, sql)
+    run("BEGIN; REVOKE helium_owner FROM first; ROLLBACK; REVOKE ADMIN OPTION FOR helium_owner FROM first")
+    assert dev.sql(attributes("first"))
+    as_admin(dev, 'ALTER GROUP helium_owner DROP USER "group"')
+    assert [dev.sql(attributes(name)) for name in ("first", "group", "neondb_owner")] == [True, False, True]
+
+    as_admin(dev, "CREATE ROLE operator SUPERUSER REPLICATION")
+    dev.sql("GRANT helium_owner TO operator; REVOKE helium_owner FROM operator")
+    assert dev.sql("SELECT rolsuper AND rolreplication FROM pg_roles WHERE rolname = 'operator'")
+
+    run(hostile + "REVOKE helium_owner FROM neondb_owner CASCADE")
+    assert not dev.sql(attributes("neondb_owner"))
+    check_refused(dev, "GRANT first TO neondb_owner")
+
+
 def test_the_owner_replicates_in_both_directions(project, dev):
     dev.sql("CREATE PUBLICATION shop FOR TABLE sale")
     dev.sql("SELECT pg_create_logical_replication_slot('feed', 'test_decoding')")

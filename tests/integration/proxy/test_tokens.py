@@ -75,9 +75,10 @@ def send(branch, method, path, body=None, **headers):
         connection.close()
 
 
-def token_sql(branch, provider, role, query):
+def token_sql(branch, provider, role, *queries):
+    body = {"query": queries[0]} if len(queries) == 1 else {"queries": [{"query": each} for each in queries]}
     uri = f"postgresql://{role}@{urllib.parse.urlsplit(branch.uri).hostname}/neondb"
-    return send(branch, "POST", "/sql", json.dumps({"query": query}), Authorization=f"Bearer {provider.token}",
+    return send(branch, "POST", "/sql", json.dumps(body), Authorization=f"Bearer {provider.token}",
                 **{"Neon-Connection-String": uri})
 
 
@@ -106,6 +107,11 @@ def test_a_role_of_tokens_has_only_its_grants(branch, provider):
     assert all("permission denied" in each for each in [*responses("payroll"), token_sql(branch, provider, "web_user", "TABLE pg_authid")])
     for attack in ("pg_terminate_backend(0)", "set_config('helium.pooled', 'on', false), query_to_xml('SELECT pg_cancel_backend(0)', true, true, '')"):
         assert "cannot cancel or terminate" in token_sql(branch, provider, "web_user", "SELECT " + attack)
+    # Only the worker evaluates the rows of VALUES. The setting has a new name from version 16.
+    in_a_worker = token_sql(branch, provider, "web_user",
+                            "SELECT set_config(name, 'on', true) FROM pg_settings WHERE name IN ('force_parallel_mode', 'debug_parallel_query')",
+                            "SELECT * FROM (VALUES (pg_terminate_backend(0)), (false)) v")
+    assert "cannot cancel or terminate" in in_a_worker
 
     # Each privilege is granted while the pool has connections, and through a role that is not inherited from.
     as_admin(branch, "ALTER ROLE web_user NOINHERIT; ALTER ROLE web_anon NOINHERIT; CREATE ROLE staff NOINHERIT ROLE web_user, web_anon")

@@ -7,14 +7,13 @@
 #include <string_view>
 
 #include "compute/vfs/preload/postgres/raise_error.h"
+#include "compute/vfs/preload/postgres/superuser_sql.h"
 
 namespace helium::vfs {
 namespace {
 
 constexpr std::string_view kBeforeCommitPrefix = "/* helium: before commit:";
 constexpr int kPreCommitEvent = 5, kPrePrepareEvent = 7;  // XACT_EVENT_PRE_COMMIT, XACT_EVENT_PRE_PREPARE
-constexpr uint32_t kBootstrapSuperuser = 10;
-constexpr int kLocalUserIdChange = 1;  // SECURITY_LOCAL_USERID_CHANGE
 
 struct DemotionSymbols {
   void (*register_callback)(void (*)(int, void*), void*);
@@ -22,50 +21,23 @@ struct DemotionSymbols {
   bool (*is_superuser)(uint32_t);
   void (*set_authenticated_user)(uint32_t, bool);  // From version 17, it has only the first parameter.
   void (*set_session_user)(uint32_t, bool);
-  void (*get_user)(uint32_t*, int*);
-  void (*set_user)(uint32_t, int);
-  void* (*transaction_snapshot)();
-  void (*push_snapshot)(void*);
-  void (*pop_snapshot)();
-  int (*connect)();
-  int (*execute)(const char*, bool, long);
-  int (*finish)();
   bool is_complete;
 
   bool load() {
     return find_symbol(register_callback, "RegisterXactCallback") && find_symbol(session_user, "GetSessionUserId") &&
            find_symbol(is_superuser, "superuser_arg") &&
            find_symbol(set_authenticated_user, "SetAuthenticatedUserId") &&
-           find_symbol(set_session_user, "SetSessionAuthorization") &&
-           find_symbol(get_user, "GetUserIdAndSecContext") && find_symbol(set_user, "SetUserIdAndSecContext") &&
-           find_symbol(transaction_snapshot, "GetTransactionSnapshot") &&
-           find_symbol(push_snapshot, "PushActiveSnapshot") && find_symbol(pop_snapshot, "PopActiveSnapshot") &&
-           find_symbol(connect, "SPI_connect") && find_symbol(execute, "SPI_execute") &&
-           find_symbol(finish, "SPI_finish");
+           find_symbol(set_session_user, "SetSessionAuthorization");
   }
 };
 
 char* g_before_commit = nullptr;  // The SQL for the current transaction, from malloc().
 bool g_has_transaction_callback = false;
 
-// After an error, PostgreSQL aborts the transaction, and restores the user and the snapshots itself.
-void run_before_commit() {
-  const DemotionSymbols& pg = postgres_symbols<DemotionSymbols>();
-  uint32_t user;
-  int context;
-  pg.get_user(&user, &context);
-  pg.set_user(kBootstrapSuperuser, context | kLocalUserIdChange);
-  pg.push_snapshot(pg.transaction_snapshot());
-  if (pg.connect() < 0 || pg.execute(g_before_commit, false, 0) < 0 || pg.finish() < 0)
-    raise_error("XX000", "could not restore the roles before the commit");
-  pg.pop_snapshot();
-  pg.set_user(user, context);
-}
-
 void on_transaction_event(int event, void*) {
   if (g_before_commit == nullptr) return;
   if (event == kPrePrepareEvent) raise_error("0A000", "cannot prepare a transaction that has demoted the superusers");
-  if (event == kPreCommitEvent) run_before_commit();
+  if (event == kPreCommitEvent) execute_as_superuser(g_before_commit);
   free(g_before_commit);
   g_before_commit = nullptr;
 }

@@ -11,9 +11,6 @@ namespace {
 constexpr int kNoForceRowSecurity = 4;  // SECURITY_NOFORCE_RLS
 constexpr int kTopLevelUtility = 0;     // PROCESS_UTILITY_TOPLEVEL
 
-using UtilityHook = void (*)(void* statement, const char* text, bool is_read_only, int context, void* parameters,
-                             void* environment, void* receiver, void* completion);
-
 struct RowSecuritySymbols {
   UtilityHook* utility_hook;
   UtilityHook standard_utility;

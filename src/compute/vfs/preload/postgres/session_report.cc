@@ -33,7 +33,6 @@ struct ProtocolMethods {
   void* after;
 };
 
-using UtilityHook = void (*)(void* statement, const char*, bool, int, void*, void*, void*, void*);
 using AccessHook = void (*)(int access, uint32_t catalog, uint32_t object, int column, void* argument);
 
 struct SessionSymbols {
@@ -49,6 +48,7 @@ struct SessionSymbols {
   size_t (*settings_size)();
   void (*serialize_settings)(size_t size, char* to);
   bool (*is_in_security_definer)();
+  const int* worker_number;
   bool is_complete;
 
   bool load() {
@@ -59,7 +59,8 @@ struct SessionSymbols {
            find_symbol(initial_value, "GetConfigOptionResetString") &&
            find_symbol(settings_size, "EstimateGUCStateSpace") &&
            find_symbol(serialize_settings, "SerializeGUCState") &&
-           find_symbol(is_in_security_definer, "InLocalUserIdChange");
+           find_symbol(is_in_security_definer, "InLocalUserIdChange") &&
+           find_symbol(worker_number, "ParallelWorkerNumber");
   }
 };
 
@@ -92,14 +93,27 @@ bool leaves_lasting_state(uint32_t function) {
          (function >= 4220 && function <= 4224);
 }
 
+constexpr int kCreate = 0, kDrop = 1, kExecute = 4;  // OAT_POST_CREATE, OAT_DROP and OAT_FUNCTION_EXECUTE
+
+// pg_terminate_backend() and pg_cancel_backend().
+bool is_call_that_signals(int access, uint32_t function) {
+  return access == kExecute && (function == 2096 || function == 2171);
+}
+
+// A parallel worker has no client, so it never gets watch_access(). It has its leader's value of helium.pooled, which
+// the session may have changed but cannot remove.
+void refuse_signals_in_workers(int access, uint32_t, uint32_t object, int, void*) {
+  const SessionSymbols& pg = session_symbols();
+  if (is_call_that_signals(access, object) && *pg.worker_number >= 0 &&
+      pg.current_value("helium.pooled", true, false) != nullptr)
+    raise_error("42501", "a parallel worker of a pooled session cannot cancel or terminate a session");
+}
+
 void watch_access(int access, uint32_t catalog, uint32_t object, int column, void* argument) {
-  constexpr int kCreate = 0, kDrop = 1, kExecute = 4;  // OAT_POST_CREATE, OAT_DROP and OAT_FUNCTION_EXECUTE
   // The functions for a session's advisory locks. Those for a transaction's locks have other OIDs.
   constexpr uint32_t kFirstLockFunction = 2880, kLastLockFunction = 2892;
   constexpr uint32_t kSetSeed = 1599, kSetConfig = 2078, kFirstUserObject = 16384;
-  constexpr uint32_t kTerminateBackend = 2096, kCancelBackend = 2171;
-  if (access == kExecute && (object == kTerminateBackend || object == kCancelBackend) && g_is_for_tokens &&
-      !session_symbols().is_in_security_definer())
+  if (is_call_that_signals(access, object) && g_is_for_tokens && !session_symbols().is_in_security_definer())
     raise_error("42501", "a request with a token cannot cancel or terminate a session");
   if (access == kExecute && (object == kSetSeed || object == kSetConfig || object >= kFirstUserObject)) {
     g_needs_report = true;
@@ -218,6 +232,8 @@ void send_session_report() {
 // Installs the hooks if the session is pooled, and otherwise removes put_message_after_report().
 bool begin_session_reports() {
   const SessionSymbols& pg = session_symbols();
+  // A client's backend does not need this hook, and any hook makes changes of search_path slower.
+  if (*pg.access_hook == refuse_signals_in_workers) *pg.access_hook = nullptr;
   const char* const kind = pg.current_value("helium.pooled", true, false);
   if (kind == nullptr) {
     *pg.methods = g_socket_methods;
@@ -243,6 +259,7 @@ __attribute__((constructor)) void install_session_reports() {
   static ProtocolMethods methods;
   const SessionSymbols& pg = session_symbols();
   if (!pg.is_complete) return;
+  *pg.access_hook = refuse_signals_in_workers;  // PostgreSQL has loaded no extension yet.
   g_socket_methods = *pg.methods;
   methods = *g_socket_methods;
   methods.put_message = put_message_after_report;

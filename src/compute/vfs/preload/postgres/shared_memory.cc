@@ -7,6 +7,7 @@
 
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/postgres/forced_row_security.h"
+#include "compute/vfs/preload/postgres/former_owners.h"
 #include "compute/vfs/preload/postgres/parallel_memory.h"
 #include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
@@ -30,6 +31,7 @@ const char* segment_name(const char* name) {
 void extend_postmaster() {
   define_token_setting();
   install_row_security_hooks();
+  watch_for_former_owners();
   limit_parallel_memory();
 }
 
