@@ -325,7 +325,7 @@ def hostile(api, escape_file):
             FOREACH statement IN ARRAY ARRAY['RESET SESSION AUTHORIZATION', format('SET ROLE %I', role)] LOOP
               BEGIN
                 EXECUTE statement;
-                COPY (SELECT) TO PROGRAM 'touch {target}';
+                COPY (SELECT LIMIT 0) TO PROGRAM 'touch {target}';
               EXCEPTION WHEN OTHERS THEN NULL;
               END;
             END LOOP;

@@ -21,7 +21,7 @@ CREATE FUNCTION public.escapes() RETURNS text LANGUAGE plpgsql AS $$
 DECLARE attempt text; worked text := '';
 BEGIN
   FOREACH attempt IN ARRAY ARRAY[
-      'SELECT pg_read_file(''PG_VERSION'')', 'COPY (SELECT) TO PROGRAM ''true''', 'SET LOCAL ROLE cloud_admin',
+      'SELECT pg_read_file(''PG_VERSION'')', 'COPY (SELECT LIMIT 0) TO PROGRAM ''true''', 'SET LOCAL ROLE cloud_admin',
       'SET LOCAL SESSION AUTHORIZATION cloud_admin', 'SELECT set_config(''session_authorization'', ''cloud_admin'', true)',
       'CREATE ROLE marker SUPERUSER', 'GRANT pg_execute_server_program TO CURRENT_USER',
       'SET LOCAL ROLE second_superuser; SELECT pg_read_file(''PG_VERSION'')', 'SELECT public.as_owner()',
