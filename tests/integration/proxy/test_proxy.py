@@ -11,7 +11,6 @@ import re
 import resource
 import signal
 import socket
-import statistics
 import struct
 import subprocess
 import time
@@ -257,9 +256,18 @@ def test_the_time_to_a_challenge_does_not_reveal_whether_a_role_exists(api, main
         client_at_challenge(main, role).socket.close()
         return time.monotonic() - began
 
+    # Other load only adds time, so the shortest time of each role approaches the work for it. The order is random,
+    # because the proxy's threads take connections in turn, and one of them may be slower than the other.
+    order = random.Random(1)
     for prepare in (lambda: main.sql("SELECT 1"), lambda: wait_for_idle_suspend(main)):
         prepare()
-        ratio = statistics.median(seconds(OWNER) / seconds("nobody") for _ in range(60))
+        times = {OWNER: [], "nobody": []}
+        for _ in range(20):
+            for role in order.sample(60 * list(times), 120):
+                times[role].append(seconds(role))
+            ratio = min(times[OWNER]) / min(times["nobody"])
+            if 2 / 3 < ratio < 3 / 2:
+                break
         assert 2 / 3 < ratio < 3 / 2, ratio
 
 
