@@ -72,7 +72,8 @@ int main(int argc, char** argv) {
     app.add_option("--" + name, value, help).show_default().positive().from_environment(variable);
   };
   add_number_option("threads", options.threads, "Number of threads that serve clients");
-  add_number_option("strangers", options.limits.max_unauthenticated, "Maximum number of unauthenticated connections");
+  add_number_option("unauthenticated", options.limits.max_unauthenticated,
+                    "Maximum number of unauthenticated connections");
   add_number_option("sessions", options.limits.sessions,
                     "Maximum number of sessions. One project can use half of those that the others leave");
   add_number_option("sessions-per-endpoint", options.limits.sessions_per_endpoint,

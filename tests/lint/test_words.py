@@ -54,7 +54,6 @@ FIXED_NAMES = [
     r"look_?[uU]p|Look[uU]p",
     # Command-line options.
     r"--cluster-folder\b",
-    r'--strangers\b|(?<=add_number_option\()"strangers"',
     # Environment variables.
     r"\bHELIUM_VFS_BELL_FD\b",
     # The protocol parameter and HTTP header that has the cluster's directory.

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.sanitized_long
 
 @pytest.fixture
 def proxy(temp_dir):
-    with StandaloneProxy(temp_dir, "--strangers", "20", "--guesses-per-minute", "3", "--login-seconds", "600") as running:
+    with StandaloneProxy(temp_dir, "--unauthenticated", "20", "--guesses-per-minute", "3", "--login-seconds", "600") as running:
         yield running
 
 
