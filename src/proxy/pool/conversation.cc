@@ -589,7 +589,7 @@ bool Conversation::on_setting(std::string_view payload) {
   server_->must_reset_shared = true;
   SessionReport report = parse_session_report(value);
   if (report.may_have_added_state || (report.may_have_removed_state && has_state_)) needs_check_ = true;
-  has_large_settings_ = !report.settings;
+  cannot_move_ = !report.settings;
   if (report.settings) overrides_ = std::move(*report.settings);
   if (report.has_lasting_state) server_->is_reusable = false;
   return false;

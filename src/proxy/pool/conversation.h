@@ -56,7 +56,7 @@ class Conversation {
   bool is_idle() const;
   // Returns true if the server may have session state that would be lost with it. Otherwise another client can have the
   // server while this one is idle.
-  bool is_pinned() const { return has_state_ || needs_check_ || has_large_settings_; }
+  bool is_pinned() const { return has_state_ || needs_check_ || cannot_move_; }
   // Returns a query for the server that finds out whether the client is pinned, or an empty string if that is known.
   // Requires is_idle(). The client may send further requests at once.
   std::string begin_check();
@@ -138,9 +138,10 @@ class Conversation {
   // What the client's latest unnamed statement and its latest portal deallocate, if anything.
   std::optional<Deallocation> unnamed_deallocation_, portal_deallocation_;
 
-  bool has_state_ = false;           // the last check has found session state, has failed or is in progress
-  bool needs_check_ = false;         // that may have changed since
-  bool has_large_settings_ = false;  // the settings are too large to report, so overrides_ is outdated
+  bool has_state_ = false;    // the last check has found session state, has failed or is in progress
+  bool needs_check_ = false;  // that may have changed since
+  // The last report had no settings, because they are too large or the session has state that no reset removes.
+  bool cannot_move_ = false;
 
   ServerState* server_ = nullptr;
   std::deque<Request> requests_;
