@@ -990,12 +990,48 @@ paths:
                     properties: {next: {type: string, description: 'The cursor of the next page, if there is one.'}}
         default: {$ref: '#/components/responses/Error'}
 
+  /projects/{project_id}/merge_rules:
+    parameters: [{$ref: '#/components/parameters/project_id'}]
+    get:
+      tags: [Merge requests]
+      summary: List the merge rules
+      description: A rule decides a column that both sides of a merge have changed.
+      x-key: writer
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_rules: {type: array, items: {$ref: '#/components/schemas/MergeRule'}}}}
+        default: {$ref: '#/components/responses/Error'}
+    put:
+      tags: [Merge requests]
+      summary: Replace the merge rules
+      description: An open merge request keeps the rules of its last preparation until it is updated.
+      x-key: owner
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [merge_rules]
+              properties:
+                merge_rules: {type: array, items: {$ref: '#/components/schemas/MergeRule'}, description: Up to 500 rules.}
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema: {type: object, properties: {merge_rules: {type: array, items: {$ref: '#/components/schemas/MergeRule'}}}}
+        default: {$ref: '#/components/responses/Error'}
+
   /projects/{project_id}/merge_requests:
     parameters: [{$ref: '#/components/parameters/project_id'}]
     get:
       tags: [Merge requests]
       summary: List merge requests
-      description: The newest comes first. The list has no `scripts`, `result`, `progress` or `error`.
+      description: The newest comes first. The list has no `scripts`, `migration`, `rules`, `result`, `progress` or `error`.
       parameters:
         - {name: state, in: query, description: Whether to leave out merged and closed requests., schema: {type: string, enum: [all, open], default: all}}
         - {name: branch_id, in: query, description: Lists only requests with this source or target., schema: {type: string}}
@@ -1047,13 +1083,19 @@ paths:
                 role_name: {type: string, description: The role that reads and writes. The default is the database's owner.}
                 title: {type: string, description: 'A title, of at most 256 bytes.'}
                 description: {type: string, description: 'A description, of at most 16 kB.'}
-                scripts:
-                  type: object
+                migration:
+                  type: string
                   nullable: true
-                  description: Your own schema scripts. Null means that Helium generates them.
-                  properties:
-                    before: {type: string, description: SQL that runs before the rows are written.}
-                    after: {type: string, description: SQL that runs after the rows are written.}
+                  description: >-
+                    The SQL that changed the source. It runs on the target, and no other rows are merged. For an undo, it replaces
+                    the generated scripts. Null means that Helium generates the scripts and merges the rows.
+                with_rows: {type: boolean, description: 'With `migration`, also merges the rows that the migration did not write.'}
+                schema_only: {type: boolean, description: Merges the schema changes and no rows.}
+                no_scripts: {type: boolean, description: 'Merges only rows, and stops unless the target is already migrated.'}
+                accept:
+                  type: array
+                  items: {type: string, enum: [missed_rows, changed_key, unmerged_changes, unclear_base]}
+                  description: 'The [risks](../guides/merge.md#when-a-merge-stops) that do not stop the merge. The list replaces the stored one.'
                 resolve_all:
                   type: string
                   nullable: true
@@ -1087,8 +1129,8 @@ paths:
         default: {$ref: '#/components/responses/Error'}
     patch:
       tags: [Merge requests]
-      summary: Set resolutions and scripts
-      description: New resolutions or scripts raise the revision, which voids an approval, and start a new rehearsal.
+      summary: Change a merge request
+      description: Each change but that of the title or the description raises the revision, which voids an approval, and starts a new rehearsal.
       requestBody:
         required: true
         content:
@@ -1098,13 +1140,19 @@ paths:
               properties:
                 title: {type: string, description: 'A title, of at most 256 bytes.'}
                 description: {type: string, description: 'A description, of at most 16 kB.'}
-                scripts:
-                  type: object
+                migration:
+                  type: string
                   nullable: true
-                  description: Your own schema scripts. Null means that Helium generates them.
-                  properties:
-                    before: {type: string, description: SQL that runs before the rows are written.}
-                    after: {type: string, description: SQL that runs after the rows are written.}
+                  description: >-
+                    The SQL that changed the source. It runs on the target, and no other rows are merged. For an undo, it replaces
+                    the generated scripts. Null means that Helium generates the scripts and merges the rows.
+                with_rows: {type: boolean, description: 'With `migration`, also merges the rows that the migration did not write.'}
+                schema_only: {type: boolean, description: Merges the schema changes and no rows.}
+                no_scripts: {type: boolean, description: 'Merges only rows, and stops unless the target is already migrated.'}
+                accept:
+                  type: array
+                  items: {type: string, enum: [missed_rows, changed_key, unmerged_changes, unclear_base]}
+                  description: 'The [risks](../guides/merge.md#when-a-merge-stops) that do not stop the merge. The list replaces the stored one.'
                 resolve_all:
                   type: string
                   nullable: true
@@ -1151,8 +1199,8 @@ paths:
     parameters: [{$ref: '#/components/parameters/project_id'}, {$ref: '#/components/parameters/merge_request_id'}]
     get:
       tags: [Merge requests]
-      summary: List the rows that both sides changed equally
-      description: Such a change counts once. The first 1,000 rows of each table are listed.
+      summary: List the rows that both sides changed without a conflict
+      description: Both sides deleted such a row, or a merge rule has decided it. The first 1,000 rows of each table are listed.
       x-key: writer
       parameters:
         - {name: table, in: query, description: 'Lists only this table, named as `schema.name`.', schema: {type: string}}
@@ -4268,7 +4316,7 @@ components:
           type: string
           enum: [preparing, conflicts, ready, failed, merging, merged, closed]
           description: The target was changed only if this is `merged`. While it is `merging`, that is not known yet.
-        revision: {type: integer, description: 'It rises when the source state, the base, the diff, the scripts or the resolutions change.'}
+        revision: {type: integer, description: 'It rises when the source state, the base, the diff, the SQL, the rules or a choice changes.'}
         progress: {$ref: '#/components/schemas/JobProgress'}
         error:
           type: object
@@ -4287,17 +4335,23 @@ components:
             kind: {type: string, enum: [fork, merge, undo], description: Why this state is the base.}
             merge_request_id: {type: string, description: The earlier merge whose source is the base.}
         diff_id: {type: string, description: The diff from the base to the source.}
+        migration: {type: string, description: The SQL that runs instead of generated scripts.}
+        with_rows: {type: boolean, description: Whether rows are merged after the migration.}
+        schema_only: {type: boolean, description: Whether no rows are merged.}
+        no_scripts: {type: boolean, description: Whether only rows are merged.}
+        accept: {type: array, items: {type: string}, description: The risks that do not stop the merge.}
+        rules: {type: array, items: {$ref: '#/components/schemas/MergeRule'}, description: The project's rules at the last preparation.}
         scripts:
           type: object
+          description: The SQL that Helium has generated.
           properties:
             before: {type: string, description: SQL that runs before the rows are written.}
             after: {type: string, description: SQL that runs after the rows are written.}
-            generated: {type: boolean, description: Whether Helium has generated the scripts.}
         resolve_all: {type: string, enum: [source, target], description: The side that wins each conflict without a resolution.}
         conflict_count: {type: integer, description: The number of unresolved conflicts.}
         resolution_count: {type: integer, description: The number of stored resolutions.}
         result: {$ref: '#/components/schemas/MergeResult'}
-        digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the stored code, the scripts, the resolutions, the database and the role. An approval is valid for one digest.'}
+        digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the stored code, the SQL, the rules, the choices, the database and the role. An approval is valid for one digest.'}
         approval:
           type: object
           properties:
@@ -4323,7 +4377,17 @@ components:
         problems:
           type: array
           items: {type: object}
-          description: Why the merge is blocked. Each has `kind` and `message`, and may have `hint`, `object`, `constraint` and `detail`.
+          description: >-
+            Why the merge is blocked. Each has `kind` and `message`, and may have `hint`, `object`, `constraint` and `detail`. If
+            `acceptable` is true, its kind can be listed in `accept`.
+        accepted: {type: array, items: {type: object}, description: The problems that were found and accepted.}
+        locks:
+          type: array
+          items: {type: object}
+          description: >-
+            The relations that the merge locks against others or rewrites. Each has `schema`, `name`, `kind`, `mode`, `blocks`
+            and `rewritten`.
+        locked_ms: {type: integer, description: How many milliseconds the locks were held.}
         stored_code:
           type: array
           items: {type: object}
@@ -4339,7 +4403,7 @@ components:
         inserted: {type: integer, description: The rows that are inserted into the target.}
         updated: {type: integer, description: The rows that are updated.}
         deleted: {type: integer, description: The rows that are deleted.}
-        equal: {type: integer, description: The rows that both sides changed equally.}
+        equal: {type: integer, description: 'The rows that both sides deleted, or that a rule has decided.'}
         conflicts: {type: integer, description: The conflicts.}
         unresolved: {type: integer, description: The conflicts without a resolution.}
     MergeConflict:
@@ -4353,7 +4417,7 @@ components:
         key: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The key of the row. It is empty for a conflict of a whole table.'}
         columns: {type: array, items: {type: string}, description: The columns in their order.}
         conflicting_columns: {type: array, items: {type: string}, description: The columns that a resolution decides.}
-        equal_columns: {type: array, items: {type: string}, description: The columns of an equal change.}
+        equal_columns: {type: array, items: {type: string}, description: The columns that a rule has decided.}
         base: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the base, with values as text. It is null if there is no row.'}
         source: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the source.'}
         target: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the target.'}
@@ -4363,6 +4427,13 @@ components:
         resolution: {type: string, nullable: true, description: The choice that was applied.}
         resolved_values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The values of the choice `edit`.'}
         stale: {type: boolean, description: Whether a resolution is void because the rows have changed since.}
+    MergeRule:
+      type: object
+      required: [table, column, rule]
+      properties:
+        table: {type: string, description: 'A table, named as in SQL, or `*` for all tables.'}
+        column: {type: string, description: 'The name of a column, without quotes.'}
+        rule: {type: string, enum: [once, sum, greatest, source, target], description: 'The [rule](../guides/merge.md#rules-for-columns).'}
     MergeResolution:
       type: object
       properties:

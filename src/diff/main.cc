@@ -15,6 +15,7 @@
 #include "diff/file/database.h"
 #include "diff/merge/merge_job.h"
 #include "diff/merge/merge_log.h"
+#include "diff/merge/migration.h"
 #include "diff/merge/sequences.h"
 #include "diff/row_read/row_job.h"
 #include "diff/rows/diff_job.h"
@@ -25,9 +26,10 @@ namespace helium::diff {
 namespace {
 
 constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
-    {"diff", rows::run_diff_job},      {"row", run_row_job},
-    {"sql", schema::run_sql_job},      {"merge", merge::run_merge_job},
-    {"merges", merge::run_merges_job}, {"reserve_ids", merge::run_reserve_ids_job},
+    {"diff", rows::run_diff_job},        {"row", run_row_job},
+    {"sql", schema::run_sql_job},        {"merge", merge::run_merge_job},
+    {"merges", merge::run_merges_job},   {"reserve_ids", merge::run_reserve_ids_job},
+    {"migrate", merge::run_migrate_job},
 };
 
 Result<nlohmann::json> run_job() try {

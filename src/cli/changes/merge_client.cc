@@ -201,6 +201,7 @@ Status MergeClient::resolve_interactively() {
 
 Status MergeClient::print_changes() const {
   if (api_options().as_json || !request_.contains("diff_id")) return {};
+  if (request_.contains("migration") && request_.at("kind") == "merge" && request_.at("with_rows") == false) return {};
   const Result<nlohmann::json> response = project_.api.get(project_.path + "/diffs/" + field_text(request_, "diff_id"));
   if (response || response.error().code != ErrorCode::kNotFound) {
     HELIUM_TRY(response);
@@ -251,7 +252,8 @@ Error MergeClient::explain_status() const {
   std::string detail = field_text(problem, "detail");
   if (!detail.empty()) detail += detail.ends_with('.') ? " " : ". ";
   return {.code = ErrorCode::kInvalid,
-          .message = "nothing was changed: " + reason,
+          .message = fmt::format("the {} is blocked, and nothing was changed: {}",
+                                 request_.at("kind") == "merge" ? "merge" : "undo", reason),
           .hint = terminal_text(detail + field_text(problem, "hint"))};
 }
 

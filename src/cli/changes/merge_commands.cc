@@ -2,6 +2,7 @@
 
 #include "cli/changes/diff_text.h"
 #include "cli/changes/merge_client.h"
+#include "cli/changes/merge_rule_commands.h"
 #include "cli/changes/merge_text.h"
 #include "cli/changes/state_argument.h"
 #include "common/base/output.h"
@@ -13,21 +14,29 @@ namespace {
 // A process runs only one command, so all commands of this file share these arguments.
 struct MergeArguments {
   std::string source, target, request_id, moment, database, role, title;
-  std::string before_file, after_file, on_conflict;
-  std::vector<std::string> tables, resolutions;
+  std::string migration_file, on_conflict;
+  std::vector<std::string> tables, resolutions, accepted;
   uint64_t xid = 0;
   int64_t revision = 0;
-  bool has_no_scripts = false, is_dry_run = false, leaves_request = false, is_confirmed = false, lists_all = false;
+  bool has_rows_after_migration = false, is_schema_only = false, has_no_scripts = false;
+  bool is_dry_run = false, leaves_request = false, is_confirmed = false, lists_all = false;
 } merge_arguments;
 
-// Adds the scripts and the default choice to the body of a request.
+// Adds the kind of merge, the accepted risks and the default choice to the body of a request.
 Status add_merge_choices(nlohmann::json& body) {
   const MergeArguments& arguments = merge_arguments;
   if (!arguments.on_conflict.empty()) body["resolve_all"] = arguments.on_conflict;
-  if (arguments.has_no_scripts) body["scripts"] = nlohmann::json::object();
-  for (const auto& [name, file] : {std::pair("before", arguments.before_file), {"after", arguments.after_file}}) {
-    if (file.empty()) continue;
-    HELIUM_ASSIGN(body["scripts"][name], read_text_file(file));
+  for (std::string risk : arguments.accepted) {
+    std::ranges::replace(risk, '-', '_');
+    body["accept"].push_back(risk);
+  }
+  if (arguments.migration_file.empty() && !arguments.is_schema_only && !arguments.has_no_scripts) return {};
+  body.update({{"migration", nullptr},
+               {"with_rows", arguments.has_rows_after_migration},
+               {"schema_only", arguments.is_schema_only},
+               {"no_scripts", arguments.has_no_scripts}});
+  if (!arguments.migration_file.empty()) {
+    HELIUM_ASSIGN(body["migration"], read_text_file(arguments.migration_file));
   }
   return {};
 }
@@ -43,8 +52,9 @@ bool is_undo_without_effect(const nlohmann::json& request) {
   const nlohmann::json &result = request.at("result"), &totals = result.at("totals"), &scripts = request.at("scripts");
   if (field_text(result, "outcome") == "already_merged") return false;  // Such a result has no counts.
   return totals.at("inserted") == 0 && totals.at("updated") == 0 && totals.at("deleted") == 0 &&
-         field_text(scripts, "before").empty() && field_text(scripts, "after").empty() &&
-         result.value("enum_values", nlohmann::json()).empty() && result.value("sequences", nlohmann::json()).empty();
+         !request.contains("migration") && field_text(scripts, "before").empty() &&
+         field_text(scripts, "after").empty() && result.value("enum_values", nlohmann::json()).empty() &&
+         result.value("sequences", nlohmann::json()).empty();
 }
 
 Status report_nothing_to_undo(const MergeClient& client) {
@@ -224,7 +234,7 @@ Status check_reviewed(MergeClient& client, const std::string& verb) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("the merge request is at revision {}, not {}", field_text(client.request(), "revision"),
                             arguments.revision),
-                "Its source, scripts or resolutions have changed. Review it again.");
+                "Its source, SQL, rules or choices have changed. Review it again.");
   }
   if (arguments.revision != 0 || arguments.is_confirmed || client.status() != "ready") return {};
   if (!is_interactive() || api_options().as_json) {
@@ -252,13 +262,15 @@ Status apply_request(MergeClient& client) {
 
 Status resolve_request(MergeClient& client) {
   nlohmann::json body = nlohmann::json::object();
+  if (!merge_arguments.accepted.empty()) body["accept"] = client.request().at("accept");
   HELIUM_TRY(add_merge_choices(body));
   HELIUM_TRY(body.empty() ? client.wait() : client.patch(body));
   if (!merge_arguments.resolutions.empty()) {
     HELIUM_TRY(client.resolve(merge_arguments.resolutions));
   } else if (body.empty()) {
     if (!is_interactive())
-      return fail(ErrorCode::kInvalid, "no resolution was given", "Pass --resolve, --on-conflict or a script.");
+      return fail(ErrorCode::kInvalid, "no resolution was given",
+                  "Pass --resolve, --on-conflict, --accept or --migration.");
     HELIUM_TRY(client.resolve_interactively());
   }
   HELIUM_TRY(client.print_review());
@@ -277,7 +289,7 @@ Status close_request(MergeClient& client) {
   return print_merge_outcome(client, fmt::format("Closed merge request {}.", client.id()));
 }
 
-void add_choice_options(CLI::App* command) {
+void add_choice_options(CLI::App* command, bool is_undo) {
   MergeArguments& arguments = merge_arguments;
   command
       ->add_option("--resolve", arguments.resolutions,
@@ -285,16 +297,30 @@ void add_choice_options(CLI::App* command) {
       ->allow_extra_args(false);
   command->add_option("--on-conflict", arguments.on_conflict, "The side that wins every other conflict.")
       ->check(CLI::IsMember({"source", "target"}));
-  CLI::Option* before = not_empty(command->add_option(
-      "--before", arguments.before_file, "File with SQL that runs before the rows are written. Default: generated."));
-  CLI::Option* after = not_empty(command->add_option(
-      "--after", arguments.after_file, "File with SQL that runs after the rows are written. Default: generated."));
   command
-      ->add_flag("--no-scripts", arguments.has_no_scripts, "Run no SQL script, because the target is already migrated.")
-      ->excludes(before, after);
+      ->add_option("--accept", arguments.accepted,
+                   "Go on despite this risk, which has stopped the merge. Can be repeated.")
+      ->check(CLI::IsMember({"missed-rows", "changed-key", "unmerged-changes", "unclear-base"}))
+      ->allow_extra_args(false);
+  CLI::Option* migration = not_empty(command->add_option(
+      "--migration", arguments.migration_file,
+      is_undo ? "File with SQL that reverts the schema changes. Default: generated."
+              : "File with the SQL that changed the source. It runs on the target, instead of copying its results."));
+  if (is_undo) return;
+  command
+      ->add_flag("--with-rows", arguments.has_rows_after_migration,
+                 "Also merge the rows that the migration did not write.")
+      ->needs(migration);
+  CLI::Option* schema_only =
+      command->add_flag("--schema-only", arguments.is_schema_only, "Merge the schema changes, and no rows.")
+          ->excludes(migration);
+  command
+      ->add_flag("--no-scripts", arguments.has_no_scripts,
+                 "Merge only rows, and stop unless the target is already migrated.")
+      ->excludes(migration, schema_only);
 }
 
-void add_new_request_options(CLI::App* command) {
+void add_new_request_options(CLI::App* command, bool is_undo) {
   MergeArguments& arguments = merge_arguments;
   CLI::Option* yes =
       command->add_flag("-y,--yes", arguments.is_confirmed, "Do not ask. A conflict then stops the command.");
@@ -304,7 +330,7 @@ void add_new_request_options(CLI::App* command) {
   command->add_flag("--request", arguments.leaves_request, "Rehearse, and leave a merge request open for review.")
       ->excludes(yes, dry_run);
   command->add_option("--title", arguments.title, "Title of the merge request.");
-  add_choice_options(command);
+  add_choice_options(command, is_undo);
   not_empty(command->add_option("--database", arguments.database, "Database to change. Default: the oldest one."));
   not_empty(command->add_option("--role", arguments.role,
                                 "Role to work as, whose password must be stored. Default: the database's owner."));
@@ -325,7 +351,7 @@ void add_undo_commands(CommandLine& line) {
   command->add_option("table", arguments.tables, "Name of a table, as in SQL.")->required();
   not_empty(command->add_option("--to", arguments.moment, "A time such as '10 minutes ago', or an LSN."))->required();
   add_branch_option(command);
-  add_new_request_options(command);
+  add_new_request_options(command, /*is_undo=*/true);
 
   command =
       add_project_command(line, group, "transaction", "Revert one transaction.", [](const ProjectClient& project) {
@@ -335,14 +361,14 @@ void add_undo_commands(CommandLine& line) {
       ->required();
   add_branch_option(command);
   add_table_option(command);
-  add_new_request_options(command);
+  add_new_request_options(command, /*is_undo=*/true);
 
   command = add_project_command(line, group, "merge", "Revert a merge or an undo.", [](const ProjectClient& project) {
     return run_merge_request(project, {{"kind", "revert_merge"}, {"merge_request_id", merge_arguments.request_id}});
   });
   not_empty(command->add_option("id", arguments.request_id, "ID of its merge request."))->required();
   add_table_option(command);
-  add_new_request_options(command);
+  add_new_request_options(command, /*is_undo=*/true);
 }
 
 void add_request_commands(CommandLine& line) {
@@ -366,7 +392,9 @@ void add_request_commands(CommandLine& line) {
   add_project_command(line, group, "list", "List the open merge requests of a project.", list_merge_requests)
       ->add_flag("--all", arguments.lists_all, "Also list those that are merged or closed.");
   add("show", "Show a merge request with its changes, scripts and conflicts.", show_merge_request);
-  add_choice_options(add("resolve", "Resolve conflicts or replace the scripts, and rehearse again.", resolve_request));
+  add_choice_options(add("resolve", "Resolve conflicts, accept risks or change the kind of merge, and rehearse again.",
+                         resolve_request),
+                     /*is_undo=*/false);
   add("update", "Take the source's newest state, and rehearse again.", update_request);
   add_review_options(add("approve", "Approve a merge into a protected branch. Only an admin can.", approve_request));
   add_review_options(add("apply", "Apply a merge request to its target.", apply_request));
@@ -381,8 +409,9 @@ void add_merge_commands(CommandLine& line) {
   not_empty(command->add_option("branch", merge_arguments.source, "Name or ID of the source branch."))->required();
   not_empty(command->add_option("--into", merge_arguments.target, "The target branch. Default: the source's parent."));
   add_table_option(command);
-  add_new_request_options(command);
+  add_new_request_options(command, /*is_undo=*/false);
   add_request_commands(line);
+  add_merge_rule_commands(line);
   add_undo_commands(line);
 }
 

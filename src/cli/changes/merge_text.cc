@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <vector>
 
 #include "cli/changes/diff_text.h"
@@ -53,6 +54,7 @@ std::string explain_conflict_kind(const std::string& kind) {
   if (kind == "missing_rows") return "the source deleted rows that the target does not have";
   if (kind == "table_dropped_in_source") return "the source dropped the table, and the target changed its rows";
   if (kind == "column_dropped_in_source") return "the source dropped a column, and the target changed its values";
+  if (kind == "column_dropped_in_target") return "the source wrote values to a column that the target dropped";
   if (kind == "table_dropped_in_target") return "the source changed rows of a table that the target dropped";
   return terminal_text(kind);
 }
@@ -66,8 +68,16 @@ std::string explain_undo_conflict_kind(const std::string& kind) {
   if (kind == "missing_rows") return "the undo would delete rows that were changed or deleted later";
   if (kind == "table_dropped_in_source") return "the undo would drop the table, but its rows were changed later";
   if (kind == "column_dropped_in_source") return "the undo would drop a column, but its values were changed later";
+  if (kind == "column_dropped_in_target") return "the undo would write values to a column that was dropped later";
   if (kind == "table_dropped_in_target") return "the undo would change rows of a table that was dropped later";
   return explain_conflict_kind(kind);
+}
+
+bool has_equal_change(const nlohmann::json& conflict) {
+  if (conflict.at("kind") != "both_updated") return false;
+  return std::ranges::any_of(
+      conflict.at("conflicting_columns").get<std::vector<std::string>>(),
+      [&](const std::string& name) { return conflict.at("source").at(name) == conflict.at("target").at(name); });
 }
 
 // Returns a line that says which side decides the conflicting columns that an edit omits, if there are any.
@@ -111,6 +121,7 @@ std::string format_rehearsal(const nlohmann::json& request, bool omits_first_pro
   const auto list = [&](const char* field) { return result.value(field, nlohmann::json::array()); };
   for (const nlohmann::json& each : list("enum_values"))
     add_script_lines("Committed before the merge:", each.get<std::string>(), lines);
+  add_script_lines("Migration:", field_text(request, "migration"), lines);
   add_script_lines("Script before the rows:", field_text(request.at("scripts"), "before"), lines);
   add_script_lines("Script after the rows:", field_text(request.at("scripts"), "after"), lines);
   for (const nlohmann::json& each : list("stored_code")) {
@@ -122,12 +133,23 @@ std::string format_rehearsal(const nlohmann::json& request, bool omits_first_pro
   for (const nlohmann::json& table : list("tables")) {
     std::string line = fmt::format("  {}.{}: {}", escaped_field(table, "schema"), escaped_field(table, "name"),
                                    format_written_rows(table));
-    if (table.at("equal") != 0) line += fmt::format(", {} already equal", escaped_field(table, "equal"));
+    if (table.at("equal") != 0)
+      line += fmt::format(", {} changed on both sides without a conflict", escaped_field(table, "equal"));
     if (table.at("conflicts") != 0)
       line += fmt::format(", {} in conflict ({} unresolved)", escaped_field(table, "conflicts"),
                           escaped_field(table, "unresolved"));
     lines.push_back(std::move(line));
   }
+  if (!list("locks").empty())
+    lines.push_back(fmt::format("Locks, which the rehearsal held for {} ms:", escaped_field(result, "locked_ms")));
+  for (const nlohmann::json& lock : list("locks")) {
+    lines.push_back(fmt::format("  {} {}.{}: {}blocks {} ({})", escaped_field(lock, "kind"),
+                                escaped_field(lock, "schema"), escaped_field(lock, "name"),
+                                lock.at("rewritten") == true ? "is rewritten, and " : "", escaped_field(lock, "blocks"),
+                                escaped_field(lock, "mode")));
+  }
+  for (const nlohmann::json& risk : list("accepted"))
+    lines.push_back(paint(Colour::kYellow, "Accepted risk: ") + escaped_field(risk, "message"));
   if (request.contains("resolve_all"))
     lines.push_back(
         fmt::format("The {} wins each conflict that has no resolution.", escaped_field(request, "resolve_all")));
@@ -163,6 +185,9 @@ std::string format_conflict(const nlohmann::json& request, const nlohmann::json&
     text += fmt::format("\n  {}{}: {}", side, name.empty() ? "" : " (" + name + ")",
                         format_named_values(conflict.at(side), conflicting.empty() ? all_columns : conflicting));
   }
+  if (conflict.at("resolution").is_null() && has_equal_change(conflict))
+    text +=
+        "\n  Both sides wrote the same value, which may be one change or two. 'helium merge-rule set' decides that.";
   if (const std::string choice = escaped_field(conflict, "resolution"); !choice.empty())
     text += "\n  resolved: " + choice;
   if (conflict.contains("resolved_values"))

@@ -25,16 +25,35 @@ bool is_purge_due(const auto& object, state::Instant now, int64_t recovery_ms) {
                                                           now.uptime_ms - object.deleted.uptime_ms) >= recovery_ms);
 }
 
+// Hidden snapshots can descend from each other. This returns the one of those that descends from a branch.
+const state::TimelineConfig& first_hidden_ancestor(const state::TenantConfig& tenant,
+                                                   const state::TimelineConfig& snapshot) {
+  const state::TimelineConfig* ancestor = snapshot.ancestor_id ? tenant.find_timeline(*snapshot.ancestor_id) : nullptr;
+  return ancestor != nullptr && is_hidden_snapshot(ancestor->branch) ? first_hidden_ancestor(tenant, *ancestor)
+                                                                     : snapshot;
+}
+
 // Returns true for a hidden snapshot whose state is in the history of no timeline that will stay. It would otherwise
 // prevent the purge of its ancestor.
 bool is_orphaned_hidden_snapshot(const state::TenantConfig& tenant, const state::TimelineConfig& snapshot,
                                  state::Instant now, int64_t recovery_ms) {
   if (!is_hidden_snapshot(snapshot.branch) || !snapshot.ancestor_id || snapshot.creation) return false;
-  const state::TimelineConfig* ancestor = tenant.find_timeline(*snapshot.ancestor_id);
+  const state::TimelineConfig& first = first_hidden_ancestor(tenant, snapshot);
+  const state::TimelineConfig* ancestor = first.ancestor_id ? tenant.find_timeline(*first.ancestor_id) : nullptr;
   if (ancestor == nullptr || !is_purge_due(ancestor->branch, now, recovery_ms)) return false;
   return std::ranges::none_of(tenant.timelines, [&](const state::TimelineConfig& each) {
-    return each.ancestor_id == ancestor->id && !is_hidden_snapshot(each.branch) && each.start_lsn >= snapshot.start_lsn;
+    return each.ancestor_id == ancestor->id && !is_hidden_snapshot(each.branch) && each.start_lsn >= first.start_lsn;
   });
+}
+
+void plan_purge_of_hidden_snapshots(const state::TenantConfig& tenant, Operation& operation,
+                                    const TimelineId& ancestor) {
+  for (const state::TimelineConfig& each : tenant.timelines) {
+    if (each.ancestor_id != ancestor || !is_hidden_snapshot(each.branch)) continue;
+    plan_purge_of_hidden_snapshots(tenant, operation, each.id);
+    operation.holds.insert(each.branch.id);
+    operation.steps.insert(operation.steps.end(), {{StepKind::kRemoveEndpoints, each.id}, {StepKind::kPurge, each.id}});
+  }
 }
 
 void lock_branch(Operation& operation, const char* action, const state::TimelineConfig& timeline) {
@@ -271,11 +290,7 @@ Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation
   }
   if (!only.is_valid()) lock_project(operation, "tenant_detach");
   operation.steps = {{StepKind::kStopEndpoints, only}};
-  for (const state::TimelineConfig& each : tenant.timelines) {
-    if (each.ancestor_id != only || !is_hidden_snapshot(each.branch)) continue;
-    operation.holds.insert(each.branch.id);
-    operation.steps.insert(operation.steps.end(), {{StepKind::kRemoveEndpoints, each.id}, {StepKind::kPurge, each.id}});
-  }
+  plan_purge_of_hidden_snapshots(tenant, operation, only);
   operation.steps.push_back({StepKind::kPurge, only});
   return {};
 }

@@ -11,7 +11,6 @@
 namespace helium::jobs {
 namespace {
 
-constexpr const char* kChangedBlocksFileName = "changed_blocks.json";
 constexpr const char* kScriptFileName = "diff.sql";
 constexpr Timeout kChangedBlocksTimeout = std::chrono::minutes(10);
 
@@ -27,21 +26,6 @@ JobRecord diff_record(const state::Cluster& cluster, const DiffRequest& request)
           .key_id = request.key_id};
 }
 
-// Even a full diff needs the response, because it tells which objects existed at the fork.
-Status fetch_changed_blocks(Job& job, const State& from, const State& to) {
-  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-  const auto side = [](const State& state) {
-    return json{{"timeline_id", to_string(state.timeline)}, {"lsn", to_string(state.lsn)}};
-  };
-  HELIUM_ASSIGN(
-      const json blocks,
-      control::diagnose_outage(
-          cluster->config, job.tenant(),
-          clients::call_pageserver(cluster->config, "POST", clients::tenant_path(job.tenant()) + "/changed_blocks",
-                                   {{"a", side(from)}, {"b", side(to)}}, kChangedBlocksTimeout)));
-  return write_input(job, kChangedBlocksFileName, control::json_text(blocks));
-}
-
 Result<Connection> connect_to_side(const StateCompute& compute, const Login& login, const char* side) {
   Result<Connection> connection = compute.connect(login);
   if (!connection) return fail(std::move(connection).error().context(fmt::format("in the {} state", side)));
@@ -51,7 +35,7 @@ Result<Connection> connect_to_side(const StateCompute& compute, const Login& log
 Result<json> compare_states(Job& job, DiffRequest request) {
   json result = json::object();
   if (request.find_from) {
-    HELIUM_ASSIGN(request.from, request.find_from(job));
+    HELIUM_TRY(request.find_from(job, request));
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
     result["from"] = describe_state(*cluster, request.from);
     result["from"]["is_merge_base"] = request.is_from_merge_base;
@@ -67,20 +51,25 @@ Result<json> compare_states(Job& job, DiffRequest request) {
 
   HELIUM_TRY(job.check_not_canceled());
   job.set_progress({"blocks", "finding the changed blocks"});
-  HELIUM_TRY(fetch_changed_blocks(job, request.from.state, request.to.state));
-  HELIUM_TRY(run_program(job,
-                         {{"job", "diff"},
-                          {"a", from.parameters()},
-                          {"b", to.parameters()},
-                          {"output", kDiffFileName},
-                          {"changed_blocks", kChangedBlocksFileName},
-                          {"full", request.is_full},
-                          {"tables", request.tables},
-                          {"schema_only", request.is_schema_only},
-                          {"for_merge", request.is_for_merge},
-                          {"max_file_bytes", kJobFileBytesMax}},
-                         {&from, &to}));
+  // Even a full diff needs the response, because it tells which objects existed at the fork.
+  HELIUM_ASSIGN(const json blocks, find_changed_blocks(job, request.from.state, request.to.state));
+  HELIUM_TRY(write_input(job, kChangedBlocksFileName, control::json_text(blocks)));
+  HELIUM_ASSIGN(const json summary, run_program(job,
+                                                {{"job", "diff"},
+                                                 {"a", from.parameters()},
+                                                 {"b", to.parameters()},
+                                                 {"output", kDiffFileName},
+                                                 {"changed_blocks", kChangedBlocksFileName},
+                                                 {"full", request.is_full},
+                                                 {"tables", request.tables},
+                                                 {"schema_only", request.is_schema_only},
+                                                 {"for_merge", request.purpose != DiffPurpose::kView},
+                                                 {"for_undo", request.purpose == DiffPurpose::kUndo},
+                                                 {"identities", request.identities},
+                                                 {"max_file_bytes", kJobFileBytesMax}},
+                                                {&from, &to}));
   ::unlink((job.dir() / kChangedBlocksFileName).c_str());
+  result["schema_change_count"] = summary.value("schema_change_count", json(0));
   return result;
 }
 
@@ -92,6 +81,17 @@ Result<json> write_script(Job& job, const std::filesystem::path& file) {
 }
 
 }  // namespace
+
+Result<json> find_changed_blocks(Job& job, const State& from, const State& to) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  const auto side = [](const State& state) {
+    return json{{"timeline_id", to_string(state.timeline)}, {"lsn", to_string(state.lsn)}};
+  };
+  return control::diagnose_outage(
+      cluster->config, job.tenant(),
+      clients::call_pageserver(cluster->config, "POST", clients::tenant_path(job.tenant()) + "/changed_blocks",
+                               {{"a", side(from)}, {"b", side(to)}}, kChangedBlocksTimeout));
+}
 
 json describe_state(const state::Cluster& cluster, const NamedState& named) {
   json view{{"branch_id", named.branch_id},

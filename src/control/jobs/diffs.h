@@ -1,7 +1,7 @@
 // The job that compares two states and writes the diff file (docs/internals/diff.md). The functions are thread safe.
 //
 // JobRecord::request has "from" and "to" as describe_state() returns them, "full" and "schema_only". JobRecord::result
-// has "database_name" and "role_name", and the final "from" if DiffRequest::find_from chose it.
+// has "database_name", "role_name", "schema_change_count", and the final "from" if DiffRequest::find_from chose it.
 #pragma once
 
 #include <string>
@@ -13,6 +13,7 @@ namespace helium::jobs {
 
 inline constexpr const char* kDiffKind = "diff";
 inline constexpr const char* kDiffFileName = "diff.db";
+inline constexpr const char* kChangedBlocksFileName = "changed_blocks.json";
 
 // A state, and the branch through which the user reached it.
 struct NamedState {
@@ -24,17 +25,24 @@ struct NamedState {
 // Returns "branch_id", "branch_name", "timeline_id", "lsn" and perhaps "timestamp".
 json describe_state(const state::Cluster& cluster, const NamedState& named);
 
+enum class DiffPurpose { kView, kMerge, kUndo };
+
 struct DiffRequest {
   NamedState from, to;  // The states must have leases.
   Login login{};
   std::vector<std::string> tables{};  // Empty for all tables.
   bool is_full = false, is_schema_only = false;
   bool is_from_merge_base = false;  // Only shown to the user.
-  bool is_for_merge = false;        // The diff also records checksums of the dropped columns.
-  int64_t key_id = 0;               // JobRecord::key_id
-  // If this is set, the job calls it first, and uses its result instead of `from`.
-  std::function<Result<NamedState>(Job&)> find_from{};
+  DiffPurpose purpose = DiffPurpose::kView;
+  json identities = json::object();  // The objects that earlier merges have paired (control/merges/identities.h).
+  int64_t key_id = 0;                // JobRecord::key_id
+  // If this is set, the job calls it first. It may replace `from` and `identities`.
+  std::function<Status(Job&, DiffRequest&)> find_from{};
 };
+
+// Returns the pageserver's response about the fork of two states and the blocks in which they may differ
+// (docs/reference/pageserver-api.md).
+Result<json> find_changed_blocks(Job& job, const State& from, const State& to);
 
 // Starts a diff as a job of its own. Errors: those of start_job().
 Result<JobRecord> start_diff(control::Engine& engine, const state::Cluster& cluster, const DiffRequest& request);

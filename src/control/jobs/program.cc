@@ -13,6 +13,7 @@
 #include <chrono>
 #include <cstdlib>
 
+#include "common/base/failpoint.h"
 #include "common/base/testing/sanitized.h"
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
@@ -50,6 +51,7 @@ std::vector<std::string> program_environment() {
   for (const char* name : {"LD_LIBRARY_PATH", "ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"}) {
     if (const char* value = std::getenv(name)) environment.push_back(fmt::format("{}={}", name, value));
   }
+  pass_failpoints(FailpointScope::kDaemons, environment);
   return environment;
 }
 

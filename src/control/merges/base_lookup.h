@@ -1,20 +1,21 @@
-// Finds the merge base of two states, for merge requests and for the diff of one branch. It reads helium.merges of a
-// state only if control.db knows of a merge that could be the base, so branches that were never merged cost nothing.
-// Blocks.
+// Chooses the merge base of two states, for merge requests and for the diff of one branch. The functions block, and
+// `login` must name the database.
 #pragma once
 
 #include "control/jobs/computes.h"
 #include "control/merges/merge_base.h"
+#include "control/merges/merge_request.h"
 
 namespace helium::merges {
 
-// Returns the request ids of the rows that read_merges() has returned.
-std::set<std::string> request_ids_of(const nlohmann::json& rows);
+// Returns a head for a state, which must have a lease. It reads the state's helium.merges only if control.db knows of a
+// merge in that database, so a project without merges costs nothing.
+Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Login& login);
 
-// `source` and `target` must have leases, and the base has none. `login` must name the database. If the caller has read
-// the target's helium.merges, it passes `in_target`. Errors: kNotAllowed if the states have no common history.
-Result<MergeBase> find_merge_base(jobs::Job& job, const jobs::State& source, const jobs::State& target,
-                                  const jobs::Login& login,
-                                  std::optional<std::set<std::string>> in_target = std::nullopt);
+// Returns a base with a lease. If `choices` accept kUnclearBase, it takes the newest one that is stored where it would
+// otherwise refuse. Errors: kNotAllowed if the states have no common history or several bases, or if their base is no
+// longer stored.
+Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
+                                    const Choices& choices);
 
 }  // namespace helium::merges

@@ -67,46 +67,63 @@ control::Endpoint rehearsal_endpoint(const state::ClusterConfig& config, const c
   return endpoint;
 }
 
+Result<clients::BranchPoint> end_of_timeline(const state::Cluster& cluster, const TenantTimelineId& id) {
+  const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
+  if (timeline == nullptr) return fail(control::kObjectNotFound, "branch not found");
+  Result<clients::BranchPoint> end = clients::choose_branch_point(cluster.config, id.tenant, *timeline, {});
+  return end ? end : fail(control::branch_point_error(cluster.config, id.tenant, end.error()));
+}
+
 Result<std::set<TimelineId>> needed_snapshots(const state::Cluster& cluster, const state::TenantConfig& tenant) {
   HELIUM_ASSIGN(std::vector<MergeRecord> records, load_merge_records(cluster, tenant.id));
   std::set<TimelineId> needed = plan_retention(tenant, std::move(records)).snapshots;
   HELIUM_ASSIGN(const std::vector<ListedRequest> open, list_requests(cluster, tenant.id, /*only_open=*/true));
   for (const ListedRequest& each : open) {
-    if (each.request.plan) needed.insert(each.request.plan->snapshot);
+    if (each.request.plan) needed.insert({each.request.plan->snapshot, each.request.plan->copy.state.timeline});
   }
   return needed;
 }
 
 }  // namespace
 
-Result<TimelineId> create_merge_snapshot(jobs::Job& job, const MergeRequest& request, const jobs::State& source) {
+Result<jobs::State> create_merge_snapshot(jobs::Job& job, const MergeRequest& request, const jobs::State& source) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   const control::BranchSpec spec{random_id<TimelineId>(), source.timeline, {std::nullopt, source.lsn, false}};
   HELIUM_TRY(create_hidden_timeline(job, *cluster, [&](state::TenantConfig& tenant, control::Operation& operation) {
     return control::plan_hidden_snapshot(tenant, operation, spec, control::kMergeSnapshotPrefix,
                                          request.source_branch_id, request.id);
   }));
-  return spec.id;
+  const state::TimelineConfig* snapshot = cluster->config.find_timeline({job.tenant(), spec.id});
+  if (snapshot == nullptr) return fail(control::kObjectNotFound, "branch not found");
+  return jobs::State{job.tenant(), spec.id, snapshot->start_lsn};
+}
+
+Result<jobs::State> create_snapshot_of_copy(jobs::Job& job, const MergeRequest& request,
+                                            const control::Endpoint& copy) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  HELIUM_ASSIGN(const clients::BranchPoint end, end_of_timeline(*cluster, {job.tenant(), copy.timeline}));
+  return create_merge_snapshot(job, request, {job.tenant(), end.ancestor_id, end.lsn});
 }
 
 Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeRequest& request,
-                                                  const control::Endpoint& primary) {
+                                                  const control::Endpoint& primary,
+                                                  const std::optional<jobs::State>& base) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   const TenantTimelineId target_id{primary.tenant, primary.timeline};
   HELIUM_ASSIGN(const control::Catalog catalog, control::observe_catalog(*cluster, target_id));
-  const state::TimelineConfig* target = cluster->config.find_timeline(target_id);
-  if (target == nullptr) return fail(control::kObjectNotFound, "branch not found");
-  const Result<clients::BranchPoint> now = clients::choose_branch_point(cluster->config, job.tenant(), *target, {});
-  if (!now) return fail(control::branch_point_error(cluster->config, job.tenant(), now.error()));
+  HELIUM_ASSIGN(const clients::BranchPoint start, (base ? clients::BranchPoint{base->timeline, base->lsn, false, {}}
+                                                        : end_of_timeline(*cluster, target_id)));
 
-  const control::BranchSpec spec{random_id<TimelineId>(), now->ancestor_id, {std::nullopt, now->lsn, now->exact}};
+  const control::BranchSpec spec{random_id<TimelineId>(), start.ancestor_id, {std::nullopt, start.lsn, start.exact}};
   HELIUM_TRY(
       create_hidden_timeline(job, *cluster, [&](state::TenantConfig& tenant, control::Operation& operation) -> Status {
         HELIUM_TRY(control::plan_hidden_snapshot(tenant, operation, spec, control::kRehearsalPrefix,
                                                  request.target_branch_id, request.id));
-        // The copy gets new passwords, because a script can read their verifiers.
-        return control::inherit_catalog(*cluster, tenant, tenant.timelines.back(), catalog, std::nullopt,
-                                        control::TimelineUser::kRehearsal);
+        // The copy gets new passwords, because a script can read their verifiers. A copy of the base keeps what the
+        // author's SQL has created, and later jobs read it, so it also loses its superusers.
+        return control::inherit_catalog(
+            *cluster, tenant, tenant.timelines.back(), catalog, std::nullopt,
+            base ? control::TimelineUser::kRestrictedKey : control::TimelineUser::kRehearsal);
       }));
 
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster->take_lock());

@@ -11,13 +11,17 @@
 
 namespace helium::merges {
 
-// Creates a merge snapshot at `source`, which must have a lease, and returns its timeline.
-Result<TimelineId> create_merge_snapshot(jobs::Job& job, const MergeRequest& request, const jobs::State& source);
+// Creates a merge snapshot at `source`, which must have a lease, and returns its start.
+Result<jobs::State> create_merge_snapshot(jobs::Job& job, const MergeRequest& request, const jobs::State& source);
+// Does the same for the newest state of a rehearsal branch.
+Result<jobs::State> create_snapshot_of_copy(jobs::Job& job, const MergeRequest& request, const control::Endpoint& copy);
 
-// Creates a rehearsal branch from the newest state of the branch that `primary` serves, and returns its primary, which
-// is not started yet. That compute runs no pg_cron job and no subscription, and cannot connect to another server.
+// Creates a rehearsal branch with the settings of `primary`, and returns its primary, which is not started yet. It is a
+// copy of `base`, which must have a lease, or else of the newest state of the branch that `primary` serves. Its compute
+// runs no pg_cron job and no subscription, and cannot connect to another server.
 Result<control::Endpoint> create_rehearsal_branch(jobs::Job& job, const MergeRequest& request,
-                                                  const control::Endpoint& primary);
+                                                  const control::Endpoint& primary,
+                                                  const std::optional<jobs::State>& base);
 
 // Deletes the project's hidden snapshots that neither an open request nor a future merge needs, and its obsolete merge
 // records. It skips the requests for which `has_job` returns true, which is called under the cluster lock.

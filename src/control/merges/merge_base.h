@@ -1,16 +1,21 @@
-// Chooses the merge base of two branches, and decides which merge snapshots must stay. Does no I/O.
+// Finds the merge base of two states, and decides which records and snapshots of merges must stay. Does no I/O.
 //
-// Each complete merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record
-// says which state was merged. The row says that a state of a branch contains the merge, so a restore of the branch
-// also restores its base. Tenants can write rows, but a row without a record has no effect.
+// The states of a project form a graph, as the commits of Git do. A state descends from the earlier states of its
+// timeline and of that timeline's ancestors, and from each state that was merged into it. The merge base is the lowest
+// common ancestor. A merge that takes only a part of its source merges a state of its own: the base with that part. The
+// source descends from that state too, so the next merge offers only the rest.
+//
+// Each merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record says which
+// state was merged. The row says that a state contains the merge, so a restore of a branch also restores its base.
+// Tenants can write rows, but a row without a record has no effect.
 #pragma once
 
-#include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
 #include "control/jobs/states.h"
+#include "control/merges/identities.h"
 
 namespace helium::merges {
 
@@ -18,30 +23,51 @@ namespace helium::merges {
 // their record. A restore of the target makes an older merge the newest one again.
 inline constexpr size_t kSnapshotsPerPair = 3, kRecordsPerPair = 100;
 
+// A state, followed by the last state that it has of each ancestor of its timeline. A timeline that adds nothing to its
+// ancestor is left out, so equal states have equal lineages.
+using Lineage = std::vector<jobs::State>;
+Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state);
+
 struct MergeRecord {
-  std::string request_id;
-  std::string source_branch_id, target_branch_id, database;
-  jobs::State source;
-  TimelineId snapshot{};  // The hidden snapshot at `source`. It may no longer exist.
-  int64_t generation = 0;
+  std::string request_id{};
+  std::string source_branch_id{}, target_branch_id{}, database{};
+  TimelineId target_timeline{};
   state::UnixMillis merged_at = 0;
+
+  Lineage merged{};                   // It is stored, because the timelines may be deleted.
+  TimelineId snapshot{};              // The hidden snapshot of that state. It may no longer exist.
+  std::set<std::string> contained{};  // The merges that the state has rows for.
+  Identities to_target{};
+  // These are set if the merge took only a part of its source, which is `origin`.
+  Lineage origin{};
+  Identities to_origin{};
+};
+
+struct Head {
+  jobs::State state;
+  std::set<std::string> contained;  // The request ids in its helium.merges.
 };
 
 struct MergeBase {
-  jobs::State state;
-  std::string request_id{};     // The merge whose source is the base. Empty if the base is the fork.
-  bool is_from_target = false;  // True if the base is a state of the target that comes after the fork.
+  jobs::State state{};  // Its timeline may no longer exist.
+  Lineage lineage{};
+  std::set<std::string> contained{};
+  std::string request_id{};                         // The merge that has taken this state. It is empty for the fork.
+  bool is_in_source = false, is_in_target = false;  // The state is an earlier one of that side's own timelines.
+  Identities to_source{}, to_target{};
 };
 
-// Returns the merges that have taken a part of the history of `state` from after `fork`. Only those can be a base.
-std::vector<MergeRecord> merges_of_history(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
-                                           const jobs::State& state, const jobs::State& fork);
+struct MergeBases {
+  std::vector<MergeBase> lowest;  // None descends from another. The one with the highest LSN is the first.
+  MergeBase fork;
+  // A merge that took only a part of a branch, while the other side has an overlapping part by another way. No state
+  // then has exactly what both sides share. It is empty if there is none.
+  std::string overlapping_request_id;
+};
 
-// Returns the newest state whose changes both `source` and `target` have. `in_source` and `in_target` are the request
-// ids in their helium.merges, and `records` are the merges of the same database.
-MergeBase choose_merge_base(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
-                            const jobs::State& source, const std::set<std::string>& in_source,
-                            const jobs::State& target, const std::set<std::string>& in_target, const jobs::State& fork);
+// `records` are those of one database. The two states must have a fork.
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
+                            const Head& source, const Head& target);
 
 // Returns true if the branch no longer exists, or can no longer be recovered.
 bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id);

@@ -5,7 +5,9 @@
 namespace helium::merges {
 namespace {
 
-class MergeBases : public testing::Test {
+using Ids = std::set<std::string>;
+
+class MergeGraph : public testing::Test {
  protected:
   jobs::State at(TimelineId timeline, uint64_t lsn) const { return {tenant_.id, timeline, Lsn(lsn)}; }
   TimelineId add(std::optional<TimelineId> ancestor, uint64_t lsn) {
@@ -14,17 +16,27 @@ class MergeBases : public testing::Test {
     tenant_.timelines.back().branch.id = to_string(id);
     return id;
   }
-  void merge(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target) {
-    records_.push_back(
-        {id, to_string(source), to_string(target), "db", at(source, lsn), add(source, lsn), std::ssize(records_) + 1});
+  // `contained` are the merges that the source has at that LSN.
+  MergeRecord& merge(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target, Ids contained = {}) {
+    const TimelineId snapshot = add(source, lsn);
+    return records_.emplace_back(id, to_string(source), to_string(target), "db", target, std::ssize(records_) + 1,
+                                 lineage_of(tenant_, at(source, lsn)), snapshot, std::move(contained));
   }
-  // Returns "REQUEST@LSN" for the newest states of the two timelines.
-  std::string base(TimelineId source, std::set<std::string> in_source, TimelineId target,
-                   std::set<std::string> in_target) const {
-    const jobs::State a = at(source, 1000), b = at(target, 1000);
-    const MergeBase found =
-        choose_merge_base(tenant_, records_, a, in_source, b, in_target, *jobs::find_fork(tenant_, a, b));
-    return found.request_id + "@" + std::to_string(found.state.lsn.bytes());
+  // The merged state is a copy of main at LSN 100, on which a part of the source's changes ends at LSN 110.
+  void merge_part(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target) {
+    MergeRecord& record = merge(id, add(main_, 100), 110, target);
+    record.source_branch_id = to_string(source);
+    record.origin = lineage_of(tenant_, at(source, lsn));
+  }
+  MergeBases bases(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
+    return find_merge_bases(tenant_, records_, {at(source, 1000), in_source}, {at(target, 1000), in_target});
+  }
+  // Returns "REQUEST@LSN" for each lowest common ancestor of the newest states of the two timelines.
+  std::string base(TimelineId source, Ids in_source, TimelineId target, Ids in_target) const {
+    std::string text;
+    for (const MergeBase& each : bases(source, in_source, target, in_target).lowest)
+      text += (text.empty() ? "" : " ") + each.request_id + "@" + std::to_string(each.state.lsn.bytes());
+    return text;
   }
 
   state::TenantConfig tenant_;
@@ -32,40 +44,61 @@ class MergeBases : public testing::Test {
   const TimelineId main_ = add(std::nullopt, 1), dev_ = add(main_, 100);
 };
 
-TEST_F(MergeBases, TheLatestMergeInEitherDirectionIsTheBase) {
+TEST_F(MergeGraph, TheLatestMergeInEitherDirectionIsTheBase) {
   EXPECT_EQ(base(dev_, {}, main_, {}), "@100");
   merge("a", dev_, 200, main_);
   EXPECT_EQ(base(dev_, {}, main_, {"a"}), "a@200");
   EXPECT_EQ(base(main_, {"a"}, dev_, {}), "a@200");
-  merge("b", main_, 150, dev_);
+  merge("b", main_, 150, dev_, {"a"});
   EXPECT_EQ(base(dev_, {"b"}, main_, {"a"}), "b@150");
-  merge("c", dev_, 300, main_);
+  merge("c", dev_, 300, main_, {"b"});
   EXPECT_EQ(base(main_, {"a", "c"}, dev_, {"b"}), "c@300");
 }
 
-TEST_F(MergeBases, ARestoreOfTheTargetRestoresTheBase) {
+TEST_F(MergeGraph, AChangeThatArrivedThroughAThirdBranchIsInTheBase) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging).to_target = {{"dev", "staging"}};
+  merge("b", staging, 300, main_, {"a"}).to_target = {{"staging", "main"}};
+  EXPECT_EQ(base(dev_, {}, main_, {"b"}), "a@200");
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).lowest[0].to_target, (Identities{{"dev", "main"}}));
+}
+
+TEST_F(MergeGraph, MergesThatCrossLeaveTwoBases) {
+  merge("a", dev_, 200, main_);
+  merge("b", main_, 150, dev_);
+  EXPECT_EQ(base(dev_, {"b"}, main_, {"a"}), "a@200 b@150");
+}
+
+TEST_F(MergeGraph, APartOfABranchIsAStateOfItsOwn) {
+  merge_part("a", dev_, 200, main_);
+  EXPECT_EQ(base(dev_, {}, main_, {"a"}), "a@110");
+  EXPECT_EQ(bases(dev_, {}, main_, {"a"}).overlapping_request_id, "");
+
+  const TimelineId staging = add(main_, 100);
+  merge_part("b", dev_, 200, staging);
+  EXPECT_EQ(bases(staging, {"b"}, main_, {"a"}).overlapping_request_id, "a");
+}
+
+TEST_F(MergeGraph, ARestoreOfTheTargetRestoresTheBase) {
   merge("a", dev_, 200, main_);
   merge("b", dev_, 300, main_);
   EXPECT_EQ(base(dev_, {}, add(main_, 250), {"a"}), "a@200");
 }
 
-TEST_F(MergeBases, ARestoredSourceOrItsChildSharesOnlyAPartOfTheMergedHistory) {
+TEST_F(MergeGraph, ARestoredSourceOrItsChildSharesOnlyAPartOfTheMergedHistory) {
   merge("a", dev_, 200, main_);
-  EXPECT_EQ(base(add(dev_, 160), {}, main_, {"a"}), "a@160");
+  EXPECT_EQ(base(add(dev_, 160), {}, main_, {"a"}), "@160");
 }
 
-TEST_F(MergeBases, MergesFromBeforeAResetDoNotCount) {
+TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
   merge("a", dev_, 200, main_);
-  merge("b", main_, 300, dev_);
+  merge("b", main_, 300, dev_, {"a"});
   EXPECT_EQ(base(add(main_, 400), {"a"}, main_, {"a"}), "@400");
 }
 
-TEST_F(MergeBases, AForgedRowHasNoEffect) {
-  merge("a", add(main_, 50), 200, main_);
-  EXPECT_EQ(base(dev_, {"a", "unknown"}, main_, {"a", "unknown"}), "@100");
-}
+TEST_F(MergeGraph, ARowWithoutARecordHasNoEffect) { EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100"); }
 
-TEST_F(MergeBases, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
+TEST_F(MergeGraph, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   for (uint64_t i = 0; i <= kSnapshotsPerPair; ++i) merge(std::to_string(i), dev_, 200 + i, main_);
   const Retention retention = plan_retention(tenant_, records_);
   EXPECT_EQ(retention.snapshots.size(), kSnapshotsPerPair);
@@ -75,6 +108,14 @@ TEST_F(MergeBases, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   tenant_.find_timeline(dev_)->branch.is_purging = true;
   EXPECT_TRUE(plan_retention(tenant_, records_).snapshots.empty());
   EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), records_.size());
+}
+
+TEST_F(MergeGraph, TheRecordOfADeletedBranchStaysWhileItsChangesCanArriveAgain) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge("b", dev_, 200, main_);
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_TRUE(plan_retention(tenant_, records_).obsolete_records.empty());
 }
 
 }  // namespace

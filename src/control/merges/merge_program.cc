@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "control/core/branch_rules.h"
+#include "control/core/documents.h"
 #include "control/jobs/diffs.h"
 #include "control/jobs/program.h"
 
@@ -11,6 +12,7 @@ namespace helium::merges {
 namespace {
 
 constexpr const char* kReviewedReportFileName = "reviewed.db";
+constexpr const char* kUnusedReportFileName = "unused.db";
 
 json resolutions_input(const Choices& choices) {
   json list = json::array();
@@ -22,6 +24,22 @@ json resolutions_input(const Choices& choices) {
 }
 
 json text_or_null(const std::string& text) { return text.empty() ? json() : json(text); }
+
+json common_input(const char* job, const MergeRequest& request, const jobs::Connection& target) {
+  const Plan& plan = *request.plan;
+  return {{"job", job},
+          {"target", target.parameters()},
+          {"mode", "commit"},
+          {"request_id", request.id},
+          {"source",
+           {{"branch_id", request.source_branch_id},
+            {"timeline_id", to_string(plan.source.timeline)},
+            {"lsn", to_string(plan.source.lsn)}}},
+          {"undo", request.kind != RequestKind::kMerge},
+          {"base_lsn", to_string(plan.base.lsn)},
+          {"reverted_xid", plan.reverted_xid},
+          {"migration", request.choices.migration}};
+}
 
 }  // namespace
 
@@ -54,85 +72,122 @@ Result<PrimaryConnection> connect_to_branch(jobs::Job& job, const std::string& b
   return PrimaryConnection{*primary, std::move(connection)};
 }
 
-Result<std::string> provide_diff(jobs::Job& job, const MergeRequest& request, const Plan& plan) {
-  if (!plan.diff_id.empty() && jobs::diff_file(request.tenant, plan.diff_id)) return plan.diff_id;
-  jobs::DiffRequest diff{.from = {plan.base, plan.base_branch_id},
-                         .to = {plan.source, request.source_branch_id, request.timestamp},
-                         .login = {request.database, request.role},
-                         .tables = request.tables,
-                         .is_from_merge_base = request.kind == RequestKind::kMerge,
-                         .is_for_merge = true,
-                         .key_id = request.creator_key_id};
+Result<jobs::State> lease_source(const state::Cluster& cluster, const Plan& plan) {
+  Result<jobs::State> source = jobs::lease_state(cluster, plan.source);
+  const state::TimelineConfig* snapshot = cluster.config.find_timeline({plan.source.tenant, plan.snapshot});
+  if (source || snapshot == nullptr) return source;
+  return jobs::lease_state(cluster, {plan.source.tenant, snapshot->id, snapshot->start_lsn});
+}
+
+Status provide_diff(jobs::Job& job, const MergeRequest& request, Plan& plan) {
+  if (!plan.diff_id.empty() && jobs::diff_file(request.tenant, plan.diff_id)) return {};
+  const bool has_migration = !request.choices.migration.empty();
+  jobs::DiffRequest diff{
+      .from = {has_migration ? plan.copy.state : plan.base, plan.base_branch_id},
+      .to = {plan.source, request.source_branch_id, request.timestamp},
+      .login = {request.database, request.role},
+      .tables = request.tables,
+      .is_schema_only = has_migration && !request.merges_rows(),
+      .is_from_merge_base = request.kind == RequestKind::kMerge,
+      .purpose = request.kind == RequestKind::kMerge ? jobs::DiffPurpose::kMerge : jobs::DiffPurpose::kUndo,
+      .identities = plan.to_source,
+      .key_id = request.creator_key_id};
   {
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-    Result<jobs::State> source = jobs::lease_state(*cluster, plan.source);
-    // The source's own timeline may no longer retain the state.
-    if (const state::TimelineConfig* snapshot = cluster->config.find_timeline({request.tenant, plan.snapshot});
-        !source && snapshot != nullptr)
-      source = jobs::lease_state(*cluster, {request.tenant, snapshot->id, snapshot->start_lsn});
-    HELIUM_ASSIGN(diff.to.state, std::move(source));
-    Result<jobs::State> base = jobs::lease_state(*cluster, plan.base);
+    HELIUM_ASSIGN(diff.to.state, lease_source(*cluster, plan));
+    Result<jobs::State> base = jobs::lease_state(*cluster, diff.from.state);
     if (!base) return fail(std::move(base).error().context("could not read the base of the merge"));
     diff.from.state = *base;
   }
-  return jobs::run_diff(job, diff);
+  HELIUM_ASSIGN(plan.diff_id, jobs::run_diff(job, diff));
+  HELIUM_ASSIGN(const jobs::JobRecord record, jobs::find_job(request.tenant, plan.diff_id));
+  plan.has_schema_changes = record.result.value("schema_change_count", 0) > 0;
+  return {};
 }
 
-Result<json> prepare_merge_input(jobs::Job& job, const MergeRequest& request, const jobs::Connection& target,
-                                 MergeMode mode, bool is_reviewed) {
+Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, const jobs::Connection& target,
+                                   Mode mode, bool is_reviewed) {
   const Plan& plan = *request.plan;
   const Choices& choices = request.choices;
-  HELIUM_ASSIGN(const std::filesystem::path diff_file, jobs::diff_file(request.tenant, plan.diff_id));
-  HELIUM_TRY(jobs::link_input(job, diff_file, jobs::kDiffFileName));
-  json input{{"job", "merge"},
-             {"diff_file", jobs::kDiffFileName},
-             {"report_file", kReportFileName},
-             {"target", target.parameters()},
-             {"mode", mode == MergeMode::kCommit ? "commit" : "rehearse"},
-             {"request_id", request.id},
-             {"undo", request.kind != RequestKind::kMerge},
-             {"source",
-              {{"branch_id", request.source_branch_id},
-               {"timeline_id", to_string(plan.source.timeline)},
-               {"lsn", to_string(plan.source.lsn)}}},
-             {"generation", plan.generation},
-             {"base_is_ancestor", plan.is_base_in_target},
-             {"fork", plan.fork},
-             {"expected_previous", text_or_null(plan.previous_request_id)},
-             {"resolutions", resolutions_input(choices)},
-             {"default_choice", text_or_null(choices.default_choice)}};
-  if (mode == MergeMode::kCommit)
-    input.update({{"expected_diff_digest", request.diff_digest}, {"expected_code_digest", request.code_digest}});
-  if (mode == MergeMode::kCommit || !choices.scripts.are_generated)
-    input["scripts"] = {{"before", choices.scripts.before}, {"after", choices.scripts.after}};
+  MergeRun run(job, target);
+  HELIUM_ASSIGN(run.files_[jobs::kDiffFileName], jobs::diff_file(request.tenant, plan.diff_id));
+  json& input = run.input_ = common_input("merge", request, target);
+  input.update({{"diff_file", jobs::kDiffFileName}, {"rows", request.merges_rows()}, {"accept", choices.accepted}});
+  if (mode == Mode::kCopyOfBase) {
+    input.update({{"report_file", kUnusedReportFileName}, {"target_is_base", true}});
+    return run;
+  }
+  input.update({{"report_file", kReportFileName},
+                {"base_is_ancestor", plan.is_base_in_target && choices.migration.empty()},
+                {"fork", plan.fork},
+                {"identities", plan.to_target},
+                {"migration_changes_schema", plan.copy.has_other_schema},
+                {"rules", plan.rules},
+                {"planted_bug", choices.planted_bug},
+                {"resolutions", resolutions_input(choices)},
+                {"default_choice", text_or_null(choices.default_choice)}});
+  if (mode == Mode::kRehearse) input["mode"] = "rehearse";
+  if (mode == Mode::kCommit) {
+    input.update({{"expected_diff_digest", request.diff_digest},
+                  {"expected_code_digest", request.code_digest},
+                  {"locks", request.result.value("locks", json::array())}});
+  }
+  if (mode == Mode::kCommit) input["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
+  if (choices.has_no_scripts) input["scripts"] = json::object();
   if (is_reviewed && !choices.default_choice.empty()) {
     const Result<std::filesystem::path> report =
         jobs::output_file(request.tenant, request.report_job_id, kReportFileName);
-    if (!report || !jobs::link_input(job, *report, kReviewedReportFileName)) {
+    if (!report) {
       return fail(control::kObjectConflict, "the conflicts that were approved are no longer stored",
                   "Update the merge request, and ask for a new approval.");
     }
+    run.files_[kReviewedReportFileName] = *report;
     input["reviewed_report_file"] = kReviewedReportFileName;
   }
-  return input;
+  if (plan.has_schema_changes && choices.migration.empty()) HELIUM_TRY(run.connect_to_base(request));
+  return run;
 }
 
-Result<json> run_merge(jobs::Job& job, const json& input, const jobs::Connection& target) {
-  Result<json> result = jobs::run_program(job, input, {&target});
-  for (const char* name : {jobs::kDiffFileName, kReviewedReportFileName}) ::unlink((job.dir() / name).c_str());
+// The job compares the target's rows with those of the base, to find out whether a migration has missed any.
+Status MergeRun::connect_to_base(const MergeRequest& request) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
+  HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(*cluster, request.plan->base));
+  HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
+  HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect({request.database, request.role}));
+  HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(*cluster, request.tenant, request.target_branch_id));
+  HELIUM_ASSIGN(const json blocks, jobs::find_changed_blocks(*job_, base, now));
+  input_.update({{"base", base_->parameters()}, {"changed_blocks", jobs::kChangedBlocksFileName}});
+  return jobs::write_input(*job_, jobs::kChangedBlocksFileName, control::json_text(blocks));
+}
+
+Result<json> MergeRun::run(const json& more_input) {
+  for (const auto& [name, file] : files_) HELIUM_TRY(jobs::link_input(*job_, file, name));
+  input_.update(more_input);
+  std::vector<const jobs::Connection*> connections{target_};
+  if (base_) connections.push_back(&*base_);
+  Result<json> result = jobs::run_program(*job_, input_, connections);
+  for (const char* name : {jobs::kDiffFileName, kReviewedReportFileName, kUnusedReportFileName})
+    ::unlink((job_->dir() / name).c_str());
   return result;
 }
 
-Result<json> read_merges(jobs::Job& job, const jobs::Connection& connection) {
-  HELIUM_ASSIGN(const json result,
-                jobs::run_program(job, {{"job", "merges"}, {"target", connection.parameters()}}, {&connection}));
-  return result.at("merges");
+Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jobs::Connection& copy) {
+  return jobs::run_program(job, common_input("migrate", request, copy), {&copy});
 }
 
-Result<json> find_committed_merge(jobs::Job& job, const jobs::Connection& primary, const std::string& request_id) {
-  const json input{{"job", "merges"}, {"target", primary.parameters()}, {"request_id", request_id}};
-  HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&primary}));
-  return result.at("committed") == true ? result.at("record") : json();
+std::set<std::string> MergeLog::request_ids() const {
+  std::set<std::string> ids;
+  for (const auto& [id, xid] : xids) ids.insert(id);
+  return ids;
+}
+
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, bool waits) {
+  const json input{{"job", "merges"}, {"target", connection.parameters()}, {"wait", waits}};
+  HELIUM_ASSIGN(const json result, jobs::run_program(job, input, {&connection}));
+  MergeLog log;
+  for (const json& row : result.at("merges"))
+    log.xids[row.at("request_id").get_to(log.last_request_id)] = row.at("xid").get<uint64_t>();
+  return log;
 }
 
 }  // namespace helium::merges

@@ -1,10 +1,11 @@
-// Runs the jobs `merge` and `merges` of helium_diff (docs/internals/merge.md), and finds the branches that they connect
-// to. The functions block. Errors about the user's objects have public codes.
+// Runs the jobs `merge`, `migrate` and `merges` of helium_diff (docs/internals/merge.md), and finds the branches that
+// they connect to. The functions block. Errors about the user's objects have public codes.
 #pragma once
 
 #include <filesystem>
 
 #include "control/jobs/computes.h"
+#include "control/merges/merge_base.h"
 #include "control/merges/merge_request.h"
 
 namespace helium::merges {
@@ -24,20 +25,51 @@ struct PrimaryConnection {
 // Wakes the branch's primary, and connects with the role's stored password.
 Result<PrimaryConnection> connect_to_branch(jobs::Job& job, const std::string& branch_id, const jobs::Login& login);
 
-// Returns the id of the diff from the base of `plan` to its source. Runs the diff unless plan.diff_id still exists.
-Result<std::string> provide_diff(jobs::Job& job, const MergeRequest& request, const Plan& plan);
+// Leases the request's source, which its own timeline may no longer retain.
+Result<jobs::State> lease_source(const state::Cluster& cluster, const Plan& plan);
 
-enum class MergeMode { kRehearse, kCommit };
-// Puts the files that the job `merge` reads into the job's directory, and returns its input. With `is_reviewed`, the
-// default choice decides only those conflicts that the request's last rehearsal has reported.
-Result<json> prepare_merge_input(jobs::Job& job, const MergeRequest& request, const jobs::Connection& target,
-                                 MergeMode mode, bool is_reviewed = false);
-// Runs the job `merge`, and removes its input files. After an error in the mode kCommit, the outcome is unknown.
-Result<json> run_merge(jobs::Job& job, const json& input, const jobs::Connection& target);
+// Makes sure that plan.diff_id names an existing diff. It goes to the source from the base, or from the copy of the
+// base if the request has a migration.
+Status provide_diff(jobs::Job& job, const MergeRequest& request, Plan& plan);
 
-// Returns the rows of helium.merges for complete merges, newest first.
-Result<json> read_merges(jobs::Job& job, const jobs::Connection& connection);
-// Waits until no merge is running on the primary, and returns the request's row in helium.merges, or null.
-Result<json> find_committed_merge(jobs::Job& job, const jobs::Connection& primary, const std::string& request_id);
+// The job `merge`, with the files and the compute that it reads.
+class MergeRun {
+ public:
+  enum class Mode {
+    kRehearse,
+    kCommit,
+    kCopyOfBase,  // It commits to a copy of the base.
+  };
+  // `target` must outlive the result. With `is_reviewed`, the default choice decides only those conflicts that the
+  // request's last rehearsal has reported.
+  static Result<MergeRun> prepare(jobs::Job& job, const MergeRequest& request, const jobs::Connection& target,
+                                  Mode mode, bool is_reviewed = false);
+  // Returns the job's result. It may be called again. After an error in the mode kCommit, the outcome is unknown.
+  Result<json> run(const json& more_input = json::object());
+
+ private:
+  MergeRun(jobs::Job& job, const jobs::Connection& target) : job_(&job), target_(&target) {}
+  Status connect_to_base(const MergeRequest& request);
+
+  jobs::Job* job_;
+  const jobs::Connection* target_;
+  json input_;
+  std::map<std::string, std::filesystem::path> files_;  // by their name in the job's directory
+  std::optional<jobs::StateCompute> base_compute_;
+  std::optional<jobs::Connection> base_;
+};
+
+// Runs the request's migration on a copy of the base, and returns the job's result.
+Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jobs::Connection& copy);
+
+// The rows of helium.merges.
+struct MergeLog {
+  std::map<std::string, uint64_t> xids;  // by the request id
+  std::string last_request_id;
+
+  std::set<std::string> request_ids() const;
+};
+// With `waits`, the connection must be to a primary, and this first waits until no merge is running there.
+Result<MergeLog> read_merge_log(jobs::Job& job, const jobs::Connection& connection, bool waits = false);
 
 }  // namespace helium::merges

@@ -28,7 +28,7 @@ Status check_ready(const MergeRequest& request, int64_t revision, std::string_vi
   if (request.is_open() && revision != request.revision) {
     return fail(control::kObjectConflict,
                 fmt::format("the merge request is at revision {}, not {}", request.revision, revision),
-                "Its source, scripts or resolutions have changed. Review it again.");
+                "Its source, SQL, rules or choices have changed. Review it again.");
   }
   return request.status == kReady ? Status() : refuse_in_status(request, action);
 }
@@ -66,7 +66,12 @@ void end_as_merged(MergeRequest& request, state::UnixMillis now) {
 }
 
 void keep_result(MergeRequest& request, json result, const std::string& job_id) {
-  for (const char* field : {"scripts", "diff_digest", "code_digest"}) result.erase(field);
+  if (result.value("outcome", "") == "merged") {
+    request.identities = result.value("identities", Identities());
+    request.base_identities = result.value("base_identities", Identities());
+  }
+  for (const char* field : {"scripts", "diff_digest", "code_digest", "identities", "base_identities"})
+    result.erase(field);
   request.result = std::move(result);
   request.report_job_id = job_id;
 }
@@ -96,9 +101,24 @@ int64_t MergeRequest::conflict_count() const {
   return result.contains("totals") ? result["totals"].value("unresolved", int64_t{0}) : 0;
 }
 
+bool MergeRequest::merges_rows() const {
+  if (kind != RequestKind::kMerge) return true;
+  return choices.migration.empty() ? !choices.is_schema_only : choices.has_rows_after_migration;
+}
+
 std::string MergeRequest::digest() const {
-  json parts{diff_digest,           code_digest,           database, role, choices.scripts.before,
-             choices.scripts.after, choices.default_choice};
+  json parts{diff_digest,
+             code_digest,
+             database,
+             role,
+             scripts.before,
+             scripts.after,
+             choices.migration,
+             merges_rows(),
+             choices.has_no_scripts,
+             choices.accepted,
+             plan ? plan->rules : json(),
+             choices.default_choice};
   for (const auto& [conflict_id, each] : choices.resolutions)
     parts.push_back({conflict_id, each.version, each.choice, each.values});
   const Sha256::Digest sum = Sha256().add(as_bytes(control::json_text(parts))).finish();
@@ -112,6 +132,39 @@ Error target_was_replaced(const MergeRequest& request) {
           .hint = "Update the merge request."};
 }
 
+MergeRecord record_of(const MergeRequest& request) {
+  const Plan& plan = *request.plan;
+  MergeRecord record{.request_id = request.id,
+                     .source_branch_id = request.source_branch_id,
+                     .target_branch_id = request.target_branch_id,
+                     .database = request.database,
+                     .target_timeline = plan.target_timeline,
+                     .merged_at = request.merged.at,
+                     .merged = plan.source_lineage,
+                     .snapshot = plan.snapshot,
+                     .contained = plan.in_source,
+                     .to_target = request.identities};
+  if (!request.is_partial_merge()) return record;
+  record.origin = std::exchange(record.merged, plan.copy.lineage);
+  record.snapshot = plan.copy.state.timeline;
+  record.contained = plan.in_base;
+  record.to_origin = request.choices.migration.empty() ? plan.copy.to_source : request.base_identities;
+  record.to_target = compose(record.to_origin, request.identities);
+  return record;
+}
+
+Status check_choices(const MergeRequest& request, const Choices& choices) {
+  const bool has_migration = !choices.migration.empty();
+  const char* const problem =
+      has_migration + choices.is_schema_only + choices.has_no_scripts > 1
+          ? "only one of migration, schema_only and no_scripts may be set"
+      : choices.has_rows_after_migration && !has_migration            ? "with_rows needs a migration"
+      : has_migration && !request.tables.empty()                      ? "a migration cannot be limited to some tables"
+      : choices.is_schema_only && request.kind != RequestKind::kMerge ? "an undo cannot leave out the rows"
+                                                                      : nullptr;
+  return problem == nullptr ? Status() : fail(control::kInvalidRequest, problem);
+}
+
 Status request_update(MergeRequest& request) {
   if (!request.is_open() || request.status == kMerging) return refuse_in_status(request, "update");
   request.needs_new_plan = true;
@@ -121,8 +174,15 @@ Status request_update(MergeRequest& request) {
 
 Status change_choices(MergeRequest& request, Choices choices) {
   if (!request.is_open() || request.status == kMerging) return refuse_in_status(request, "change");
-  if (choices.scripts.are_generated && request.choices.scripts.are_generated) choices.scripts = request.choices.scripts;
+  HELIUM_TRY(check_choices(request, choices));
   if (choices == request.choices) return {};
+  const auto content = [](const Choices& each) {
+    return std::tie(each.migration, each.has_rows_after_migration, each.is_schema_only);
+  };
+  if (request.plan && content(choices) != content(request.choices)) {
+    request.plan->copy = {};
+    request.plan->diff_id.clear();
+  }
   request.choices = std::move(choices);
   ++request.revision;
   begin_run(request, kPreparing);
@@ -169,7 +229,8 @@ Status request_close(MergeRequest& request) {
 Status record_plan(MergeRequest& request, int64_t run, Plan plan) {
   HELIUM_TRY(check_run(request, run));
   if (const std::optional<Plan>& old = request.plan;
-      old && (old->source != plan.source || old->base != plan.base || old->target_timeline != plan.target_timeline)) {
+      old && (old->source != plan.source || old->base != plan.base || old->target_timeline != plan.target_timeline ||
+              old->rules != plan.rules)) {
     ++request.revision;
     request.result = nullptr;
     request.report_job_id.clear();
@@ -192,11 +253,9 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
     const std::string previous = std::exchange(request.code_digest, code_digest);
     has_changed |= previous != code_digest && !previous.empty();
   }
-  if (Scripts& scripts = request.choices.scripts; scripts.are_generated) {
-    const json reported = result.value("scripts", json::object());
-    const Scripts proposed{reported.value("before", ""), reported.value("after", ""), true};
-    has_changed |= std::exchange(scripts, proposed) != proposed;
-  }
+  const json reported = result.value("scripts", json::object());
+  const Scripts scripts{reported.value("before", ""), reported.value("after", "")};
+  has_changed |= std::exchange(request.scripts, scripts) != scripts;
   if (has_changed && request.rehearsed_revision == request.revision) ++request.revision;
   request.rehearsed_revision = request.revision;
   const std::string outcome = result.value("outcome", "");

@@ -5,7 +5,7 @@
 //      +---------> +-- failed <-----+          Every status except merged can end as closed.
 //
 // The *revision* names what a merge would do: the source state, the base, the target's timeline, the content of the
-// diff, the scripts and the resolutions. An approval and the order to merge are valid for one revision.
+// diff, the scripts, the rules and the choices. An approval and the order to merge are valid for one revision.
 //
 // The *run* names one period of work in the status preparing or merging. A job reports its outcome with the run that it
 // started in, so the outcome of a job that was canceled or overtaken is ignored.
@@ -16,10 +16,11 @@
 #include <map>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
-#include "control/jobs/states.h"
+#include "control/merges/merge_base.h"
 
 namespace helium::merges {
 
@@ -31,26 +32,40 @@ enum class RequestStatus { kPreparing, kConflicts, kReady, kFailed, kMerging, kM
 std::string_view kind_name(RequestKind kind);
 std::string_view status_name(RequestStatus status);
 
+// The base after the request's migration, or after the part of the source that the request merges.
+struct BaseCopy {
+  jobs::State state{};  // It is the start of a hidden snapshot. Its timeline is unset if there is no copy.
+  Lineage lineage{};
+  Identities to_source{};         // It is unset for a migration, whose merge reports it.
+  bool has_other_schema = false;  // The migration has changed the schema.
+};
+
 // The states that a request merges.
 struct Plan {
   jobs::State source{}, base{};
   TimelineId target_timeline{};  // A reset or restore moves the target to another timeline.
   TimelineId snapshot{};         // The hidden snapshot that retains `source`. Unset for an undo.
+  Lineage source_lineage{};
+  std::set<std::string> in_source{}, in_base{};  // as Head::contained
   std::string base_branch_id{};
-  std::string base_request_id{};  // The merge whose source is the base. Empty for the fork and for an undo.
-  // The newest complete merge from the same source that the target had when the base was chosen, or an empty string.
-  std::string previous_request_id{};
-  int64_t generation = 0;  // Higher than that of every merge that was complete when the base was chosen.
-  // What helium_diff needs to recognize the objects that the target has renamed: whether `base` is in the target's own
-  // history, and otherwise {"next_oid", "next_xid"} at their fork, or null if that state is no longer retained.
+  std::string base_request_id{};  // The merge that has taken the base. Empty for the fork and for an undo.
+  uint64_t reverted_xid = 0;      // It is set for the undo of one transaction.
+  // What helium_diff needs to recognize renamed objects: whether `base` is in the target's own history,
+  // {"next_oid", "next_xid"} at their fork or null if that is no longer retained, and the identities from the base.
   bool is_base_in_target = true;
   json fork{};
+  Identities to_source{}, to_target{};
+  json rules = json::array();  // The project's rules for columns, as they were at the latest rehearsal.
+
+  // These depend on the choices too.
+  BaseCopy copy{};
   std::string diff_id{};
+  bool has_schema_changes = false;  // in that diff
 };
 
+// The SQL that helium_diff has generated. It runs before and after the rows are written.
 struct Scripts {
-  std::string before{}, after{};  // SQL that runs before and after the rows are written.
-  bool are_generated = true;      // If true, each rehearsal replaces them with those that helium_diff proposes.
+  std::string before{}, after{};
   friend bool operator==(const Scripts&, const Scripts&) = default;
 };
 
@@ -61,11 +76,19 @@ struct Resolution {
   friend bool operator==(const Resolution&, const Resolution&) = default;
 };
 
+// The risk that the control plane itself refuses unless it is accepted. helium_diff knows the others.
+inline constexpr const char* kUnclearBase = "unclear_base";
+
 // The part of a request that its users edit, and that an approval covers.
 struct Choices {
-  Scripts scripts{};
+  // At most one of these three is set.
+  std::string migration{};  // SQL that runs instead of the generated scripts.
+  bool is_schema_only = false, has_no_scripts = false;
+  bool has_rows_after_migration = false;
+  std::set<std::string> accepted{};                 // The kinds of risks that do not block the merge.
   std::map<std::string, Resolution> resolutions{};  // By the id of the conflict.
   std::string default_choice{};                     // "source" or "target" for all other conflicts, or an empty string.
+  std::string planted_bug{};  // For tests: one of diff/merge/planted_bugs.h, or "ignores_earlier_merges".
   friend bool operator==(const Choices&, const Choices&) = default;
 };
 
@@ -98,7 +121,11 @@ struct MergeRequest {
   std::optional<Plan> plan{};
   bool needs_new_plan = true;
   Choices choices{};
-  json result{};                // The result of helium_diff's latest rehearsal or merge, without the scripts.
+  Scripts scripts{};  // Those of the latest rehearsal.
+  json result{};      // The result of helium_diff's latest rehearsal or merge, without the scripts.
+  // From the source to the target, and from the diff's base to the source. They are set when the merge has
+  // committed, and are stored only in its record.
+  Identities identities{}, base_identities{};
   std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
   // The digests of the diff that the latest rehearsal has read, and of the code that it has stored. A merge accepts no
   // others.
@@ -119,13 +146,19 @@ struct MergeRequest {
   // database.
   std::string digest() const;
   bool is_approved() const { return approved_revision == revision && approved_digest == digest(); }
-  // Returns true if the request moves the merge base of its two branches.
-  bool is_complete_merge() const { return kind == RequestKind::kMerge && tables.empty(); }
+  bool merges_rows() const;
+  // Returns true for a merge that leaves some changes on its source.
+  bool is_partial_merge() const { return kind == RequestKind::kMerge && (!tables.empty() || !merges_rows()); }
   int64_t conflict_count() const;  // The unresolved conflicts of rows.
 };
 
 // Returns the error for a request whose target is no longer on Plan::target_timeline.
 Error target_was_replaced(const MergeRequest& request);
+
+// Takes a merge that has a plan.
+MergeRecord record_of(const MergeRequest& request);
+// Errors: kInvalidRequest if the choices do not suit each other or the request.
+Status check_choices(const MergeRequest& request, const Choices& choices);
 
 // The requests of users.
 

@@ -93,13 +93,16 @@ TEST_F(MergeRequests, EveryChangeOfWhatWouldBeMergedVoidsTheApproval) {
     ASSERT_TRUE(change_choices(request_, std::move(choices)));
     prepare(24, "generated", 1);
   };
-  const std::function<void()> changes[] = {[&] { update(24, "", 0); },
-                                           [&] { update(24, "generated", 0); },
-                                           [&] { choose({.resolutions = {{"id", {"v", "source"}}}}); },
-                                           [&] { choose({.resolutions = {{"id", {"v", "target"}}}}); },
-                                           [&] { choose({.scripts = {"DROP TABLE t", "", false}}); },
-                                           [&] { choose({.default_choice = "source"}); },
-                                           [&] { update(24, "generated", 2); }};
+  const std::function<void()> changes[] = {
+      [&] { update(24, "", 0); },
+      [&] { update(24, "generated", 0); },
+      [&] { choose({.resolutions = {{"id", {"v", "source"}}}}); },
+      [&] { choose({.resolutions = {{"id", {"v", "target"}}}}); },
+      [&] { choose({.migration = "DROP TABLE t"}); },
+      [&] { choose({.migration = "DROP TABLE t", .has_rows_after_migration = true}); },
+      [&] { choose({.accepted = {"missed_rows"}}); },
+      [&] { choose({.default_choice = "source"}); },
+      [&] { update(24, "generated", 2); }};
   prepare();
   for (const auto& change : changes) {
     approve_now();
@@ -188,7 +191,7 @@ TEST(MergeRequestModel, AMergeCommitsAtMostOnceOnlyAsApprovedAndTheStatusShowsIt
     for (int round = 0; round < 150 && request.is_open(); ++round) {
       switch (random() % 16) {
         case 0: (void)request_update(request); break;
-        case 1: (void)change_choices(request, {.scripts = {std::to_string(random() % 3), "", false}}); break;
+        case 1: (void)change_choices(request, {.migration = std::to_string(random() % 3)}); break;
         case 2: (void)(random() % 10 == 0 ? request_close(request) : request_cancel(request)); break;
         case 3:
         case 4:

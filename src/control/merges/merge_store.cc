@@ -10,6 +10,7 @@ namespace {
 
 constexpr const char* kRequestKind = "merge_request";
 constexpr const char* kRecordKind = "merge_record";
+constexpr const char* kRulesKind = "merge_rules";
 constexpr const char* kNeedsJobLabel = "needs_job";
 constexpr const char* kOpenLabel = "open";
 constexpr size_t kClosedRequestBytesMax = 64 << 10;
@@ -34,18 +35,32 @@ void visit_fields(Resolution& resolution, auto& field) {
   field("values", resolution.values);
 }
 
+void visit_fields(BaseCopy& copy, auto& field) {
+  field("state", copy.state);
+  field("lineage", copy.lineage);
+  field("to_source", copy.to_source);
+  field("has_other_schema", copy.has_other_schema);
+}
+
 void visit_fields(Plan& plan, auto& field) {
   field("source", plan.source);
   field("base", plan.base);
   field("target_timeline_id", plan.target_timeline);
   field("snapshot_timeline_id", plan.snapshot);
+  field("source_lineage", plan.source_lineage);
+  field("in_source", plan.in_source);
+  field("in_base", plan.in_base);
   field("base_branch_id", plan.base_branch_id);
   field("base_request_id", plan.base_request_id);
-  field("previous_request_id", plan.previous_request_id);
-  field("generation", plan.generation);
+  field("reverted_xid", plan.reverted_xid);
   field("is_base_in_target", plan.is_base_in_target);
   field("fork", plan.fork);
+  field("to_source", plan.to_source);
+  field("to_target", plan.to_target);
+  field("rules", plan.rules);
+  field("copy", plan.copy);
   field("diff_id", plan.diff_id);
+  field("has_schema_changes", plan.has_schema_changes);
 }
 
 void visit_fields(MergeRecord& record, auto& field) {
@@ -53,10 +68,14 @@ void visit_fields(MergeRecord& record, auto& field) {
   field("source_branch_id", record.source_branch_id);
   field("target_branch_id", record.target_branch_id);
   field("database", record.database);
-  field("source", record.source);
-  field("snapshot_timeline_id", record.snapshot);
-  field("generation", record.generation);
+  field("target_timeline_id", record.target_timeline);
   field("merged_at", record.merged_at);
+  field("merged", record.merged);
+  field("snapshot_timeline_id", record.snapshot);
+  field("contained", record.contained);
+  field("to_target", record.to_target);
+  field("origin", record.origin);
+  field("to_origin", record.to_origin);
 }
 
 void visit_fields(MergeRequest& request, auto& field) {
@@ -85,9 +104,14 @@ void visit_fields(MergeRequest& request, auto& field) {
   field("updated_at", request.updated_at);
   field("plan", request.plan);
   field("needs_new_plan", request.needs_new_plan);
-  field("before_script", request.choices.scripts.before);
-  field("after_script", request.choices.scripts.after);
-  field("scripts_are_generated", request.choices.scripts.are_generated);
+  field("before_script", request.scripts.before);
+  field("after_script", request.scripts.after);
+  field("migration", request.choices.migration);
+  field("schema_only", request.choices.is_schema_only);
+  field("no_scripts", request.choices.has_no_scripts);
+  field("planted_bug", request.choices.planted_bug);
+  field("with_rows", request.choices.has_rows_after_migration);
+  field("accept", request.choices.accepted);
   field("resolutions", request.choices.resolutions);
   field("default_choice", request.choices.default_choice);
   field("result", request.result);
@@ -122,6 +146,10 @@ struct FieldWriter {
     } else if constexpr (std::is_same_v<T, std::map<std::string, Resolution>>) {
       for (auto& [name, each] : value) nested(name, each);
       return std::move(nested.out);
+    } else if constexpr (std::is_same_v<T, Lineage>) {
+      json list = json::array();
+      for (jobs::State& each : value) list.push_back(encode(each));
+      return list;
     } else if constexpr (std::is_aggregate_v<T>) {
       visit_fields(value, nested);
       return std::move(nested.out);
@@ -159,6 +187,8 @@ struct FieldReader {
       if (!from.is_null()) decode(from, value.emplace());
     } else if constexpr (std::is_same_v<T, std::map<std::string, Resolution>>) {
       for (const auto& item : from.items()) nested(item.key(), value[item.key()]);
+    } else if constexpr (std::is_same_v<T, Lineage>) {
+      for (const json& each : from) decode(each, value.emplace_back());
     } else if constexpr (std::is_aggregate_v<T>) {
       visit_fields(value, nested);
     } else {
@@ -209,15 +239,20 @@ void update_branch_names(state::Cluster& cluster, MergeRequest& request) {
 
 Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   request.updated_at = state::unix_millis();
+  // Only the record of a merge needs these lists, which can be long.
+  if (Plan* plan = request.plan && !request.is_open() ? &*request.plan : nullptr) {
+    plan->in_source = plan->in_base = {};
+    plan->to_source = plan->to_target = plan->copy.to_source = {};
+  }
   // A client could otherwise fill the state by opening and closing large requests. Nothing of a closed one has run.
   if (request.status == RequestStatus::kClosed && encode_request(request).size() > kClosedRequestBytesMax)
-    request.choices = {};
+    std::tie(request.choices, request.scripts) = std::pair(Choices(), Scripts());
   std::string body = encode_request(request);
   // A job must always be able to store its outcome, so only a request that is about to be prepared is refused.
   if (body.size() > kRequestBytesMax && request.status == RequestStatus::kPreparing) {
     return fail(
         control::kNotAllowed,
-        fmt::format("the scripts and resolutions of a merge request may have at most {} MB", kRequestBytesMax >> 20),
+        fmt::format("the migration and resolutions of a merge request may have at most {} MB", kRequestBytesMax >> 20),
         "Use resolve_all, or merge fewer tables at a time.");
   }
   std::vector<std::string> labels{project_label(request.tenant, request.is_open())};
@@ -227,10 +262,8 @@ Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   return {};
 }
 
-void stage_merge_record(state::Cluster& cluster, const MergeRequest& request) {
-  MergeRecord record{request.id,           request.source_branch_id, request.target_branch_id, request.database,
-                     request.plan->source, request.plan->snapshot,   request.plan->generation, request.merged.at};
-  cluster.stage({kRecordKind, request.id, to_string(request.tenant), control::json_text(FieldWriter::encode(record))});
+void stage_merge_record(state::Cluster& cluster, MergeRecord record, const TenantId& tenant) {
+  cluster.stage({kRecordKind, record.request_id, to_string(tenant), control::json_text(FieldWriter::encode(record))});
 }
 
 Result<std::vector<RequestKey>> requests_with_label(const state::Cluster& cluster, const char* label) {
@@ -303,11 +336,14 @@ Result<MergeRequest> change_request(state::Cluster& cluster, TenantId tenant, co
     const bool was_approved = request.is_approved();
     update_branch_names(cluster, request);
     HELIUM_TRY(change(request));
+    const bool is_new_merge =
+        request.status == RequestStatus::kMerged && old_status != request.status && request.kind == RequestKind::kMerge;
+    const MergeRecord record = is_new_merge ? record_of(request) : MergeRecord();
     HELIUM_TRY(stage_request(cluster, request));
+    if (is_new_merge) stage_merge_record(cluster, record, tenant);
     if (request.is_approved() && !was_approved) stage_request_event(cluster, request, "approved");
     if (request.status == old_status || request.needs_job()) return {};
     stage_request_event(cluster, request, status_name(request.status));
-    if (request.status == RequestStatus::kMerged && request.is_complete_merge()) stage_merge_record(cluster, request);
     return {};
   }));
   return request;
@@ -350,6 +386,19 @@ Status remove_merge_records(const state::Cluster& cluster, const std::vector<std
   std::vector<state::Document> removals;
   for (const std::string& id : request_ids) removals.push_back({kRecordKind, id});
   return removals.empty() ? Status() : cluster.state().put(removals);
+}
+
+Result<json> load_merge_rules(const state::Cluster& cluster, const TenantId& tenant) {
+  HELIUM_ASSIGN(json rules, control::load_document<json>(cluster, kRulesKind, to_string(tenant)));
+  return rules.is_null() ? json::array() : std::move(rules);
+}
+
+Status store_merge_rules(state::Cluster& cluster, TenantId tenant, const json& rules) {
+  return cluster.update(tenant, [&](state::ClusterConfig& config) -> Status {
+    if (config.find_tenant(tenant) == nullptr) return fail(control::kObjectNotFound, "project not found");
+    cluster.stage({kRulesKind, to_string(tenant), to_string(tenant), control::json_text(rules)});
+    return {};
+  });
 }
 
 }  // namespace helium::merges

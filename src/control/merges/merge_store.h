@@ -44,4 +44,8 @@ Result<std::vector<RequestKey>> open_requests(const state::Cluster& cluster);
 Result<std::vector<MergeRecord>> load_merge_records(const state::Cluster& cluster, const TenantId& tenant);
 Status remove_merge_records(const state::Cluster& cluster, const std::vector<std::string>& request_ids);
 
+// The project's rules for columns: an array of objects with "table", "column" and "rule".
+Result<json> load_merge_rules(const state::Cluster& cluster, const TenantId& tenant);
+Status store_merge_rules(state::Cluster& cluster, TenantId tenant, const json& rules);
+
 }  // namespace helium::merges

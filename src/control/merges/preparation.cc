@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "control/clients/pageserver_call.h"
 #include "control/jobs/commits.h"
+#include "control/jobs/diffs.h"
 #include "control/merges/base_lookup.h"
 #include "control/merges/hidden_timelines.h"
 #include "control/merges/merge_program.h"
@@ -16,50 +16,49 @@ namespace helium::merges {
 namespace {
 
 // Returns the next OID and transaction id at the fork of two states, or null if it is no longer retained.
-Result<json> describe_fork(state::Cluster& cluster, const jobs::State& a, const jobs::State& b) {
+Result<json> describe_fork(jobs::Job& job, state::Cluster& cluster, const jobs::State& a, const jobs::State& b) {
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, a.tenant));
   const std::optional<jobs::State> fork = jobs::find_fork(*tenant, a, b);
   const Result<jobs::State> leased =
       fork ? jobs::lease_state(cluster, *fork) : fail(control::kInvalidRequest, "no fork");
   if (!leased) return leased.error().code == control::kInvalidRequest ? Result<json>(json()) : fail(leased.error());
-  const json side{{"timeline_id", to_string(leased->timeline)}, {"lsn", to_string(leased->lsn)}};
-  HELIUM_ASSIGN(const json response,
-                clients::call_pageserver(cluster.config, "POST", clients::tenant_path(a.tenant) + "/changed_blocks",
-                                         {{"a", side}, {"b", side}}));
+  HELIUM_ASSIGN(const json response, jobs::find_changed_blocks(job, *leased, *leased));
   return response.at("fork");
+}
+
+Result<Lineage> read_lineage(state::Cluster& cluster, const jobs::State& state) {
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, state.tenant));
+  return lineage_of(*tenant, state);
 }
 
 Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& request, const jobs::Connection& target,
                   Plan& plan) {
   HELIUM_TRY(find_listed_branch(cluster, request.tenant, request.source_branch_id));
   HELIUM_ASSIGN(plan.source, jobs::resolve_state(cluster, request.tenant, request.source_branch_id));
+  HELIUM_ASSIGN(const Head source, read_head(job, plan.source, target.login));
   // The rows are read before the target's state is chosen, so that the state contains every merge that they name.
-  HELIUM_ASSIGN(const json rows, read_merges(job, target));
+  HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target));
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
-  HELIUM_ASSIGN(const MergeBase base, find_merge_base(job, plan.source, now, target.login, request_ids_of(rows)));
+  HELIUM_ASSIGN(MergeBase base,
+                choose_merge_base(job, source, {now, log.request_ids()}, target.login, request.choices));
   plan.base = base.state;
+  plan.in_source = source.contained;
+  plan.in_base = std::move(base.contained);
   plan.base_request_id = base.request_id;
-  plan.base_branch_id = base.is_from_target ? request.target_branch_id : request.source_branch_id;
-  plan.is_base_in_target = base.request_id.empty() || base.is_from_target;
-  if (!plan.is_base_in_target) {
-    HELIUM_ASSIGN(plan.fork, describe_fork(cluster, plan.source, now));
-  }
-  const auto previous = std::find_if(rows.begin(), rows.end(), [&](const json& row) {
-    return row.at("source").at("branch_id") == request.source_branch_id;
-  });
-  if (previous != rows.end()) previous->at("request_id").get_to(plan.previous_request_id);
-  HELIUM_ASSIGN(const std::vector<MergeRecord> records, load_merge_records(cluster, request.tenant));
-  for (const MergeRecord& each : records) plan.generation = std::max(plan.generation, each.generation);
-  ++plan.generation;
+  plan.base_branch_id = base.is_in_target && !base.is_in_source ? request.target_branch_id : request.source_branch_id;
+  plan.is_base_in_target = base.is_in_target;
+  plan.to_source = std::move(base.to_source);
+  plan.to_target = std::move(base.to_target);
 
   const state::TimelineConfig* existing =
       request.plan ? cluster.config.find_timeline({request.tenant, request.plan->snapshot}) : nullptr;
-  if (existing != nullptr && !existing->branch.is_purging && request.plan->source == plan.source) {
-    plan.snapshot = existing->id;
-    return {};
-  }
-  HELIUM_ASSIGN(plan.snapshot, create_merge_snapshot(job, request, plan.source));
+  const bool can_reuse = existing != nullptr && !existing->branch.is_purging && request.plan->source == plan.source;
+  HELIUM_ASSIGN(const jobs::State snapshot, (can_reuse ? jobs::State{request.tenant, existing->id, existing->start_lsn}
+                                                       : create_merge_snapshot(job, request, plan.source)));
   hit_failpoint(Failpoint::kMergeDiesAt, "after snapshot");
+  plan.snapshot = snapshot.timeline;
+  HELIUM_ASSIGN(plan.source_lineage, read_lineage(cluster, snapshot));
   return {};
 }
 
@@ -90,6 +89,7 @@ Status plan_reversal(state::Cluster& cluster, const MergeRequest& request, uint6
         control::kInvalidRequest,
         fmt::format("transaction {} committed before branch '{}' was created or restored", xid, request.target_name));
   }
+  plan.reverted_xid = transaction.xid;
   plan.base = transaction.after;
   plan.source = transaction.before;
   return {};
@@ -97,8 +97,8 @@ Status plan_reversal(state::Cluster& cluster, const MergeRequest& request, uint6
 
 // The id comes from the target's own row, because after a restore another transaction may have the merge's old id.
 Result<uint64_t> transaction_of_merge(jobs::Job& job, const MergeRequest& request, const jobs::Connection& target) {
-  HELIUM_ASSIGN(const json row, find_committed_merge(job, target, request.reverted_request_id));
-  if (!row.is_null()) return row.at("xid").get<uint64_t>();
+  HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target));
+  if (log.xids.contains(request.reverted_request_id)) return log.xids.at(request.reverted_request_id);
   return fail(control::kObjectConflict,
               fmt::format("branch '{}' no longer contains merge {}", request.target_name, request.reverted_request_id));
 }
@@ -117,22 +117,80 @@ Result<Plan> choose_states(jobs::Job& job, state::Cluster& cluster, const MergeR
                                           : Result<uint64_t>(request.xid));
     HELIUM_TRY(plan_reversal(cluster, request, xid, plan));
   }
-  if (request.plan && request.plan->source == plan.source && request.plan->base == plan.base)
+  HELIUM_ASSIGN(plan.fork, describe_fork(job, cluster, plan.base, {request.tenant, plan.target_timeline, Lsn::max()}));
+  if (request.plan && request.plan->source == plan.source && request.plan->base == plan.base) {
+    plan.copy = request.plan->copy;
     plan.diff_id = request.plan->diff_id;
+    plan.has_schema_changes = request.plan->has_schema_changes;
+  }
   return plan;
 }
 
-Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, const MergeRequest& request) {
-  job.set_progress({"rehearsal", "starting a temporary copy of the target"});
+// Starts a rehearsal branch at `base`, or else at the target's newest state.
+Result<PrimaryConnection> start_copy(jobs::Job& job, state::Cluster& cluster, const MergeRequest& request,
+                                     const std::optional<jobs::State>& base) {
   const jobs::Login login{request.database, request.role};
   // The target may have been suspended during the diff. Its copy needs the passwords that a start applies.
   HELIUM_ASSIGN(const PrimaryConnection target, connect_to_branch(job, request.target_branch_id, login));
-  HELIUM_ASSIGN(const control::Endpoint copy, create_rehearsal_branch(job, request, target.endpoint));
+  HELIUM_ASSIGN(const control::Endpoint copy, create_rehearsal_branch(job, request, target.endpoint, base));
   hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal branch");
-  HELIUM_ASSIGN(const jobs::Connection connection, jobs::connect_to_primary(cluster, copy, login));
-  HELIUM_ASSIGN(const json input, prepare_merge_input(job, request, connection, MergeMode::kRehearse));
-  Result<json> result = run_merge(job, input, connection);
+  HELIUM_ASSIGN(jobs::Connection connection, jobs::connect_to_primary(cluster, copy, login));
+  return PrimaryConnection{copy, std::move(connection)};
+}
+
+Result<json> merge_into(jobs::Job& job, const MergeRequest& request, const jobs::Connection& copy,
+                        MergeRun::Mode mode) {
+  HELIUM_ASSIGN(MergeRun run, MergeRun::prepare(job, request, copy, mode));
+  return run.run();
+}
+
+// Applies the request's migration, or else the part of the source that it merges, to a copy of the base. Sets
+// Plan::copy and returns null, or returns the result that blocks the request.
+Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeRequest& request) {
+  job.set_progress({"base", "changing a temporary copy of the merge base"});
+  HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(cluster, request.plan->base));
+  HELIUM_ASSIGN(const PrimaryConnection copy, start_copy(job, cluster, request, base));
+  HELIUM_ASSIGN(json result, request.choices.migration.empty()
+                                 ? merge_into(job, request, copy.connection, MergeRun::Mode::kCopyOfBase)
+                                 : run_migration(job, request, copy.connection));
+  if (result.at("outcome") != "merged") return result;
+  BaseCopy& changed = request.plan->copy;
+  HELIUM_ASSIGN(changed.state, create_snapshot_of_copy(job, request, copy.endpoint));
+  HELIUM_ASSIGN(changed.lineage, read_lineage(cluster, changed.state));
+  changed.to_source = invert(result.value("identities", Identities()));
+  changed.has_other_schema = result.value("changes_schema", false);
+  hit_failpoint(Failpoint::kMergeDiesAt, "after copy of base");
+  return json();
+}
+
+Status store_plan(state::Cluster& cluster, const MergeRequest& request) {
+  HELIUM_TRY(change_request(cluster, request.tenant, request.id,
+                            [&](MergeRequest& stored) { return record_plan(stored, request.run, *request.plan); }));
+  return {};
+}
+
+// Completes and stores the request's plan, and returns the result of its rehearsal.
+Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, MergeRequest& request) {
+  const bool lacks_copy = !request.plan->copy.state.timeline.is_valid();
+  if (lacks_copy && !request.choices.migration.empty()) {
+    HELIUM_ASSIGN(json blocked, change_copy_of_base(job, cluster, request));
+    HELIUM_TRY(store_plan(cluster, request));
+    if (!blocked.is_null()) return blocked;
+  }
+  HELIUM_TRY(provide_diff(job, request, *request.plan));
+  hit_failpoint(Failpoint::kMergeDiesAt, "after diff");
+  HELIUM_TRY(store_plan(cluster, request));
+
+  job.set_progress({"rehearsal", "starting a temporary copy of the target"});
+  HELIUM_ASSIGN(const PrimaryConnection copy, start_copy(job, cluster, request, std::nullopt));
+  HELIUM_ASSIGN(json result, merge_into(job, request, copy.connection, MergeRun::Mode::kRehearse));
   hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal");
+  if (lacks_copy && request.choices.migration.empty() && request.is_partial_merge() &&
+      result.at("outcome") == "ready") {
+    HELIUM_ASSIGN(const json blocked, change_copy_of_base(job, cluster, request));
+    if (!blocked.is_null()) result.update({{"outcome", "blocked"}, {"problems", blocked.at("problems")}});
+    HELIUM_TRY(store_plan(cluster, request));
+  }
   return result;
 }
 
@@ -140,22 +198,20 @@ Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, const MergeReques
 
 Status prepare_request(jobs::Job& job, MergeRequest request) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-  const int64_t run = request.run;
   job.set_progress({"start", "connecting to the target"});
   HELIUM_ASSIGN(const PrimaryConnection target,
                 connect_to_branch(job, request.target_branch_id, {request.database, request.role}));
   // New choices keep the pinned source, and so cannot repair a request whose target has moved to another timeline.
   if (!request.needs_new_plan && request.plan->target_timeline != target.endpoint.timeline)
     return fail(target_was_replaced(request));
-  HELIUM_ASSIGN(Plan plan,
-                request.needs_new_plan ? choose_states(job, *cluster, request, target) : Result<Plan>(*request.plan));
-  HELIUM_ASSIGN(plan.diff_id, provide_diff(job, request, plan));
-  hit_failpoint(Failpoint::kMergeDiesAt, "after diff");
-  HELIUM_ASSIGN(request, change_request(*cluster, request.tenant, request.id,
-                                        [&](MergeRequest& stored) { return record_plan(stored, run, plan); }));
+  if (request.needs_new_plan) {
+    HELIUM_ASSIGN(request.plan, choose_states(job, *cluster, request, target));
+  }
+  HELIUM_ASSIGN(request.plan->rules, load_merge_rules(*cluster, request.tenant));
   HELIUM_ASSIGN(const json result, rehearse(job, *cluster, request));
-  HELIUM_TRY(change_request(*cluster, request.tenant, request.id,
-                            [&](MergeRequest& stored) { return record_rehearsal(stored, run, result, job.id()); }));
+  HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {
+    return record_rehearsal(stored, request.run, result, job.id());
+  }));
   return {};
 }
 

@@ -134,6 +134,7 @@ Result<std::string> DiffReader::digest() const {
   add(summary.dump());
   HELIUM_ASSIGN(const nlohmann::json schema, document("schema"));
   add(schema.dump());
+  add(document("raw_catalogs").value_or(nlohmann::json()).dump());
   for (const DiffTable& table : summary_.tables) {
     HELIUM_TRY(read_rows(table.id, {}, [&](const RowChange& row) -> Result<bool> {
       add(fmt::format("{} {} {}", table.id, to_string(row.change), row.count));

@@ -92,8 +92,8 @@ struct DiffSequence {
 
 // Something whose contents may differ although the diff shows no difference.
 struct NotCompared {
-  // One of "table" (it could not be read), "sequence", "unlogged_table", "foreign_table", "materialized_view",
-  // "large_objects" and "roles".
+  // One of "table" and "sequence" (it could not be read), "extension_table", "unlogged_table", "unlogged_sequence",
+  // "foreign_table", "materialized_view", "large_objects" and "roles".
   std::string kind;
   std::string name;    // a display name, or empty for large objects and roles
   std::string reason;  // a full sentence

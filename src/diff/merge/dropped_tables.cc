@@ -5,8 +5,8 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <map>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "diff/base/job.h"
@@ -16,10 +16,6 @@
 
 namespace helium::diff::merge {
 namespace {
-
-constexpr const char* kFindAlteredTable = R"(
-  SELECT oid FROM pg_class WHERE oid = to_regclass($1) AND relkind = 'r' AND relpersistence = 'p'
-  AND oid IN (SELECT to_regclass(name) FROM unnest($2::text[]) name))";
 
 // Copies the rows that the source deleted from `changes` to a temporary table, in which column c_i has the text of the
 // column at position i.
@@ -70,88 +66,89 @@ Status add_table_conflict(const Relation& table, const TableConflict& conflict, 
   return {};
 }
 
+// Returns the tables or columns of the base that the merge drops from the target. The target may have dropped one too,
+// and a partial merge may keep it.
+std::vector<schema::ObjectId> dropped_by_merge(const schema::SchemaMerge& merge, schema::Kind kind) {
+  std::vector<schema::ObjectId> dropped;
+  if (kind == schema::Kind::kColumn) dropped = schema::dropped_columns(merge.source());
+  for (schema::ObjectId id = 0; kind == schema::Kind::kTable && id < merge.source().a.size(); ++id)
+    if (merge.source().a[id].kind == kind) dropped.push_back(id);
+  std::erase_if(dropped, [&](schema::ObjectId id) {
+    const schema::ObjectId in_target = merge.target().matching.to_b[id];
+    return in_target == schema::kNone || merge.merged().matching.to_b[in_target] != schema::kNone;
+  });
+  return dropped;
+}
+
+Relation relation_of(const schema::Catalog& catalog, schema::ObjectId table) {
+  const schema::ObjectId parent = catalog.schema_of(table);
+  return {catalog[table].oid, parent == schema::kNone ? "pg_catalog" : catalog[parent].name, catalog[table].name};
+}
+
 }  // namespace
 
-Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, const schema::Comparison& comparison,
-                                      const schema::SchemaMerge& merge, const std::vector<std::string>& altered_tables,
-                                      ConflictLog& log, Outcome& outcome) {
-  // The diff file has the rows of a partition under its root.
-  const schema::Catalog &base = comparison.a, &target = merge.target().b;
-  std::map<uint32_t, std::vector<Relation>> dropped_by_root;
-  for (schema::ObjectId id = 0; id < base.size(); ++id) {
-    if (base[id].kind != schema::Kind::kTable || comparison.matching.to_b[id] != schema::kNone) continue;
-    const schema::ObjectId in_target = merge.target().matching.to_b[id];
-    if (in_target == schema::kNone || target.schema_of(in_target) == schema::kNone) continue;
-    Relation table{.schema = target[target.schema_of(in_target)].name, .name = target[in_target].name};
-    HELIUM_ASSIGN(
-        const std::vector<Row> found,
-        session.query(kFindAlteredTable, {quote_qualified(table.schema, table.name), array_text(altered_tables)}));
-    if (found.empty()) continue;
-    table.oid = found[0].oid(0);
-    schema::ObjectId root = id;
-    for (size_t depth = 0; base[root].link != schema::kNone && depth < base.size(); ++depth) root = base[root].link;
-    dropped_by_root[base[root].oid].push_back(std::move(table));
+Result<std::vector<Lock>> prepare_checks_of_dropped_data(BaseRows& base, const schema::SchemaMerge& merge) {
+  const schema::Catalog& target = merge.target().b;
+  std::set<schema::ObjectId> tables;
+  for (const schema::ObjectId id : dropped_by_merge(merge, schema::Kind::kTable)) tables.insert(id);
+  for (const schema::ObjectId id : dropped_by_merge(merge, schema::Kind::kColumn)) {
+    tables.insert(merge.source().a[id].parent);
+    HELIUM_TRY(base.prepare_column(merge.target(), id));
   }
+  std::vector<Lock> locks;
+  for (const schema::ObjectId id : tables) {
+    const std::string name = target.full_name(merge.target().matching.to_b[id]);
+    locks.push_back({"table " + name, fmt::format("LOCK TABLE {} IN ACCESS EXCLUSIVE MODE", name)});
+  }
+  return locks;
+}
 
-  for (const auto& [root_oid, tables] : dropped_by_root) {
+Status check_tables_dropped_in_source(Session& session, const DiffReader& diff, const schema::SchemaMerge& merge,
+                                      ConflictLog& log, Outcome& outcome) {
+  const schema::Catalog &base = merge.source().a, &target = merge.target().b;
+  for (const schema::ObjectId id : dropped_by_merge(merge, schema::Kind::kTable)) {
+    const schema::ObjectId in_target = merge.target().matching.to_b[id];
+    if (target[in_target].has("partition key") || target[in_target].has("unlogged")) continue;
+    // The diff file has the rows of a dropped partition under its own name.
     const DiffTable* changes = nullptr;
     for (const DiffTable& table : diff.summary().tables) {
-      if (table.a && table.a->oid == root_oid) changes = &table;
+      if (table.a && table.a->oid == base[id].oid) changes = &table;
     }
-    report_progress("decide", "checking the rows of " + tables[0].display_name() + ", which the source dropped");
+    const Relation table = relation_of(target, in_target);
+    report_progress("decide", "checking the rows of " + table.display_name() + ", which the source dropped");
     if (changes) HELIUM_TRY(copy_deleted_rows(session, diff, *changes));
-    for (const Relation& table : tables) {
-      HELIUM_ASSIGN(const Row added, count_new_rows(session, table, changes));
-      if (added.number(0) == 0) continue;
-      const TableConflict conflict{.kind = "table_dropped_in_source",
-                                   .count = added.number(0),
-                                   .fingerprint = added.text(1),
-                                   .only_choice = Choice::kSource};
-      HELIUM_TRY(add_table_conflict(table, conflict, log, outcome));
-    }
+    HELIUM_ASSIGN(const Row added, count_new_rows(session, table, changes));
     if (changes) HELIUM_TRY(session.execute("DROP TABLE pg_temp.helium_merge_base"));
+    if (added.number(0) == 0) continue;
+    const TableConflict conflict{.kind = "table_dropped_in_source",
+                                 .count = added.number(0),
+                                 .fingerprint = added.text(1),
+                                 .only_choice = Choice::kSource};
+    HELIUM_TRY(add_table_conflict(table, conflict, log, outcome));
   }
   return {};
 }
 
-Status check_columns_dropped_in_source(Session& session, const schema::Comparison& comparison,
-                                       const schema::SchemaMerge& merge, ConflictLog& log, Outcome& outcome) {
-  const schema::Catalog &base = comparison.a, &target = merge.target().b;
-  const std::vector<schema::ObjectId>& in_target = merge.target().matching.to_b;
-  const schema::CatalogIndex base_index(base);
-  for (const schema::ObjectId id : schema::dropped_columns(comparison)) {
-    // The target may have dropped the column too, and a partial merge may keep it.
-    const schema::ObjectId column = in_target[id];
-    if (column == schema::kNone || merge.merged().matching.to_b[column] != schema::kNone) continue;
-    const schema::ObjectId table = target[column].parent;
-    if (target.schema_of(table) == schema::kNone) continue;
-    const Relation relation{.schema = target[target.schema_of(table)].name, .name = target[table].name};
-    report_progress("decide", "checking a column of " + relation.display_name() + " that the source dropped");
-
-    std::vector<schema::ObjectId> key;
-    const std::string numbers = " " + base[id].detail("checksum key");
-    for (const schema::ObjectId other : base_index.parts_of(base[id].parent, schema::Kind::kColumn)) {
-      if (numbers.contains(fmt::format(" {} ", base[other].number)) && in_target[other] != schema::kNone)
-        key.push_back(in_target[other]);
-    }
-    HELIUM_ASSIGN(const std::optional<schema::ColumnChecksum> checksum,
-                  schema::read_column_checksum(session, target, column, key));
-    if (checksum && (checksum->count == 0 || checksum->sum == base[id].detail("checksum"))) continue;
+Status check_columns_dropped_in_source(Session& session, BaseRows& base, const schema::SchemaMerge& merge,
+                                       ConflictLog& log, Outcome& outcome) {
+  for (const schema::ObjectId id : dropped_by_merge(merge, schema::Kind::kColumn)) {
+    const schema::Object& column = merge.target().b[merge.target().matching.to_b[id]];
+    const Relation table = relation_of(merge.target().b, column.parent);
+    report_progress("decide", "checking a column of " + table.display_name() + " that the source dropped");
+    HELIUM_ASSIGN(const std::optional<int64_t> count, base.count_changed_values(session, merge.target(), id));
+    if (!count) continue;
     // The conflict has no fingerprint. A default may fill the column until the merge, and no resolution would last.
-    const TableConflict conflict{.kind = "column_dropped_in_source",
-                                 .count = checksum ? checksum->count : 0,
-                                 .only_choice = Choice::kSource,
-                                 .column = target[column].name};
-    HELIUM_TRY(add_table_conflict(relation, conflict, log, outcome));
+    const TableConflict conflict{
+        .kind = "column_dropped_in_source", .count = *count, .only_choice = Choice::kSource, .column = column.name};
+    HELIUM_TRY(add_table_conflict(table, conflict, log, outcome));
   }
   return {};
 }
 
 Status check_table_dropped_in_target(const DiffTable& changes, ConflictLog& log, Outcome& outcome) {
   const TableConflict conflict{.kind = "table_dropped_in_target",
-                               .count = static_cast<int64_t>(changes.inserted + changes.updated),
+                               .count = static_cast<int64_t>(changes.inserted + changes.updated + changes.deleted),
                                .only_choice = Choice::kTarget};
-  if (conflict.count == 0) return {};
   outcome.not_merged.push_back({changes.relation().display_name(), "The target does not have this table."});
   return add_table_conflict(changes.relation(), conflict, log, outcome);
 }

@@ -5,6 +5,9 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "common/base/failpoint.h"
+#include "diff/merge/locks.h"
+
 namespace helium::diff::merge {
 namespace {
 
@@ -31,6 +34,17 @@ Result<Resolution> parse_resolution(const nlohmann::json& entry) {
   return resolution;
 }
 
+Result<ColumnRule> parse_rule(const nlohmann::json& entry) {
+  const std::map<std::string, Rule> rules = {{"once", Rule::kOnce},
+                                             {"sum", Rule::kSum},
+                                             {"greatest", Rule::kGreatest},
+                                             {"source", Rule::kSource},
+                                             {"target", Rule::kTarget}};
+  const auto found = rules.find(entry.at("rule").get<std::string>());
+  if (found == rules.end()) return fail(ErrorCode::kInvalid, "a column has an unknown rule");
+  return ColumnRule{entry.at("table").get<std::string>(), entry.at("column").get<std::string>(), found->second};
+}
+
 }  // namespace
 
 std::chrono::milliseconds parse_lock_timeout(const nlohmann::json& job) {
@@ -39,31 +53,44 @@ std::chrono::milliseconds parse_lock_timeout(const nlohmann::json& job) {
 
 Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   MergeInput input;
-  input.diff_file = job.at("diff_file").get<std::string>();
-  input.report_file = job.at("report_file").get<std::string>();
+  input.report_file = optional_text(job, "report_file");
   input.reviewed_report_file = optional_text(job, "reviewed_report_file");
   const std::string mode = job.at("mode").get<std::string>();
   if (mode != "rehearse" && mode != "commit") return fail(ErrorCode::kInvalid, "the mode must be rehearse or commit");
   input.is_rehearsal = mode == "rehearse";
-  input.is_undo = job.value("undo", false);
   input.request_id = job.at("request_id").get<std::string>();
   if (input.request_id.empty()) return fail(ErrorCode::kInvalid, "the request id is empty");
   const nlohmann::json& source = job.at("source");
   input.source = {.branch_id = source.at("branch_id").get<std::string>(),
                   .timeline_id = source.at("timeline_id").get<std::string>(),
                   .lsn = source.at("lsn").get<std::string>()};
-  input.generation = job.value("generation", int64_t{1});
-  if (job.contains("expected_previous") && !input.is_undo) {
-    input.expected_previous = optional_text(job, "expected_previous");
-  }
+  input.is_undo = job.value("undo", false);
+  input.base_lsn = job.value("base_lsn", input.base_lsn);
+  input.reverted_xid = job.value("reverted_xid", uint64_t{0});
+  if (job.contains("expected_previous")) input.expected_previous = optional_text(job, "expected_previous");
   if (job.contains("expected_diff_digest")) input.expected_diff_digest = optional_text(job, "expected_diff_digest");
   if (job.contains("expected_code_digest")) input.expected_code_digest = optional_text(job, "expected_code_digest");
-  if (job.value("base_is_ancestor", input.is_undo || input.generation <= 1)) {
-    input.fork = schema::Fork{.is_linear = true};
-  } else if (has_field(job, "fork")) {
+  for (const nlohmann::json& entry : job.value("locks", nlohmann::json::array())) {
+    const auto* found = std::ranges::find(kLockModes, entry.at("mode").get<std::string>(), &LockMode::name);
+    if (found == std::end(kLockModes)) return fail(ErrorCode::kInvalid, "a lock has an unknown mode");
+    input.locks.push_back({.schema = entry.at("schema").get<std::string>(),
+                           .name = entry.at("name").get<std::string>(),
+                           .mode = static_cast<size_t>(found - kLockModes)});
+  }
+  if (has_field(job, "fork")) {
     input.fork = schema::Fork{.next_oid = job["fork"].at("next_oid").get<uint32_t>(),
                               .next_xid = job["fork"].at("next_xid").get<uint64_t>()};
   }
+  if (job.value("base_is_ancestor", true)) (input.fork ? *input.fork : input.fork.emplace()).is_linear = true;
+  input.identities = job.value("identities", schema::Identities());
+  input.is_target_base = job.value("target_is_base", false);
+  input.migration = optional_text(job, "migration");
+  input.migration_changes_schema = job.value("migration_changes_schema", false);
+  input.merges_rows = job.value("rows", true);
+  for (const nlohmann::json& entry : job.value("rules", nlohmann::json::array())) {
+    HELIUM_ASSIGN(input.rules.emplace_back(), parse_rule(entry));
+  }
+  input.accepted = job.value("accept", std::set<std::string>());
   if (has_field(job, "scripts")) {
     input.scripts = {.before = optional_text(job["scripts"], "before"),
                      .after = optional_text(job["scripts"], "after")};
@@ -78,6 +105,8 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
     if (input.default_choice == Choice::kEdit) return fail(ErrorCode::kInvalid, "the default choice cannot be edit");
   }
   input.lock_timeout = parse_lock_timeout(job);
+  for (const auto& [name, bug] : kMergeBugs)
+    if (failpoint_is_set(Failpoint::kPlantedBugs) && optional_text(job, "planted_bug") == name) input.bug = bug;
   return input;
 }
 

@@ -1,4 +1,4 @@
-// The input of the merge job (docs/internals/merge.md). Parsing is pure.
+// The input of the jobs "merge" and "migrate" (docs/internals/merge.md). Parsing is pure.
 
 #pragma once
 
@@ -7,9 +7,12 @@
 #include <map>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <string>
+#include <vector>
 
 #include "common/base/result.h"
+#include "diff/merge/planted_bugs.h"
 #include "diff/merge/row_decision.h"
 #include "diff/schema/matching.h"
 
@@ -25,24 +28,53 @@ struct Scripts {
   bool operator==(const Scripts&) const = default;
 };
 
+struct ColumnRule {
+  std::string table;  // as for rows::TableFilter, or "*" for all tables
+  std::string column;
+  Rule rule = Rule::kNone;
+};
+
+// A lock on a relation of the target, which has this name before the merge.
+struct RelationLock {
+  std::string schema, name;
+  std::string kind;  // such as "table" or "sequence"
+  size_t mode = 0;   // a position in kLockModes (locks.h)
+  bool is_rewritten = false;
+};
+
 struct MergeInput {
-  std::string diff_file, report_file;
+  std::string report_file;
   std::string reviewed_report_file;  // If this is set, the default choice covers only the conflicts in that report.
   bool is_rehearsal = true;
-  bool is_undo = false;
   std::string request_id;
   SourceState source;
-  int64_t generation = 1;
-  // The newest complete merge from the source's branch that the caller saw in the target. An empty string means that
-  // it saw none. If this is absent, the job does not check it.
+
+  bool is_undo = false;
+  std::string base_lsn = "0/0";  // An undo reverts the commits from source.lsn to this LSN.
+  uint64_t reverted_xid = 0;     // It is set if that is one transaction.
+
+  // The request id of the newest row that the caller saw in the target's helium.merges. An empty string means that it
+  // saw none. If this is absent, the job does not check it.
   std::optional<std::string> expected_previous;
   // Those of the rehearsal. The job does not check one that is absent.
   std::optional<std::string> expected_diff_digest, expected_code_digest;
-  std::optional<schema::Fork> fork;               // of the base and the target
-  std::optional<Scripts> scripts;                 // If this is absent, the job generates them.
+  std::vector<RelationLock> locks;  // The rehearsal took these, so the job takes them first.
+
+  std::optional<schema::Fork> fork;  // of the base and the target
+  schema::Identities identities;     // from the base to the target
+  bool is_target_base = false;       // The target is a copy of the base, so it has no changes of its own.
+
+  std::string migration;                  // The user's SQL. The diff then starts at the base after this SQL.
+  bool migration_changes_schema = false;  // as it did in the base
+  std::optional<Scripts> scripts;         // If this is absent, the job generates them.
+  bool merges_rows = true;
+
   std::map<std::string, Resolution> resolutions;  // by conflict id
   std::optional<Choice> default_choice;
+  std::vector<ColumnRule> rules;
+  std::set<std::string> accepted;  // the kinds of risks that do not block the merge
   std::chrono::milliseconds lock_timeout{};
+  MergeBug bug = MergeBug::kNone;
 };
 
 // These may throw the exceptions of nlohmann::json, as a JobFunction may. Errors: kInvalid.

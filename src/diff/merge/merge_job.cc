@@ -14,22 +14,21 @@
 #include "common/base/failpoint.h"
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
+#include "diff/merge/changed_keys.h"
 #include "diff/merge/conflict_log.h"
-#include "diff/merge/demotion.h"
 #include "diff/merge/dropped_tables.h"
-#include "diff/merge/locks.h"
-#include "diff/merge/merge_input.h"
 #include "diff/merge/merge_log.h"
-#include "diff/merge/outcome.h"
+#include "diff/merge/migration.h"
+#include "diff/merge/missed_rows.h"
 #include "diff/merge/sequences.h"
 #include "diff/merge/serial_keys.h"
-#include "diff/merge/staged_table.h"
 #include "diff/merge/stored_code.h"
 #include "diff/merge/target_table.h"
+#include "diff/merge/unmerged_changes.h"
+#include "diff/merge/user_sql.h"
 #include "diff/merge/write_rows.h"
 #include "diff/schema/read_catalog.h"
 #include "diff/schema/schema_diff.h"
-#include "diff/schema/schema_merge.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -38,13 +37,23 @@ constexpr int kMaxAttempts = 5;
 
 void hit_merge_failpoint() { hit_failpoint(Failpoint::kMergeDiesAtStep); }
 
+// What all attempts share.
+struct MergeJob {
+  MergeInput input;
+  DiffReader diff;
+  BaseRows base;
+  schema::Comparison comparison{};
+  schema::RawCatalog raw_base{}, raw_source{};
+  std::string diff_digest{};
+  bool locks_whole_tables = false;  // An attempt sets this if it could not get the locks of single rows.
+};
+
 // One attempt to merge, which is one transaction.
 class MergeAttempt {
  public:
-  MergeAttempt(Session& session, const MergeInput& input, const DiffReader& diff, const schema::Comparison& comparison,
-               ConflictLog log, const std::string& diff_digest)
-      : session_(session), input_(input), diff_(diff), comparison_(comparison), log_(std::move(log)) {
-    outcome_.diff_digest = diff_digest;
+  MergeAttempt(Session& session, MergeJob& job, ConflictLog log)
+      : session_(session), job_(job), input_(job.input), summary_(job.diff.summary()), log_(std::move(log)) {
+    outcome_.diff_digest = job.diff_digest;
   }
 
   // If this fails, the caller must roll the transaction back.
@@ -53,12 +62,13 @@ class MergeAttempt {
  private:
   Status run_steps();
   Status begin();
+  Status run_own_migration();
   Status plan_schema();
-  Status commit_enum_values();
   Status check_changes();
+  Status commit_enum_values();
   Status run_first_script();
   Status stage_tables();
-  Status lock_tables();
+  Status lock_rows();
   Status decide();
   Status write();
   Status run_second_script();
@@ -66,29 +76,36 @@ class MergeAttempt {
   Status record();
   Status check_stored_code();
 
+  schema::MigrationOptions migration_options() const;
+  Status lock_tables(std::vector<Lock> locks);
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
-  Status warn_of_plain_casts(const DiffTable& changes, const StagedTable& table);
   Status run_script(const std::string& script, std::string_view name);
   std::optional<schema::TargetRelation> target_names(const Relation& source,
                                                      const std::vector<DiffColumn>& columns) const;
   std::vector<SequenceValue> wanted_sequences() const;
-  bool is_partial() const { return !diff_.summary().table_filters.empty(); }
   Deadline lock_deadline() const { return std::chrono::steady_clock::now() + input_.lock_timeout; }
   void add_schema_problems(const std::vector<schema::Problem>& problems, const char* kind, const char* hint);
 
   Session& session_;
+  MergeJob& job_;
   const MergeInput& input_;
-  const DiffReader& diff_;
-  const schema::Comparison& comparison_;
+  const Summary& summary_;
   ConflictLog log_;
   Suspensions suspensions_{session_};
 
   Outcome outcome_;
   std::string activity_;  // what the merge is doing, for messages
-  bool is_in_script_ = false;
-  MergeHistory history_;
+  SqlOrigin origin_ = SqlOrigin::kMerge;
+  LoggedMerge request_;
+  std::optional<uint64_t> committed_xid_;  // It is set if an earlier job has merged the request.
+  RelationsBefore relations_;
+  std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
+  MigrationEffects migrated_;
   std::optional<schema::SchemaMerge> schema_;
+  DataMoves moves_;
   schema::Migration migration_;
+  std::optional<MissedRows> missed_rows_;
+  std::optional<schema::RawCatalog> raw_target_;
   std::optional<ColumnCounts> columns_before_script_;
   std::optional<StoredCodeList> code_before_scripts_;
   std::list<StagedTable> tables_;
@@ -97,38 +114,42 @@ class MergeAttempt {
 Result<Outcome> MergeAttempt::run() {
   if (const Status status = run_steps(); !status) {
     if (status.error().code != ErrorCode::kInvalid) return fail(status.error());
-    std::optional<Problem> problem = explain_error(session_.last_error(), activity_, is_in_script_);
+    std::optional<Problem> problem = explain_error(session_.last_error(), activity_, origin_);
     if (!problem) return fail(status.error());
     outcome_.problems.push_back(std::move(*problem));
+  } else if (locked_at_) {
+    HELIUM_ASSIGN(outcome_.locks, relations_.held_locks(session_));
+    const auto duration = std::chrono::steady_clock::now() - *locked_at_;
+    outcome_.locked_ms = std::chrono::ceil<std::chrono::milliseconds>(duration).count();
   }
   for (const StagedTable& table : tables_) add_table_outcome(outcome_, table.outcome());
   if (std::optional<Problem> problem = log_.problem()) outcome_.problems.insert(outcome_.problems.begin(), *problem);
   if (input_.is_undo) std::ranges::for_each(outcome_.problems, reword_for_undo);
   HELIUM_TRY(log_.finish());
 
-  const bool commits = !history_.committed_xid && outcome_.problems.empty() && !input_.is_rehearsal;
+  const bool commits = !committed_xid_ && outcome_.problems.empty() && !input_.is_rehearsal;
   if (commits) report_progress("commit", "committing");
   hit_merge_failpoint();
   HELIUM_TRY(session_.execute(commits ? "COMMIT" : "ROLLBACK"));
   hit_merge_failpoint();
   outcome_.name = commits                     ? "merged"
-                  : history_.committed_xid    ? "already_merged"
+                  : committed_xid_            ? "already_merged"
                   : outcome_.problems.empty() ? "ready"
                                               : "blocked";
-  if (!commits) outcome_.xid = history_.committed_xid;
+  if (!commits) outcome_.xid = committed_xid_;
   return std::move(outcome_);
 }
 
 Status MergeAttempt::run_steps() {
-  for (const auto step :
-       {&MergeAttempt::begin, &MergeAttempt::plan_schema, &MergeAttempt::check_changes,
-        &MergeAttempt::commit_enum_values, &MergeAttempt::run_first_script, &MergeAttempt::stage_tables,
-        &MergeAttempt::lock_tables, &MergeAttempt::decide, &MergeAttempt::write, &MergeAttempt::run_second_script,
-        &MergeAttempt::check_schema, &MergeAttempt::record, &MergeAttempt::check_stored_code}) {
+  for (const auto step : {&MergeAttempt::begin, &MergeAttempt::run_own_migration, &MergeAttempt::plan_schema,
+                          &MergeAttempt::check_changes, &MergeAttempt::commit_enum_values,
+                          &MergeAttempt::run_first_script, &MergeAttempt::stage_tables, &MergeAttempt::lock_rows,
+                          &MergeAttempt::decide, &MergeAttempt::write, &MergeAttempt::run_second_script,
+                          &MergeAttempt::check_schema, &MergeAttempt::record, &MergeAttempt::check_stored_code}) {
     HELIUM_TRY((this->*step)());
     hit_merge_failpoint();
     const bool has_conflicts = step == &MergeAttempt::decide && log_.problem();
-    if (history_.committed_xid || !outcome_.problems.empty() || has_conflicts) break;
+    if (committed_xid_ || !outcome_.problems.empty() || has_conflicts) break;
   }
   return {};
 }
@@ -136,66 +157,101 @@ Status MergeAttempt::run_steps() {
 Status MergeAttempt::begin() {
   activity_ = "begin the merge";
   report_progress("prepare", "reading the target's schema");
-  HELIUM_TRY(begin_writing(session_));
-  HELIUM_TRY(lock_merges(session_, lock_deadline()));
-  activity_ = "give up the rights of a superuser";
-  HELIUM_TRY(give_up_superuser(session_, lock_deadline()));
-  activity_ = "read helium.merges";
-  HELIUM_ASSIGN(history_, read_history(session_, input_));
-  if (history_.committed_xid) return {};
+  HELIUM_ASSIGN(const MergeHistory history, begin_merge(session_, lock_deadline()));
+  if (const auto own = std::ranges::find(history, input_.request_id, &LoggedMerge::request_id); own != history.end()) {
+    committed_xid_ = own->xid;
+    return {};
+  }
   if (input_.expected_diff_digest.value_or(outcome_.diff_digest) != outcome_.diff_digest) {
     outcome_.problems.push_back({.kind = "diff_changed",
                                  .message = "the diff had to be made again, and is not the one that was rehearsed",
                                  .hint = "Update the merge request, and review it again."});
   }
-  if (input_.expected_previous && history_.previous != *input_.expected_previous) {
-    outcome_.problems.push_back({.kind = "base_changed",
-                                 .message = "the merge base has changed, because the source was merged into the target "
-                                            "by another request, or the target was restored",
-                                 .hint = "Update the merge request, and review it again."});
+  if (input_.expected_previous && (history.empty() ? "" : history.back().request_id) != *input_.expected_previous) {
+    outcome_.problems.push_back(
+        {.kind = "base_changed",
+         .message = "another merge into the target came first, and may have changed the merge base",
+         .hint = "Update the merge request, and review it again."});
+  }
+  request_ = describe_request(input_, summary_, history);
+  if (outcome_.enum_values.empty() && input_.bug != MergeBug::kUndoesTwice) check_history(history, request_, outcome_);
+  HELIUM_ASSIGN(relations_, RelationsBefore::read(session_));
+  return {};
+}
+
+// Takes the locks of the rehearsal together with `locks`, because take_locks() cannot release the locks of a script.
+Status MergeAttempt::lock_tables(std::vector<Lock> locks) {
+  activity_ = "lock the tables";
+  if (!locked_at_) {
+    std::vector<RelationLock> wanted = input_.locks;
+    for (RelationLock& lock : wanted)
+      if (job_.locks_whole_tables) lock.mode = std::max(lock.mode, kExclusiveLock);
+    std::ranges::move(relations_.statements_for(wanted), std::back_inserter(locks));
+  }
+  HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
+  if (!locked_at_) locked_at_ = std::chrono::steady_clock::now();
+  return {};
+}
+
+Status MergeAttempt::run_own_migration() {
+  if (input_.migration.empty()) return {};
+  check_migrated_base(job_.comparison, job_.raw_base, job_.raw_source, outcome_);
+  if (!outcome_.problems.empty()) return {};
+  HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
+  HELIUM_TRY(lock_tables({}));
+  activity_ = "run the migration";
+  origin_ = SqlOrigin::kMigration;
+  HELIUM_ASSIGN(migrated_, migrate(session_, input_.migration, outcome_));
+  origin_ = SqlOrigin::kMerge;
+  if (input_.migration_changes_schema && !migrated_.changes_schema) {
+    outcome_.problems.push_back({.kind = "already_migrated",
+                                 .message = "the target already has all schema changes of the migration",
+                                 .hint =
+                                     "If the migration has run there, its changes of rows must not run again. Merge "
+                                     "without --migration."});
   }
   return {};
+}
+
+schema::MigrationOptions MergeAttempt::migration_options() const {
+  schema::MigrationOptions options;
+  if (!input_.merges_rows) return options;
+  for (const schema::ObjectId column : moves_.converted_columns)
+    if (schema_->merged_object(column) != schema::kNone) options.changed_columns.insert(schema_->merged_object(column));
+  // The rows that the source removed from a new partition, or from a default one, would keep it from being attached.
+  const auto& [base, source, matching] = job_.comparison;
+  for (const DiffTable& changes : summary_.tables) {
+    const schema::ObjectId id = changes.a && changes.b ? source.find_relation(changes.b->oid) : schema::kNone;
+    options.attaches_after_rows |= id != schema::kNone && changes.updated + changes.deleted > 0 &&
+                                   (source[id].link != schema::kNone || changes.is_partitioned);
+  }
+  return options;
 }
 
 Status MergeAttempt::plan_schema() {
   activity_ = "read the target's schema";
   HELIUM_ASSIGN(schema::Catalog target, schema::read_catalog(session_));
-  schema_.emplace(comparison_, std::move(target), input_.fork, diff_.summary().table_filters);
-  migration_ = schema_->migration();
-  outcome_.are_scripts_proposed = !input_.scripts;
+  const schema::Scope scope{.tables = summary_.table_filters,
+                            .is_merge = true,
+                            .is_undo = input_.is_undo && input_.bug != MergeBug::kRevertsPrerequisites};
+  schema_.emplace(job_.comparison, std::move(target), input_.fork, scope, input_.identities);
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_));
+  migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
                       "Change the object on one branch so that both branches agree, and merge again.");
-  if (!input_.scripts) {
-    add_schema_problems(migration_.unsupported, "unsupported",
-                        "Add the missing statements to the proposed scripts, and merge with those scripts.");
-  }
+  add_schema_problems(migration_.unsupported, "unsupported",
+                      "Pass the statements that changed the schema with --migration FILE.");
   return {};
 }
 
 Status MergeAttempt::check_changes() {
-  for (const NotCompared& entry : diff_.summary().not_compared) {
-    outcome_.not_merged.push_back({entry.name.empty() ? entry.kind : entry.name, entry.reason});
-  }
-  for (const DiffTable& changes : diff_.summary().tables) {
-    const std::string name = changes.relation().display_name();
-    const auto refuse = [&](const char* kind, std::string_view what, const char* hint) {
-      outcome_.problems.push_back(
-          {.kind = kind, .message = fmt::format("table {} {}", name, what), .hint = hint, .object = name});
-    };
-    if (changes.has_changed_key) {
-      refuse("key_changed", "has changed rows and a changed primary key, so its rows cannot be paired",
-             "Merge the other tables with --table, or restore the key in the source.");
-    } else if (changes.has_changed_partitions) {
-      refuse("unsupported", "has a partition with rows that was attached or detached in the source",
-             "Attach or detach the partition in the target yourself, and merge the other tables with --table.");
-    } else if (changes.b && changes.key.empty() && is_partial() && !input_.is_undo) {
-      // The merge base does not move, so the next merge would insert the same rows again.
-      refuse("no_key", "has no primary key, so it can only be merged together with all other tables",
-             "Merge without --table, or leave this table out.");
-    }
-  }
-  return {};
+  activity_ = "check whether a migration has missed rows";
+  if (input_.bug != MergeBug::kSkipsUncompared) check_compared_contents(input_, summary_, *schema_, outcome_);
+  if (input_.is_undo && !summary_.table_filters.empty()) name_dependents(summary_, *schema_, outcome_);
+  if (!input_.merges_rows && !input_.is_target_base)
+    outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
+  return missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_).check(outcome_);
 }
 
 // A transaction cannot use an enum value that it has added. The values are harmless if the merge then fails.
@@ -209,46 +265,42 @@ Status MergeAttempt::commit_enum_values() {
   return plan_schema();
 }
 
-// This locks everything in one go, because take_locks() cannot release the locks that the script has taken.
 Status MergeAttempt::run_first_script() {
   const auto is_of_extension = [&](const DiffTable& table) {
-    return table.b && comparison_.b.find_relation(table.b->oid) == schema::kNone;
+    return table.b && job_.comparison.b.find_relation(table.b->oid) == schema::kNone;
   };
-  if (outcome_.scripts != Scripts() || std::ranges::any_of(diff_.summary().tables, is_of_extension)) {
+  const bool has_scripts = outcome_.scripts != Scripts();
+  if (!code_before_scripts_ && (has_scripts || std::ranges::any_of(summary_.tables, is_of_extension))) {
     HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
   }
-  if (outcome_.scripts == Scripts()) return {};
-  activity_ = "lock the tables";
-  std::vector<Lock> locks;
-  for (const std::string& name : migration_.altered_tables) {
-    locks.push_back({"table " + name, fmt::format("LOCK TABLE {} IN ACCESS EXCLUSIVE MODE", name)});
+  if (has_scripts || job_.raw_base != job_.raw_source) {
+    HELIUM_ASSIGN(raw_target_, schema::read_raw_catalog(session_));
   }
-  for (const DiffTable& changes : diff_.summary().tables) {
-    if (!changes.a || !changes.b) continue;
-    const std::optional<schema::TargetRelation> names = target_names(*changes.b, changes.columns);
-    if (!names) continue;
-    const std::string quoted = quote_qualified(names->schema, names->name);
-    HELIUM_ASSIGN(const uint32_t oid, find_relation(session_, quoted));
-    if (oid != 0) locks.push_back({"table " + quoted, fmt::format("LOCK TABLE {} IN EXCLUSIVE MODE", quoted)});
-  }
-  HELIUM_ASSIGN(const std::vector<Lock> sequence_locks, find_sequence_locks(session_, wanted_sequences()));
-  locks.insert(locks.end(), sequence_locks.begin(), sequence_locks.end());
-  HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
+  if (!has_scripts) return {};
+  HELIUM_ASSIGN(std::vector<Lock> locks, prepare_checks_of_dropped_data(job_.base, *schema_));
+  std::ranges::move(missed_rows_->locks(), std::back_inserter(locks));
+  HELIUM_ASSIGN(std::vector<Lock> sequence_locks, find_sequence_locks(session_, wanted_sequences()));
+  std::ranges::move(sequence_locks, std::back_inserter(locks));
+  HELIUM_TRY(lock_tables(std::move(locks)));
 
-  activity_ = "check the tables and columns that the source dropped";
-  HELIUM_TRY(check_tables_dropped_in_source(session_, diff_, comparison_, *schema_, migration_.altered_tables, log_,
-                                            outcome_));
-  HELIUM_TRY(check_columns_dropped_in_source(session_, comparison_, *schema_, log_, outcome_));
+  if (!input_.is_target_base) {
+    activity_ = "check the tables whose columns the source changed";
+    HELIUM_TRY(missed_rows_->check_locked_tables(outcome_));
+    HELIUM_TRY(check_tables_dropped_in_source(session_, job_.diff, *schema_, log_, outcome_));
+    HELIUM_TRY(check_columns_dropped_in_source(session_, job_.base, *schema_, log_, outcome_));
+    if (!outcome_.problems.empty()) return {};
+  }
   HELIUM_ASSIGN(columns_before_script_, read_column_counts(session_));
   return run_script(outcome_.scripts.before, "first");
 }
 
 Status MergeAttempt::stage_tables() {
-  for (const DiffTable& changes : diff_.summary().tables) {
-    if (!changes.b) continue;  // The first script has dropped it.
+  for (const DiffTable& changes : summary_.tables) {
+    if (!changes.b || !input_.merges_rows) continue;  // The first script has dropped a table that the source lacks.
     const std::optional<schema::TargetRelation> names = target_names(*changes.b, changes.columns);
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
+  check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
   return {};
 }
 
@@ -256,75 +308,66 @@ Status MergeAttempt::stage_table(const DiffTable& changes, const schema::TargetR
   const std::string name = names.schema + "." + names.name;
   activity_ = "copy the changes of table " + name;
   const auto report_missing = [&](const std::string& what) {
-    add_schema_problems({{name, fmt::format("The target has no {} after the first script.", what)}}, "schema_mismatch",
-                        "Create or rename it in the first script, so that the source's values can be merged.");
+    add_schema_problems({{name, fmt::format("The target has no {}.", what)}}, "schema_mismatch",
+                        "Create it there, so that the source's values can be merged.");
     return Status();
   };
-  HELIUM_ASSIGN(std::optional<TableLayout> layout, read_layout(session_, changes, names, columns_before_script_));
+  HELIUM_ASSIGN(std::optional<TableLayout> layout,
+                read_layout(session_, changes, names, {columns_before_script_, migration_.text_columns, input_.rules}));
   if (!layout) return report_missing("table " + name);
   for (const DiffColumn& column : changes.columns) {
-    const auto in_target = names.columns.find(column.name);
-    if (in_target != names.columns.end() && !column.is_generated &&
-        std::ranges::find(layout->columns, in_target->second, &Column::name) == layout->columns.end()) {
-      return report_missing(fmt::format("column {}.{}", name, in_target->second));
+    const auto found = names.columns.find(column.name);
+    if (found == names.columns.end() || column.is_generated) continue;
+    const schema::TargetColumn& wanted = found->second;
+    if (std::ranges::find(layout->columns, wanted.name, &Column::name) == layout->columns.end())
+      return report_missing(fmt::format("column {}.{}", name, wanted.name));
+    for (const schema::RenamedLabels* labels : {&wanted.labels_of_base, &wanted.labels_of_source}) {
+      if (labels->names.empty() || !labels->is_nested) continue;
+      add_schema_problems(
+          {{name, fmt::format("Column {}.{} has renamed enum labels inside another type.", name, wanted.name)}},
+          "unsupported", "Pass the statements with --migration FILE.");
+      return {};
     }
   }
-  // Undo, or an earlier merge of this table, explains why both sides have a row.
-  if (input_.is_undo || history_.partly_merged_tables.contains(name)) layout->has_serial_key = false;
-  StagedTable& table = tables_.emplace_back(session_, diff_, changes, std::move(*layout));
-  HELIUM_TRY(table.stage());
-  for (const std::string& column : table.lost_columns()) {
-    outcome_.not_merged.push_back(
-        {name + "." + column, "The source changed values, but the target has no such column."});
-  }
-  return warn_of_plain_casts(changes, table);
+  for (Column& column : layout->columns)
+    if (input_.bug == MergeBug::kCountsEqualOnce && column.rule == Rule::kNone) column.rule = Rule::kOnce;
+  if (input_.is_undo) layout->has_serial_key = false;  // Both sides have the key because it is the same row.
+  return tables_.emplace_back(session_, job_.diff, changes, std::move(*layout)).stage();
 }
 
-// If a plain cast does not give the source's values, the source may have converted them with a USING clause. The diff
-// then corrects the rows of the base, but not those that the target has added.
-Status MergeAttempt::warn_of_plain_casts(const DiffTable& changes, const StagedTable& table) {
-  if (!outcome_.are_scripts_proposed) return {};
-  for (size_t i = 0; i < table.layout().columns.size(); ++i) {
-    const Column& column = table.layout().columns[i];
-    if (column.converted_from.empty()) continue;
-    const DiffColumn& source = changes.columns[column.position];
-    if (source.old_type.empty() || source.old_type == source.type) continue;
-    if (!outcome_.scripts.before.contains(" TYPE " + source.type)) continue;
-    HELIUM_ASSIGN(const std::vector<Row> updates, session_.query(table.sql().find_update_of(i)));
-    if (updates.empty()) continue;
-    outcome_.not_merged.push_back(
-        {table.layout().display_name() + "." + column.name,
-         "The source changed both the type and values of this column. If it converted them with a USING clause, add that "
-         "clause to the first script. The rows that only the target has get a plain cast otherwise."});
-  }
-  return {};
-}
-
-// EXCLUSIVE allows only plain reads. No other transaction then holds a row lock in these tables, so the rows cannot
-// change between the decision and the write, and the write does not wait.
-Status MergeAttempt::lock_tables() {
-  activity_ = "lock the tables and sequences";
-  report_progress("lock", "locking the changed tables");
+// A transaction that holds one of the rows may be waiting for a table that the merge has locked, and take_locks()
+// cannot release that. So the merge then starts again, and locks whole tables in one step.
+Status MergeAttempt::lock_rows() {
+  report_progress("lock", "locking the changed rows");
   std::vector<Lock> locks;
   for (const StagedTable& table : tables_) {
+    activity_ = "disable the triggers of table " + table.layout().display_name();
+    HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), locks));
+    if (!job_.locks_whole_tables) continue;
     locks.push_back({"table " + table.layout().display_name(),
                      fmt::format("LOCK TABLE {} IN EXCLUSIVE MODE", table.sql().target())});
   }
-  HELIUM_ASSIGN(const std::vector<Lock> sequence_locks, find_sequence_locks(session_, wanted_sequences()));
-  locks.insert(locks.end(), sequence_locks.begin(), sequence_locks.end());
-  return take_locks(session_, std::move(locks), lock_deadline());
+  const bool holds_tables = (locked_at_ || !locks.empty()) && !job_.locks_whole_tables;
+  HELIUM_TRY(lock_tables(std::move(locks)));
+  activity_ = "lock the rows and sequences";
+  HELIUM_ASSIGN(locks, find_sequence_locks(session_, wanted_sequences()));
+  for (StagedTable& table : tables_)
+    if (std::optional<Lock> lock = table.row_lock()) locks.push_back(std::move(*lock));
+  const Status locked = take_locks(session_, std::move(locks), holds_tables ? Deadline() : lock_deadline());
+  if (!locked && locked.error().code == ErrorCode::kTimeout && holds_tables) job_.locks_whole_tables = true;
+  return locked;
 }
 
 Status MergeAttempt::decide() {
-  for (StagedTable& table : tables_) {
-    activity_ = "disable the triggers of table " + table.layout().display_name();
-    HELIUM_TRY(suspensions_.suspend_triggers_and_policies(table.layout()));
-  }
-  activity_ = "find the rows that refer to colliding keys";
+  activity_ = "check the keys of the changed rows";
   HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
+  if (!input_.is_target_base && input_.bug != MergeBug::kIgnoresChangedKeys)
+    HELIUM_TRY(check_changed_keys(session_, input_, tables_, outcome_));
   for (StagedTable& table : tables_) {
     activity_ = "compare the rows of table " + table.layout().display_name();
-    HELIUM_TRY(table.decide(log_, outcome_.problems));
+    const Status decided = table.decide(log_, outcome_.problems);
+    if (!decided && decided.error().code == ErrorCode::kTimeout) job_.locks_whole_tables = true;
+    HELIUM_TRY(decided);
   }
   return {};
 }
@@ -335,7 +378,7 @@ Status MergeAttempt::write() {
   // The sequences come first, because the defaults of the target's own columns may use them.
   HELIUM_TRY(advance_sequences(session_, wanted_sequences(), outcome_));
   for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_identities(table));
-  HELIUM_ASSIGN(outcome_.problems, write_rows(session_, tables_));
+  HELIUM_ASSIGN(outcome_.problems, write_rows(session_, tables_, suspensions_));
   HELIUM_TRY(suspensions_.restore());
   HELIUM_ASSIGN(const std::vector<Row> replication_role, session_.query("SHOW session_replication_role"));
   if (replication_role.at(0).text(0) == "replica") {
@@ -359,23 +402,27 @@ Status MergeAttempt::run_second_script() {
 }
 
 Status MergeAttempt::check_schema() {
-  if (outcome_.scripts == Scripts() && !schema_->needs_check()) return {};
   activity_ = "check the schema";
-  report_progress("check", "checking the schema");
-  HELIUM_ASSIGN(const schema::Catalog migrated, schema::read_catalog(session_));
-  add_schema_problems(schema_->check(migrated, outcome_.scripts.before + "\n" + outcome_.scripts.after),
-                      "schema_mismatch",
-                      "Change the scripts so that they make every schema change of the source, and drop nothing else.");
+  const bool has_scripts = outcome_.scripts != Scripts();
+  HELIUM_ASSIGN(const schema::Catalog result,
+                has_scripts ? schema::read_catalog(session_) : Result<schema::Catalog>(schema_->target().b));
+  outcome_.identities = schema_->identities(result);
+  outcome_.base_identities = job_.comparison.identities();
+  if (has_scripts || schema_->needs_check()) {
+    report_progress("check", "checking the schema");
+    add_schema_problems(schema_->check(result, outcome_.scripts.before + "\n" + outcome_.scripts.after),
+                        "schema_mismatch",
+                        "Make that change in the target first, or pass the statements with --migration FILE.");
+  }
+  if (!raw_target_ || !outcome_.problems.empty()) return {};
+  HELIUM_ASSIGN(const schema::RawCatalog raw_result,
+                has_scripts ? schema::read_raw_catalog(session_) : Result<schema::RawCatalog>(*raw_target_));
+  check_raw_catalogs(input_, summary_, *schema_, {job_.raw_base, job_.raw_source, *raw_target_, raw_result}, outcome_);
   return {};
 }
 
 Status MergeAttempt::record() {
   activity_ = "record the merge in helium.merges";
-  std::optional<std::vector<std::string>> selected;
-  if (is_partial()) {
-    selected.emplace();
-    for (const StagedTable& table : tables_) selected->push_back(table.layout().display_name());
-  }
   HELIUM_ASSIGN(
       const std::vector<Row> publications,
       session_.query("SELECT pubname FROM pg_publication WHERE puballtables AND to_regclass('helium.merges') IS NULL"));
@@ -385,12 +432,11 @@ Status MergeAttempt::record() {
          "The merge creates the table helium.merges, and replication stops until the subscribers have it too. "
          "After the merge, copy it to them with 'pg_dump --schema-only --schema=helium'."});
   }
-  HELIUM_ASSIGN(outcome_.xid, record_merge(session_, input_, selected));
-  HELIUM_TRY(session_.execute("SET CONSTRAINTS ALL IMMEDIATE"));
+  HELIUM_ASSIGN(outcome_.xid, record_merge(session_, request_));
   return {};
 }
 
-// A script could behave differently in the rehearsal, for example by asking for the time.
+// A migration could behave differently in the rehearsal, for example by asking for the time.
 Status MergeAttempt::check_stored_code() {
   if (!code_before_scripts_) return {};
   activity_ = "list the code that the merge stores";
@@ -406,36 +452,33 @@ Status MergeAttempt::check_stored_code() {
   return {};
 }
 
-// PL/pgSQL's EXECUTE refuses COMMIT and ROLLBACK, so a script cannot end the merge's transaction.
 Status MergeAttempt::run_script(const std::string& script, std::string_view name) {
   if (script.empty()) return {};
   activity_ = fmt::format("run the {} script", name);
   report_progress("schema", fmt::format("running the {} script", name));
-  is_in_script_ = true;
-  HELIUM_TRY(session_.execute("SET LOCAL search_path TO DEFAULT"));
-  HELIUM_TRY(session_.execute("DO " + quote_literal(fmt::format("BEGIN EXECUTE {}; END", quote_literal(script)))));
-  HELIUM_TRY(session_.execute("SET CONSTRAINTS ALL IMMEDIATE"));
-  is_in_script_ = false;
-  return restore_writing_settings(session_);
+  origin_ = SqlOrigin::kScript;
+  HELIUM_TRY(run_generated_script(session_, script));
+  origin_ = SqlOrigin::kMerge;
+  return {};
 }
 
 // Returns nothing if the target has dropped the relation. The schema's catalog does not have the members of extensions,
 // so those keep their names.
 std::optional<schema::TargetRelation> MergeAttempt::target_names(const Relation& source,
                                                                  const std::vector<DiffColumn>& columns) const {
-  if (comparison_.b.find_relation(source.oid) != schema::kNone) return schema_->target_relation(source.oid);
+  if (job_.comparison.b.find_relation(source.oid) != schema::kNone) return schema_->target_relation(source.oid);
   schema::TargetRelation names{source.schema, source.name, {}};
-  for (const DiffColumn& column : columns) names.columns[column.name] = column.name;
+  for (const DiffColumn& column : columns) names.columns[column.name] = {column.name};
   return names;
 }
 
 std::vector<SequenceValue> MergeAttempt::wanted_sequences() const {
   std::vector<SequenceValue> wanted;
-  for (const DiffSequence& sequence : diff_.summary().sequences) {
-    if (const std::optional<schema::TargetRelation> names = target_names(sequence.b.relation, {})) {
-      wanted.push_back(sequence.b);
-      wanted.back().relation = {.schema = names->schema, .name = names->name};
-    }
+  for (const DiffSequence& sequence : summary_.sequences) {
+    const std::optional<schema::TargetRelation> names = target_names(sequence.b.relation, {});
+    if (!names || !input_.merges_rows) continue;
+    wanted.push_back(sequence.b);
+    wanted.back().relation = {.schema = names->schema, .name = names->name};
   }
   return wanted;
 }
@@ -447,21 +490,32 @@ void MergeAttempt::add_schema_problems(const std::vector<schema::Problem>& probl
   }
 }
 
+Result<MergeJob> read_merge_job(const nlohmann::json& fields) {
+  HELIUM_ASSIGN(MergeInput input, parse_merge_input(fields));
+  HELIUM_ASSIGN(DiffReader diff, DiffReader::open(fields.at("diff_file").get<std::string>()));
+  HELIUM_ASSIGN(BaseRows base, BaseRows::create(fields));
+  MergeJob job{std::move(input), std::move(diff), std::move(base)};
+  HELIUM_ASSIGN(job.comparison, schema::read_comparison(job.diff));
+  HELIUM_ASSIGN(job.diff_digest, job.diff.digest());
+  HELIUM_ASSIGN(const nlohmann::json raw, job.diff.document("raw_catalogs"));
+  job.raw_base = schema::parse_raw_catalog(raw.at("a"));
+  job.raw_source = schema::parse_raw_catalog(raw.at("b"));
+  return job;
+}
+
 }  // namespace
 
-Result<nlohmann::json> run_merge_job(const nlohmann::json& job) {
-  HELIUM_ASSIGN(const MergeInput input, parse_merge_input(job));
-  HELIUM_ASSIGN(const DiffReader diff, DiffReader::open(input.diff_file));
-  HELIUM_ASSIGN(const schema::Comparison comparison, schema::read_comparison(diff));
-  HELIUM_ASSIGN(const std::string diff_digest, diff.digest());
-  HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
+Result<nlohmann::json> run_merge_job(const nlohmann::json& fields) {
+  HELIUM_ASSIGN(MergeJob job, read_merge_job(fields));
+  HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(fields.at("target")));
   for (int attempt = 1;; ++attempt) {
-    HELIUM_ASSIGN(ConflictLog log, ConflictLog::create(input));
-    const Result<Outcome> outcome = MergeAttempt(*session, input, diff, comparison, std::move(log), diff_digest).run();
+    HELIUM_ASSIGN(ConflictLog log, ConflictLog::create(job.input));
+    const bool locked_whole_tables = job.locks_whole_tables;
+    const Result<Outcome> outcome = MergeAttempt(*session, job, std::move(log)).run();
     if (outcome) return to_json(*outcome);
     // A script or a foreign key can need locks that the merge did not take in advance.
-    if (outcome.error().code != ErrorCode::kInvalid || !is_lock_error(session->last_error()))
-      return fail(outcome.error());
+    const bool was_in_the_way = outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error());
+    if (!was_in_the_way && job.locks_whole_tables == locked_whole_tables) return fail(outcome.error());
     if (attempt == kMaxAttempts) {
       return fail(
           ErrorCode::kTimeout,

@@ -12,6 +12,6 @@ namespace helium::diff::merge {
 //
 // Errors: kTimeout if other transactions kept their locks, kInvalid, and those of the session and of the files. After
 // kUnavailable or kCanceled the merge may have committed, which the job "merges" can tell.
-Result<nlohmann::json> run_merge_job(const nlohmann::json& job);
+Result<nlohmann::json> run_merge_job(const nlohmann::json& fields);
 
 }  // namespace helium::diff::merge

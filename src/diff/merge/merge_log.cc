@@ -5,8 +5,10 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "common/base/lsn.h"
+#include "common/base/text/json.h"
 #include "diff/base/quote.h"
-#include "diff/merge/outcome.h"
+#include "diff/merge/demotion.h"
 #include "diff/merge/target_table.h"
 
 namespace helium::diff::merge {
@@ -25,20 +27,20 @@ constexpr const char* kWritingSettings = R"(
 
 constexpr const char* kMergesColumns = R"(
   number bigint NOT NULL UNIQUE, request_id text PRIMARY KEY, kind text NOT NULL,
-  source_branch_id text NOT NULL, source_timeline_id text NOT NULL, source_lsn pg_lsn NOT NULL,
-  generation bigint NOT NULL, tables text[], xid bigint NOT NULL, merged_at timestamptz NOT NULL,
-  merged_by text NOT NULL)";
+  source_branch_id text NOT NULL, source_timeline_id text NOT NULL, source_lsn pg_lsn NOT NULL, base_lsn pg_lsn NOT NULL,
+  tables text[] NOT NULL, reverted text[] NOT NULL, migration_digest text NOT NULL,
+  lsn pg_lsn NOT NULL, xid bigint NOT NULL, merged_at timestamptz NOT NULL, merged_by text NOT NULL)";
 
 constexpr const char* kInsertMerge = R"(
-  INSERT INTO helium.merges (number, request_id, kind, source_branch_id, source_timeline_id, source_lsn, generation,
-                             tables, xid, merged_at, merged_by)
-  VALUES ((SELECT coalesce(max(number), 0) + 1 FROM helium.merges), $1, $2, $3, $4, $5, $6, $7,
-          pg_current_xact_id()::text::bigint, clock_timestamp(), current_user)
+  INSERT INTO helium.merges (number, request_id, kind, source_branch_id, source_timeline_id, source_lsn, base_lsn, tables,
+                             reverted, migration_digest, lsn, xid, merged_at, merged_by)
+  VALUES ((SELECT coalesce(max(number), 0) + 1 FROM helium.merges), $1, $2, $3, $4, $5, $6, $7, $8, $9,
+          pg_current_wal_insert_lsn(), pg_current_xact_id()::text::bigint, clock_timestamp(), current_user)
   RETURNING xid)";
 
 constexpr const char* kSelectMerges = R"(
-  SELECT request_id, kind, source_branch_id, source_timeline_id, source_lsn, generation, xid,
-         to_char(merged_at, 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'), number FROM helium.merges)";
+  SELECT request_id, kind, source_branch_id, source_timeline_id, source_lsn, base_lsn, lsn, xid, to_json(tables),
+         to_json(reverted), migration_digest FROM helium.merges ORDER BY number)";
 
 // Whoever has created the table could otherwise make a query of it run their code, with the rights of this session.
 constexpr const char* kIsPlainTable = R"(
@@ -49,27 +51,46 @@ constexpr const char* kIsPlainTable = R"(
     UNION ALL SELECT FROM pg_inherits WHERE inhparent = c.oid)
   FROM pg_class c WHERE oid = $1)";
 
-// Returns the newest rows that satisfy `condition`.
-Result<std::vector<Row>> select_merges(Session& session, std::string_view condition, const Values& parameters,
-                                       size_t limit) {
+// Every merge holds this lock until its transaction ends.
+Status lock_merges(Session& session, Deadline deadline) {
+  return take_locks(session,
+                    {{"the database for a merge", fmt::format("SELECT pg_advisory_xact_lock({})", kAdvisoryLockKey)}},
+                    deadline);
+}
+
+uint64_t lsn_number(const std::string& text) { return parse_lsn(text).value_or(Lsn()).bytes(); }
+
+std::set<std::string> parse_texts(const std::string& array) {
+  std::set<std::string> texts;
+  for (const nlohmann::json& element : try_parse_json(array))
+    if (element.is_string()) texts.insert(element.get<std::string>());
+  return texts;
+}
+
+Result<MergeHistory> read_history(Session& session) {
+  MergeHistory history;
   HELIUM_ASSIGN(const uint32_t oid, find_relation(session, "helium.merges"));
-  if (oid == 0) return std::vector<Row>();
+  if (oid == 0) return history;
   HELIUM_ASSIGN(const Row table, session.query_one(kIsPlainTable, {std::to_string(oid)}));
   if (!table.boolean(0)) {
     return fail(ErrorCode::kInvalid, "helium.merges is not the table that Helium creates",
                 "Rename it, or remove what was added to it.");
   }
-  return session.query(fmt::format("{} WHERE {} ORDER BY number DESC LIMIT {}", kSelectMerges, condition, limit),
-                       parameters);
-}
-
-nlohmann::json merge_json(const Row& row) {
-  return {{"request_id", row.text(0)},
-          {"kind", row.text(1)},
-          {"source", {{"branch_id", row.text(2)}, {"timeline_id", row.text(3)}, {"lsn", row.text(4)}}},
-          {"generation", row.number(5)},
-          {"xid", row.number(6)},
-          {"merged_at", row.text(7)}};
+  HELIUM_ASSIGN(const std::vector<Row> rows, session.query(kSelectMerges));
+  for (const Row& row : rows) {
+    history.push_back({.request_id = row.text(0),
+                       .kind = row.text(1),
+                       .source_branch_id = row.text(2),
+                       .source_timeline_id = row.text(3),
+                       .source_lsn = lsn_number(row.text(4)),
+                       .base_lsn = lsn_number(row.text(5)),
+                       .lsn = lsn_number(row.text(6)),
+                       .xid = static_cast<uint64_t>(row.number(7)),
+                       .tables = parse_texts(row.text(8)),
+                       .reverted = parse_texts(row.text(9)),
+                       .migration_digest = row.text(10)});
+  }
+  return history;
 }
 
 }  // namespace
@@ -86,12 +107,6 @@ Status restore_writing_settings(Session& session) {
   return {};
 }
 
-Status lock_merges(Session& session, Deadline deadline) {
-  return take_locks(session,
-                    {{"the database for a merge", fmt::format("SELECT pg_advisory_xact_lock({})", kAdvisoryLockKey)}},
-                    deadline);
-}
-
 // IF NOT EXISTS would need the privilege to create the object even if it exists.
 Status create_helium_table(Session& session, std::string_view name, std::string_view columns) {
   HELIUM_ASSIGN(const Row found, session.query_one("SELECT to_regnamespace('helium'), to_regclass($1)",
@@ -104,58 +119,85 @@ Status create_helium_table(Session& session, std::string_view name, std::string_
   return {};
 }
 
-Result<MergeHistory> read_history(Session& session, const MergeInput& input) {
-  MergeHistory history;
-  HELIUM_ASSIGN(const uint32_t oid, find_relation(session, "helium.merges"));
-  if (oid == 0) return history;
-  HELIUM_ASSIGN(const std::vector<Row> own, select_merges(session, "request_id = $1", {input.request_id}, 1));
-  if (!own.empty()) history.committed_xid = own[0].number(6);
-  HELIUM_ASSIGN(const std::vector<Row> complete,
-                select_merges(session, "kind = 'merge' AND source_branch_id = $1", {input.source.branch_id}, 1));
-  if (!complete.empty()) history.previous = complete[0].text(0);
-  HELIUM_ASSIGN(const std::vector<Row> tables,
-                session.query("SELECT DISTINCT unnest(tables) FROM helium.merges "
-                              "WHERE kind = 'partial' AND source_branch_id = $1 AND number > $2",
-                              {input.source.branch_id, complete.empty() ? "0" : complete[0].text(8)}));
-  for (const Row& row : tables) history.partly_merged_tables.insert(row.text(0));
-  return history;
+Result<MergeHistory> begin_merge(Session& session, Deadline deadline) {
+  HELIUM_TRY(begin_writing(session));
+  HELIUM_TRY(lock_merges(session, deadline));
+  HELIUM_TRY(give_up_superuser(session, deadline));
+  return read_history(session);
 }
 
-Result<uint64_t> record_merge(Session& session, const MergeInput& input,
-                              const std::optional<std::vector<std::string>>& selected_tables) {
+LoggedMerge describe_request(const MergeInput& input, const Summary& summary, const MergeHistory& history) {
+  LoggedMerge row{.request_id = input.request_id,
+                  .kind = !input.is_undo                  ? "merge"
+                          : summary.table_filters.empty() ? "undo"
+                                                          : "partial_undo",
+                  .source_branch_id = input.source.branch_id,
+                  .source_timeline_id = input.source.timeline_id,
+                  .source_lsn = lsn_number(input.source.lsn)};
+  if (!input.is_undo) {
+    if (!input.migration.empty()) row.migration_digest = hash_values({input.migration}, 32);
+    return row;
+  }
+  row.base_lsn = lsn_number(input.base_lsn);
+  row.reverted = find_reverted(history, row, input.reverted_xid);
+  for (const DiffTable& table : summary.tables) {
+    for (const std::optional<Relation>& side : {table.a, table.b})
+      if (side) row.tables.insert({side->display_name(), std::to_string(side->oid)});
+  }
+  return row;
+}
+
+void check_history(const MergeHistory& history, const LoggedMerge& request, Outcome& outcome) {
+  if (const LoggedMerge* undo = find_earlier_undo(history, request)) {
+    outcome.problems.push_back(
+        {.kind = "already_undone",
+         .message = fmt::format("{} has already undone these changes", undo->request_id),
+         .hint = "If that undo left out some tables, name the remaining ones with --table. For 'helium undo table', "
+                 "update the request or run the command again."});
+  }
+  const LoggedMerge* previous = nullptr;
+  for (const LoggedMerge& row : history) {
+    if (request.kind != "merge" || row.kind != "merge" || row.source_branch_id != request.source_branch_id) continue;
+    previous = &row;
+    if (request.migration_digest.empty() || row.migration_digest != request.migration_digest) continue;
+    outcome.problems.push_back(
+        {.kind = "already_migrated",
+         .message = fmt::format("{} has already run this migration of the branch", row.request_id),
+         .hint = is_undone(history, row)
+                     ? "That merge was undone. To get its changes back, undo the undo."
+                     : "To run the same statements again, change their text, for example with a comment."});
+  }
+  if (previous != nullptr && is_undone(history, *previous)) {
+    outcome.not_merged.push_back(
+        {"merge " + previous->request_id,
+         "It was undone, and its changes do not come again. To get them back, undo the undo."});
+  }
+}
+
+Result<uint64_t> record_merge(Session& session, const LoggedMerge& row) {
   HELIUM_TRY(create_helium_table(session, "merges", kMergesColumns));
-  const char* const kind = input.is_undo ? "undo" : selected_tables ? "partial" : "merge";
   HELIUM_ASSIGN(
-      const Row row,
-      session.query_one(kInsertMerge, {input.request_id, kind, input.source.branch_id, input.source.timeline_id,
-                                       input.source.lsn, std::to_string(input.generation),
-                                       selected_tables ? Value(array_text(*selected_tables)) : Value()}));
-  return static_cast<uint64_t>(row.number(0));
+      const Row inserted,
+      session.query_one(kInsertMerge, {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id,
+                                       to_string(Lsn(row.source_lsn)), to_string(Lsn(row.base_lsn)),
+                                       array_text({row.tables.begin(), row.tables.end()}),
+                                       array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest}));
+  HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE"));
+  return static_cast<uint64_t>(inserted.number(0));
 }
 
 Result<nlohmann::json> run_merges_job(const nlohmann::json& job) {
-  const auto field = [&job](const char* key) {
-    return job.contains(key) && !job[key].is_null() ? Value(job[key].get<std::string>()) : Value();
-  };
   HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
-  nlohmann::json result = {{"merges", nlohmann::json::array()}};
-  if (const Value request_id = field("request_id")) {
-    // A backend that can still commit the request holds the lock. A standby does not see that lock, and refuses this
+  if (job.value("wait", false)) {
+    // A backend that can still commit a merge holds the lock. A standby does not see that lock, and refuses this
     // transaction.
     HELIUM_TRY(begin_writing(*session));
     HELIUM_TRY(lock_merges(*session, std::chrono::steady_clock::now() + parse_lock_timeout(job)));
-    HELIUM_ASSIGN(const std::vector<Row> own, select_merges(*session, "request_id = $1", {request_id}, 1));
-    result["committed"] = !own.empty();
-    if (!own.empty()) {
-      result["record"] = merge_json(own[0]);
-      result["xid"] = own[0].number(6);
-    }
   }
-  HELIUM_ASSIGN(const std::vector<Row> rows,
-                select_merges(*session, "kind = 'merge' AND ($1::text IS NULL OR source_branch_id = $1)",
-                              {field("source_branch_id")}, kMaxListEntries));
-  for (const Row& row : rows) result["merges"].push_back(merge_json(row));
-  return result;
+  HELIUM_ASSIGN(const MergeHistory history, read_history(*session));
+  nlohmann::json merges = nlohmann::json::array();
+  for (const LoggedMerge& row : history) merges.push_back({{"request_id", row.request_id}, {"xid", row.xid}});
+  return nlohmann::json{{"merges", std::move(merges)}};
 }
 
 }  // namespace helium::diff::merge

@@ -5,16 +5,15 @@
 
 #include <cstdint>
 #include <nlohmann/json_fwd.hpp>
-#include <optional>
-#include <set>
-#include <string>
 #include <string_view>
-#include <vector>
 
 #include "common/base/result.h"
 #include "diff/base/session.h"
+#include "diff/file/summary.h"
 #include "diff/merge/locks.h"
+#include "diff/merge/merge_history.h"
 #include "diff/merge/merge_input.h"
+#include "diff/merge/outcome.h"
 
 namespace helium::diff::merge {
 
@@ -23,25 +22,20 @@ Status begin_writing(Session& session);
 // Makes the settings of begin_writing() again, after SQL of the user has run.
 Status restore_writing_settings(Session& session);
 
-// Takes the advisory lock that every merge holds until its transaction ends. Errors: also those of take_locks().
-Status lock_merges(Session& session, Deadline deadline);
-
 // Creates the schema "helium" and a table in it that all roles may read, unless they exist.
 Status create_helium_table(Session& session, std::string_view name, std::string_view columns);
 
-// What the target's log says about a request.
-struct MergeHistory {
-  std::optional<uint64_t> committed_xid;  // It is set if the request has been merged.
-  std::string previous;  // The request id of the newest complete merge from the source's branch, or an empty string.
-  // The display names of the tables that were selected in merges from that branch since then.
-  std::set<std::string> partly_merged_tables;
-};
+// Begins the transaction of a merge, waits until no other merge runs, gives up the rights of a superuser, and reads the
+// table. Errors: also those of take_locks() and give_up_superuser().
+Result<MergeHistory> begin_merge(Session& session, Deadline deadline);
 
-Result<MergeHistory> read_history(Session& session, const MergeInput& input);
+// Returns the row for a request, without its position. `summary` is that of its diff. It is pure.
+LoggedMerge describe_request(const MergeInput& input, const Summary& summary, const MergeHistory& history);
+// Adds a problem if the request would repeat an undo or a migration. It is pure.
+void check_history(const MergeHistory& history, const LoggedMerge& request, Outcome& outcome);
 
-// Inserts the row, and returns the id of the transaction. `selected_tables` is absent for a complete merge.
-Result<uint64_t> record_merge(Session& session, const MergeInput& input,
-                              const std::optional<std::vector<std::string>>& selected_tables);
+// Inserts the row, and returns the id of the transaction.
+Result<uint64_t> record_merge(Session& session, const LoggedMerge& row);
 
 // The job "merges".
 Result<nlohmann::json> run_merges_job(const nlohmann::json& job);

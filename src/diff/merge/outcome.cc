@@ -2,7 +2,10 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
+
+#include "diff/merge/locks.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -28,6 +31,7 @@ nlohmann::json problem_json(const Problem& problem) {
   if (!problem.object.empty()) json["object"] = problem.object;
   if (!problem.constraint.empty()) json["constraint"] = problem.constraint;
   if (!problem.detail.empty()) json["detail"] = cut_text(problem.detail, kMaxProblemTextBytes);
+  if (problem.is_acceptable) json["acceptable"] = true;
   return json;
 }
 
@@ -38,8 +42,7 @@ std::string constraint_hint(const std::string& sqlstate) {
            "reference on either branch, and merge again. If you selected tables, select both tables of the key.";
   }
   if (sqlstate == "23505" || sqlstate == "23P01") {
-    return "Both branches use the same value in different rows, or the source moved a unique value from one row to "
-           "another. Change one of the rows and merge again. A DEFERRABLE constraint allows values to move.";
+    return "Both branches use the same value in different rows. Change one of the rows, and merge again.";
   }
   return "The rows of one branch do not satisfy a constraint of the other, or the combined columns of a row do not. "
          "Change the row or the constraint, and merge again.";
@@ -60,8 +63,7 @@ nlohmann::json to_json(const Outcome& outcome) {
   nlohmann::json json = {
       {"outcome", outcome.name}, {"enum_values", outcome.enum_values}, {"totals", counts_json(total)}};
   if (outcome.xid) json["xid"] = *outcome.xid;
-  json["scripts"] = {
-      {"before", outcome.scripts.before}, {"after", outcome.scripts.after}, {"proposed", outcome.are_scripts_proposed}};
+  json["scripts"] = {{"before", outcome.scripts.before}, {"after", outcome.scripts.after}};
   json["tables"] = bounded_list(outcome.tables, [](const TableOutcome& table) {
     nlohmann::json entry = counts_json(table);
     entry["schema"] = table.schema;
@@ -75,6 +77,18 @@ nlohmann::json to_json(const Outcome& outcome) {
                           {"to", std::to_string(sequence.to)}};
   });
   json["problems"] = bounded_list(outcome.problems, problem_json);
+  json["accepted"] = bounded_list(outcome.accepted, problem_json);
+  json["locks"] = bounded_list(outcome.locks, [](const RelationLock& lock) {
+    return nlohmann::json{{"schema", lock.schema},
+                          {"name", lock.name},
+                          {"kind", lock.kind},
+                          {"mode", kLockModes[lock.mode].name},
+                          {"blocks", kLockModes[lock.mode].blocks},
+                          {"rewritten", lock.is_rewritten}};
+  });
+  json["locked_ms"] = outcome.locked_ms;
+  json["identities"] = outcome.identities;
+  json["base_identities"] = outcome.base_identities;
   json["not_merged"] = bounded_list(outcome.not_merged, [](const NotMerged& entry) {
     return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
   });
@@ -84,6 +98,23 @@ nlohmann::json to_json(const Outcome& outcome) {
   json["diff_digest"] = outcome.diff_digest;
   json["code_digest"] = outcome.code_digest;
   return json;
+}
+
+void add_risk(const MergeInput& input, Outcome& outcome, Problem problem) {
+  if (input.accepted.contains(problem.kind)) return outcome.accepted.push_back(std::move(problem));
+  std::string option = problem.kind;
+  std::ranges::replace(option, '_', '-');
+  problem.hint += fmt::format(" To accept the risk instead, pass --accept {}.", option);
+  problem.is_acceptable = true;
+  outcome.problems.push_back(std::move(problem));
+}
+
+std::string list_briefly(const std::vector<std::string>& texts) {
+  constexpr size_t kListed = 5;
+  std::string list;
+  for (size_t i = 0; i < texts.size() && i < kListed; ++i)
+    list += (i == 0 ? "" : i + 1 == texts.size() ? " and " : ", ") + texts[i];
+  return texts.size() > kListed ? fmt::format("{} and {} more", list, texts.size() - kListed) : list;
 }
 
 std::string_view cut_text(std::string_view text, size_t max_bytes) {
@@ -110,12 +141,12 @@ bool is_lock_error(const SqlError& error) {
   return error.sqlstate == "55P03" || error.sqlstate == "40P01" || error.sqlstate == "40001";
 }
 
-std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, bool is_in_script) {
+std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, SqlOrigin origin) {
   const std::string_view error_class = std::string_view(error.sqlstate).substr(0, 2);
   for (const std::string_view other : {"", "08", "40", "53", "57", "58", "XX"}) {
     if (error_class == other) return std::nullopt;
   }
-  if (is_lock_error(error) || (error.sqlstate == "25006" && !is_in_script)) return std::nullopt;
+  if (is_lock_error(error) || (error.sqlstate == "25006" && origin == SqlOrigin::kMerge)) return std::nullopt;
 
   Problem problem{.message = fmt::format("could not {}: {}", activity, error.message),
                   .object = error.table.empty() ? "" : error.schema + "." + error.table,
@@ -123,15 +154,19 @@ std::optional<Problem> explain_error(const SqlError& error, std::string_view act
                   .detail = error.detail};
   if (error_class == "23") {
     problem.kind = "constraint";
-    problem.hint = constraint_hint(error.sqlstate);
+    problem.hint = origin == SqlOrigin::kMigration ? "Change the migration so that it also suits these rows."
+                                                   : constraint_hint(error.sqlstate);
   } else if (error.sqlstate == "42501") {
     problem.kind = "permission";
     problem.hint = "Merge as a role that owns the changed tables and sequences, and that may create schemas. "
                    "A merge is never a superuser, so make a change that needs one in the target yourself first.";
-  } else if (is_in_script) {
+  } else if (origin == SqlOrigin::kMigration) {
+    problem.kind = "migration";
+    problem.hint = "Correct the migration. It runs in one transaction, so it cannot use CONCURRENTLY, or an enum value "
+                   "that it has added.";
+  } else if (origin == SqlOrigin::kScript) {
     problem.kind = "script";
-    problem.hint =
-        "Correct the script. It runs inside the merge's transaction, so it cannot commit or use CONCURRENTLY.";
+    problem.hint = "Helium generated that script. Pass the statements that changed the schema with --migration FILE.";
   } else if (error_class == "22") {
     problem.kind = "invalid_value";
     problem.hint = "Correct the edited value, or give the column the same type on both branches.";
@@ -162,7 +197,7 @@ void reword_for_undo(Problem& problem) {
         "row or the constraint, and try again.";
   } else if (problem.kind == "schema_conflict") {
     problem.hint = "The object was changed again later. Revert that change first.";
-  } else if (problem.kind == "key_changed") {
+  } else if (problem.kind == "other_key") {
     problem.hint = "Give the table the primary key that it had before, and try again.";
   }
 }

@@ -18,6 +18,7 @@ namespace helium::diff::merge {
 // A reason why the merge cannot be applied. Only `detail` may contain values from rows.
 struct Problem {
   std::string kind, message, hint, object, constraint, detail;
+  bool is_acceptable = false;  // It is a risk, which the user may accept.
 };
 
 // Numbers of rows that the merge writes to the target.
@@ -54,14 +55,23 @@ struct Outcome {
   std::optional<uint64_t> xid;
   std::string diff_digest, code_digest;
   Scripts scripts;
-  bool are_scripts_proposed = true;
   std::vector<std::string> enum_values;
   std::vector<TableOutcome> tables;
   std::vector<SequenceOutcome> sequences;
   std::vector<Problem> problems;
   std::vector<NotMerged> not_merged;
   std::vector<StoredCode> stored_code;
+  std::vector<Problem> accepted;
+  std::vector<RelationLock> locks;
+  int64_t locked_ms = 0;
+  schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source
 };
+
+// Adds a problem that blocks the merge unless the input accepts its kind.
+void add_risk(const MergeInput& input, Outcome& outcome, Problem problem);
+
+// Joins the first few texts for a message, and says how many it left out.
+std::string list_briefly(const std::vector<std::string>& texts);
 
 // Adds counts to the table's entry in Outcome::tables, or appends them.
 void add_table_outcome(Outcome& outcome, const TableOutcome& counts);
@@ -76,9 +86,12 @@ std::string_view cut_text(std::string_view text, size_t max_bytes);
 // Returns whether another transaction caused the error, so that a new attempt may succeed.
 bool is_lock_error(const SqlError& error);
 
+// Says whose SQL has failed.
+enum class SqlOrigin { kMerge, kScript, kMigration };
+
 // Explains an error of the server. `activity` says what the merge did, such as "write the rows". Returns nothing if the
 // merge's content did not cause the error, as with a full disk or a shutdown.
-std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, bool is_in_script);
+std::optional<Problem> explain_error(const SqlError& error, std::string_view activity, SqlOrigin origin);
 
 // Replaces a hint that speaks of two branches, because an undo has only one.
 void reword_for_undo(Problem& problem);

@@ -9,12 +9,13 @@ namespace {
 
 TEST(MergeOutcome, ErrorsOfTheServerOrOfOtherTransactionsAreNotProblemsOfTheMerge) {
   for (const char* sqlstate : {"", "40P01", "55P03", "53100", "57P01", "XX001"}) {
-    EXPECT_FALSE(explain_error({.sqlstate = sqlstate}, "write", true)) << sqlstate;
+    EXPECT_FALSE(explain_error({.sqlstate = sqlstate}, "write", SqlOrigin::kScript)) << sqlstate;
   }
 }
 
 TEST(MergeOutcome, OnlyTheDetailOfAProblemHasValues) {
-  const Problem problem = explain_error({.sqlstate = "22P02", .message = "invalid: secret"}, "write", false).value();
+  const Problem problem =
+      explain_error({.sqlstate = "22P02", .message = "invalid: secret"}, "write", SqlOrigin::kMerge).value();
   EXPECT_EQ(problem.kind, "invalid_value");
   EXPECT_EQ(problem.message.find("secret"), std::string::npos);
   EXPECT_EQ(problem.detail, "invalid: secret");

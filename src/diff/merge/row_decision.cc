@@ -27,12 +27,29 @@ std::vector<size_t> differing_columns(const TableLayout& table, const Values& x,
   return value_columns(table, [&](size_t i) { return x[i] != y[i]; });
 }
 
+// Returns the value that the column's rule gives, if it decides.
+std::optional<Value> apply_rule(const TableLayout& table, const RowVersions& row, size_t i) {
+  const Value &source = (*row.source)[i], &target = (*row.target)[i];
+  const Rule rule = table.columns[i].rule;
+  if (rule == Rule::kSource || (rule == Rule::kOnce && source == target)) return std::make_optional(source);
+  if (rule == Rule::kTarget) return std::make_optional(target);
+  if (row.computed.contains(i)) return std::make_optional(Value(row.computed.at(i)));
+  return std::nullopt;
+}
+
+// Equal values may come from two upserts that each added 1, so they need a rule too.
 Verdict judge_insert(const TableLayout& table, const RowVersions& row) {
   if (!row.target) return {};
-  Verdict verdict{.kind = table.has_serial_key ? "serial_key" : "both_inserted",
-                  .conflicting_columns = differing_columns(table, *row.source, *row.target)};
-  verdict.is_conflict = table.has_serial_key || !verdict.conflicting_columns.empty();
-  if (!verdict.is_conflict) verdict.equal_columns = value_columns(table, [](size_t) { return true; });
+  const std::vector<size_t> differing = differing_columns(table, *row.source, *row.target);
+  if (table.has_serial_key) return {.kind = "serial_key", .is_conflict = true, .conflicting_columns = differing};
+  Verdict verdict{.kind = "both_inserted"};
+  std::vector<size_t> equal;
+  for (const size_t i : value_columns(table, [&](size_t i) { return (*row.source)[i] || (*row.target)[i]; })) {
+    const bool is_equal = (*row.source)[i] == (*row.target)[i];
+    (apply_rule(table, row, i) ? verdict.equal_columns : is_equal ? equal : verdict.conflicting_columns).push_back(i);
+  }
+  if (verdict.conflicting_columns.empty()) verdict.conflicting_columns = std::move(equal);
+  verdict.is_conflict = !verdict.conflicting_columns.empty();
   return verdict;
 }
 
@@ -48,9 +65,8 @@ Verdict judge_update(const TableLayout& table, const RowVersions& row) {
   if (!row.target) return {.kind = "deleted_in_target", .is_conflict = true, .conflicting_columns = std::move(changed)};
   Verdict verdict;
   for (const size_t i : changed) {
-    const Value& target = (*row.target)[i];
-    if (target == (*row.base)[i]) continue;
-    (target == (*row.source)[i] ? verdict.equal_columns : verdict.conflicting_columns).push_back(i);
+    if ((*row.target)[i] == (*row.base)[i]) continue;
+    (apply_rule(table, row, i) ? verdict.equal_columns : verdict.conflicting_columns).push_back(i);
     verdict.kind = "both_updated";
   }
   verdict.is_conflict = !verdict.conflicting_columns.empty();
@@ -109,6 +125,7 @@ Result<RowVersion> merge_row(const TableLayout& table, const RowVersions& row, c
     const Choice side = choice == Choice::kEdit ? resolution->for_omitted : choice;
     const std::vector<size_t> except = side == Choice::kSource ? std::vector<size_t>() : verdict.conflicting_columns;
     merged = is_replaced ? combine(table, row, except) : *row.target;
+    for (const size_t i : verdict.equal_columns) (*merged)[i] = *apply_rule(table, row, i);
   } else if (choice == Choice::kEdit) {
     merged = row.source ? row.source : row.target;
   } else {

@@ -32,7 +32,7 @@ struct Verdict {
   bool is_conflict = false;
   // These are positions in TableLayout::columns.
   std::vector<size_t> conflicting_columns;
-  std::vector<size_t> equal_columns;  // Both sides changed them to the same value.
+  std::vector<size_t> equal_columns;  // Both sides changed them, and their rules decide.
 };
 
 Verdict judge_row(const TableLayout& table, const RowVersions& row);

@@ -53,12 +53,24 @@ TEST(RowDecision, AnEditCannotChangeTheKeyOrOtherColumns) {
   }
 }
 
-TEST(RowDecision, EqualInsertsConflictOnlyWithASerialKey) {
+TEST(RowDecision, EqualChangesConflictUnlessARuleDecides) {
   TableLayout table = example_table();
-  const RowVersions row{{}, example_row("1", "1"), example_row("1", "1")};
-  EXPECT_FALSE(judge_row(table, row).is_conflict);
+  const RowVersions updated{example_row("2", "0"), example_row("1", "0"), example_row("1", "0")};
+  const RowVersions inserted{{}, example_row("1", {}), example_row("1", {})};
+  for (const RowVersions& row : {updated, inserted})
+    EXPECT_EQ(judge_row(table, row).conflicting_columns, std::vector<size_t>{1});
+  table.columns[1].rule = Rule::kOnce;
+  for (const RowVersions& row : {updated, inserted}) EXPECT_FALSE(judge_row(table, row).is_conflict);
+  EXPECT_TRUE(judge_row(table, {updated.base, updated.source, example_row("3", "0")}).is_conflict);
   table.has_serial_key = true;
-  EXPECT_TRUE(judge_row(table, row).is_conflict);
+  EXPECT_TRUE(judge_row(table, inserted).is_conflict);
+}
+
+TEST(RowDecision, ARuleAppliesOnlyIfBothSidesChangedItsColumn) {
+  TableLayout table = example_table();
+  table.columns[1].rule = table.columns[2].rule = Rule::kTarget;
+  const RowVersions row{example_row("0", "0"), example_row("1", "1"), example_row("2", "0")};
+  EXPECT_EQ(merge_row(table, row, judge_row(table, row), nullptr).value(), example_row("2", "1"));
 }
 
 TEST(RowDecision, TheIdFollowsTheKeyAndTheVersionFollowsTheRows) {

@@ -25,6 +25,17 @@ std::string is_unchanged(size_t i) {
   return fmt::format("(s.old_{0} IS NULL AND s.new_{0} IS NOT DISTINCT FROM NULL)", i);
 }
 
+std::string computed_rule(const Column& column, size_t i) {
+  const std::string value = target_value(column) + "::" + column.storage_type;
+  if (column.rule == Rule::kSum)
+    return fmt::format("({0} + (s.new_{1} - s.old_{1}::{2}))::{2}", value, i, column.storage_type);
+  return fmt::format("CASE num_nulls({0}, s.new_{1}) WHEN 0 THEN greatest({0}, s.new_{1}) END", value, i);
+}
+
+std::string updated_value(const Column& column, size_t i) {
+  return fmt::format("CASE WHEN {} THEN {} ELSE s.new_{} END", is_unchanged(i), target_value(column), i);
+}
+
 std::string join_or(const std::vector<std::string>& parts, std::string_view separator, std::string_view if_empty) {
   return parts.empty() ? std::string(if_empty) : fmt::format("{}", fmt::join(parts, separator));
 }
@@ -43,7 +54,7 @@ std::string RowSql::target() const {
 }
 
 std::string RowSql::create_stage() const {
-  std::string columns = table_.has_key ? "" : ", copies bigint";
+  std::string columns = table_.has_key ? ", old_hash bigint, new_hash bigint" : ", copies bigint";
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     const Column& column = table_.columns[i];
     if (column.is_written()) columns += fmt::format(", old_{} text COLLATE \"C\"", i);
@@ -106,8 +117,50 @@ std::string RowSql::delete_empty_pairs() const {
                      stage_, key_texts("d"), key_texts("i"), conditions);
 }
 
-std::string RowSql::find_update_of(size_t i) const {
-  return fmt::format("SELECT FROM {} s WHERE op = 'u' AND NOT {} LIMIT 1", stage_, is_unchanged(i));
+std::string RowSql::lock_rows() const {
+  if (!table_.has_key) {
+    return fmt::format("SELECT count(*) FROM (SELECT FROM {} t JOIN {}_delete s ON t.ctid = s.tid "
+                       "AND t.tableoid = s.relation FOR UPDATE OF t) locked",
+                       target(), stage_);
+  }
+  return fmt::format(
+      "SELECT count(*) FROM (SELECT FROM {} t JOIN {} s ON {} WHERE s.op <> 'i' FOR NO KEY UPDATE OF t) locked",
+      target(), stage_, keys_match());
+}
+
+std::string RowSql::find_row_deleted_by_both() const {
+  return fmt::format("SELECT FROM {} s WHERE op = 'd' AND NOT EXISTS (SELECT FROM {} t WHERE {}) LIMIT 1", stage_,
+                     target(), keys_match());
+}
+
+std::string RowSql::find_row_with_other_key(uint64_t first_xid) const {
+  std::vector<std::string> staged, present, keys;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (column.role == ColumnRole::kKey)
+      keys.push_back(target_text(column) + " = " + output_text(fmt::format("s.new_{}", i)));
+    if (column.role != ColumnRole::kValue) continue;
+    staged.push_back(fmt::format("s.old_{}", i));
+    present.push_back(target_text(column));
+  }
+  return fmt::format(
+      "SELECT FROM (SELECT * FROM {0} s WHERE op = 'd' AND NOT EXISTS (SELECT FROM {1} t WHERE {2})) s "
+      "JOIN {1} t ON ARRAY[{3}] = ARRAY[{4}] AND ({5}) WHERE {6} LIMIT 1",
+      stage_, target(), keys_match(), join_or(staged, ", ", "''::text"), join_or(present, ", ", "''::text"),
+      keys.size() > 1 ? join_or(keys, " OR ", "") : "true",
+      first_xid == 0 ? "true" : fmt::format("age(t.xmin) <= age('{}'::xid)", static_cast<uint32_t>(first_xid)));
+}
+
+std::string RowSql::select_updates_of_reused_keys() const {
+  return fmt::format("SELECT s.id{0} FROM {1} s JOIN {2} t ON {3} WHERE s.op = 'u' AND s.old_hash <> s.new_hash AND "
+                     "s.old_hash IN (SELECT new_hash FROM {1} WHERE op = 'i' OR old_hash <> new_hash)",
+                     all_target_values(), stage_, target(), keys_match());
+}
+
+std::string RowSql::all_target_values() const {
+  std::string values;
+  for (const Column& column : table_.columns) values += ", " + target_value(column);
+  return values;
 }
 
 // The index's operator lets PostgreSQL use the index. The diff pairs rows by the text of their keys, so if the operator
@@ -130,26 +183,27 @@ std::string RowSql::keys_match() const {
 // The join reads only the columns that it compares, which keeps its hash table small. The rest of the target's row is
 // read afterwards, and only for the selected changes.
 std::string RowSql::select_diverged(const std::vector<bool>& is_updated, bool has_deletes) const {
-  std::string target_row, staged, converted;
+  std::string staged, converted, computed;
   std::vector<std::string> in_delete, in_update;
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     const Column& column = table_.columns[i];
-    target_row += ", " + target_value(column);
     if (column.role == ColumnRole::kKey) staged += fmt::format(", s.new_{}", i);
     if (column.role != ColumnRole::kValue) continue;
     if (!column.converted_from.empty()) converted += fmt::format(", s.old_{0}, s.new_{0}", i);
+    if (column.has_computed_rule()) computed += ", " + computed_rule(column, i);
+    if (column.has_computed_rule() && column.converted_from.empty()) staged += fmt::format(", s.old_{0}, s.new_{0}", i);
     const std::string differs = fmt::format("{} IS DISTINCT FROM s.old_{}", target_text(column), i);
     if (has_deletes) in_delete.push_back(differs);
     if (is_updated[i]) in_update.push_back(fmt::format("(NOT {} AND {})", is_unchanged(i), differs));
   }
   return fmt::format(
-      "SELECT s.stage_tid, s.id, s.tid IS NOT NULL{0}{1} FROM ("
+      "SELECT s.stage_tid, s.id, s.tid IS NOT NULL{0}{1}{8} FROM ("
       "SELECT s.ctid AS stage_tid, s.id, t.ctid AS tid{2}{1} FROM {3} s LEFT JOIN {4} t ON {5} "
       "WHERE CASE WHEN t.ctid IS NULL THEN s.op <> 'i' WHEN s.op = 'u' THEN {6} WHEN s.op = 'd' THEN {7} ELSE true END "
       "ORDER BY s.id OFFSET 0) s "
       "LEFT JOIN LATERAL (SELECT t.* FROM {4} t WHERE t.ctid = s.tid AND {5} OFFSET 0) t ON true ORDER BY s.id",
-      target_row, converted, staged, stage_, target(), keys_match(), join_or(in_update, " OR ", "false"),
-      join_or(in_delete, " OR ", "false"));
+      all_target_values(), converted, staged, stage_, target(), keys_match(), join_or(in_update, " OR ", "false"),
+      join_or(in_delete, " OR ", "false"), computed);
 }
 
 std::string RowSql::select_inserts_of_existing_keys() const {
@@ -191,8 +245,7 @@ std::string RowSql::update_rows(const std::vector<bool>& is_updated) const {
   std::vector<std::string> assignments;
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     if (!is_updated[i]) continue;
-    assignments.push_back(fmt::format("{0} = CASE WHEN {1} THEN t.{0} ELSE s.new_{2} END",
-                                      quote_identifier(table_.columns[i].name), is_unchanged(i), i));
+    assignments.push_back(quote_identifier(table_.columns[i].name) + " = " + updated_value(table_.columns[i], i));
   }
   return fmt::format("UPDATE {} t SET {} FROM {} s WHERE s.op = 'u' AND {}", target(), fmt::join(assignments, ", "),
                      stage_, keys_match());
@@ -210,6 +263,26 @@ std::string RowSql::insert_rows() const {
       "INSERT INTO {} {} SELECT {} FROM {} s{} WHERE s.op = 'i'", quote_qualified(table_.schema, table_.name),
       names.empty() ? "" : fmt::format("({}) OVERRIDING SYSTEM VALUE", fmt::join(names, ", ")), fmt::join(values, ", "),
       stage_, table_.has_key ? "" : ", pg_catalog.generate_series(1::bigint, s.copies)");
+}
+
+std::string RowSql::delete_updated_rows() const {
+  std::vector<std::string> values;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (!column.is_generated)
+      values.push_back(
+          fmt::format("{} AS c{}", column.is_written() ? updated_value(column, i) : target_value(column), i));
+  }
+  return fmt::format("DELETE FROM {} t USING {} s WHERE s.op = 'u' AND {} RETURNING {}", target(), stage_, keys_match(),
+                     fmt::join(values, ", "));
+}
+
+std::string RowSql::insert_updated_rows(const std::string& deleted) const {
+  std::vector<std::string> names;
+  for (const Column& column : table_.columns)
+    if (!column.is_generated) names.push_back(quote_identifier(column.name));
+  return fmt::format("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM {}",
+                     quote_qualified(table_.schema, table_.name), fmt::join(names, ", "), deleted);
 }
 
 }  // namespace helium::diff::merge

@@ -7,6 +7,7 @@
 // | id | RowChange::id |
 // | op | 'i' for an insert, 'u' for an update, or 'd' for a delete |
 // | copies | the number of equal rows. Only a table without a key has this column. |
+// | old_hash, new_hash | hashes of the row's values without its key. Only a table with a key has these columns. |
 // | old_i | the base's value as text. A key column does not have it. |
 // | new_i | the source's value, or the key, in the target's type |
 //
@@ -49,12 +50,22 @@ class RowSql {
   // pair that changes no value, and returns the numbers of removed deletes and inserts.
   std::string find_repeated_key() const;
   std::string delete_empty_pairs() const;
-  // Returns a row if a staged update changes the column.
-  std::string find_update_of(size_t column) const;
+
+  // Locks the rows that will be updated or deleted, and returns their number.
+  std::string lock_rows() const;
+
+  // Returns a row if the target lacks a row that the source deleted.
+  std::string find_row_deleted_by_both() const;
+  // Returns a row if the target has the values of such a row under another key. Unless `first_xid` is 0, it considers
+  // only the rows that this transaction or a later one has written.
+  std::string find_row_with_other_key(uint64_t first_xid) const;
+  // Selects the id and the target's row of each update whose old values the source has under another key.
+  std::string select_updates_of_reused_keys() const;
 
   // Selects the staged changes that cannot be applied as they are, because the target's row differs from the base.
-  // The result has the stage's ctid, id, whether the target has the row, all columns of that row, and then old_i and
-  // new_i of each converted column. `is_updated` tells for each column whether any staged update changes it.
+  // The result has the stage's ctid, id, whether the target has the row, all columns of that row, old_i and new_i of
+  // each converted column, and the result of each computed rule. `is_updated` tells for each column whether any staged
+  // update changes it.
   std::string select_diverged(const std::vector<bool>& is_updated, bool has_deletes) const;
 
   // Selects the id of each staged insert whose key the target has too.
@@ -69,9 +80,14 @@ class RowSql {
   std::string delete_rows() const;
   std::string update_rows(const std::vector<bool>& is_updated) const;
   std::string insert_rows() const;
+  // Together these do the same as update_rows(). The first one deletes the rows and returns their new values, and the
+  // second one inserts the result of the CTE with that name.
+  std::string delete_updated_rows() const;
+  std::string insert_updated_rows(const std::string& deleted) const;
 
  private:
   std::string keys_match() const;
+  std::string all_target_values() const;
   std::string key_texts(const std::string& alias) const;
 
   const TableLayout& table_;

@@ -112,9 +112,12 @@ Status check_serial_key_resolutions(Session& session, const MergeInput& input, c
   for (const StagedTable& table : tables) {
     const TableLayout& layout = table.layout();
     if (!layout.has_serial_key || input.resolutions.empty()) continue;
+    const bool has_sequence = std::ranges::any_of(
+        table.changes().key, [&](size_t position) { return table.changes().columns[position].has_sequence; });
     for (size_t i = 0; i < layout.columns.size(); ++i) {
       const Column& key = layout.columns[i];
-      if (key.role != ColumnRole::kKey || !table.changes().columns[key.position].has_sequence) continue;
+      if (key.role != ColumnRole::kKey || (has_sequence && !table.changes().columns[key.position].has_sequence))
+        continue;
       HELIUM_ASSIGN(const DiscardedKeys keys, find_discarded_keys(session, input, table, i));
       for (const ReferringColumn& column : find_referring_columns(merged, layout, key.name)) {
         HELIUM_ASSIGN(const std::vector<Row> source, find_reference_in_source(session, tables, column, keys.of_source));

@@ -8,6 +8,8 @@
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
+#include "diff/merge/data_moves.h"
+#include "diff/merge/enum_labels.h"
 #include "diff/merge/row_decision.h"
 
 namespace helium::diff::merge {
@@ -21,6 +23,13 @@ constexpr std::string_view kNullField = "\\N";
 std::unexpected<Error> malformed_row(const DiffTable& changes) {
   return fail(ErrorCode::kCorrupt,
               fmt::format("read the diff file: a row of {} is malformed", changes.relation().display_name()));
+}
+
+std::string hash_of_values(const TableLayout& layout, const std::vector<std::string_view>& fields) {
+  uint64_t hash = 0;
+  for (const Column& column : layout.columns)
+    if (column.role == ColumnRole::kValue) hash = hash * 31 + std::hash<std::string_view>()(fields[column.position]);
+  return std::to_string(static_cast<int64_t>(hash));
 }
 
 int64_t& count_of(WriteCounts& counts, bool has_old_row, bool has_new_row) {
@@ -45,6 +54,31 @@ StagedTable::StagedTable(Session& session, const DiffReader& diff, const DiffTab
   }
 }
 
+// Passes the rows of the diff file without the differences of their text that the scripts make anyway.
+Status StagedTable::read_changes(const RowFilter& filter,
+                                 const std::function<Result<bool>(const RowChange&)>& visit) const {
+  if (layout_.labels.empty() && layout_.padded_later.empty()) return diff_.read_rows(changes_.id, filter, visit);
+  return diff_.read_rows(changes_.id, filter, [&](RowChange change) -> Result<bool> {
+    const size_t count = changes_.columns.size();
+    std::optional<Values> old =
+        change.change == Change::kInsert ? Values(count) : decode_copy_line(change.old_line, count);
+    std::optional<Values> now =
+        change.change == Change::kDelete ? Values(count) : decode_copy_line(change.new_line, count);
+    if (!old || !now) return malformed_row(changes_);
+    for (const auto& [i, labels] : layout_.labels) {
+      // The base's value of a new column is the one that ADD COLUMN gave it in the source.
+      (*old)[i] = rename_labels((*old)[i], changes_.columns[i].old_name.empty() ? labels.second : labels.first);
+      (*now)[i] = rename_labels((*now)[i], labels.second);
+    }
+    for (const size_t i : layout_.padded_later)
+      if ((*old)[i] && (*now)[i] && without_padding(*(*old)[i]) == without_padding(*(*now)[i])) (*now)[i] = (*old)[i];
+    const std::string old_line = encode_copy_line(*old), new_line = encode_copy_line(*now);
+    change.old_line = old_line;
+    change.new_line = new_line;
+    return visit(change);
+  });
+}
+
 Status StagedTable::stage() {
   HELIUM_TRY(session_.execute(sql_.create_stage()));
   HELIUM_TRY(session_.begin_copy(fmt::format("COPY {} FROM STDIN", sql_.stage())));
@@ -52,7 +86,7 @@ Status StagedTable::stage() {
   const uint64_t total = changes_.inserted + changes_.updated + changes_.deleted;
   uint64_t done = 0;
   std::string line;
-  HELIUM_TRY(diff_.read_rows(changes_.id, {}, [&](const RowChange& change) -> Result<bool> {
+  HELIUM_TRY(read_changes({}, [&](const RowChange& change) -> Result<bool> {
     if (done++ % kRowsPerProgressLine == 0) report_progress("stage", message, done - 1, total);
     HELIUM_TRY(stage_change(change, line));
     return true;
@@ -96,13 +130,19 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
   const bool is_update = has_old && has_new;
   longest_line_bytes_ = std::max(longest_line_bytes_, change.old_line.size() + change.new_line.size());
   for (const size_t position : dropped_positions_) {
-    if ((*old_fields)[position] != (*new_fields)[position]) lost_columns_.insert(changes_.columns[position].name);
+    if (has_new && (*new_fields)[position] != (has_old ? (*old_fields)[position] : kNullField))
+      lost_values_[changes_.columns[position].name] += static_cast<int64_t>(change.count);
   }
 
   line = std::to_string(change.id);
   const auto append = [&line](std::string_view field) { (line += '\t') += field; };
   append(is_update ? "u" : has_new ? "i" : "d");
-  if (!layout_.has_key) append(std::to_string(change.count));
+  if (layout_.has_key) {
+    append(has_old ? hash_of_values(layout_, *old_fields) : kNullField);
+    append(has_new ? hash_of_values(layout_, *new_fields) : kNullField);
+  } else {
+    append(std::to_string(change.count));
+  }
   bool has_effect = !is_update;
   for (size_t i = 0; i < layout_.columns.size(); ++i) {
     const Column& column = layout_.columns[i];
@@ -148,16 +188,32 @@ Status StagedTable::convert_column(size_t column) {
   return {};
 }
 
+std::optional<Lock> StagedTable::row_lock() {
+  if (!layout_.has_key || outcome_.writes.updated + outcome_.writes.deleted == 0) return std::nullopt;
+  return Lock{"rows of table " + layout_.display_name(), sql_.lock_rows(), &locked_rows_};
+}
+
+Status StagedTable::lock_again(int64_t expected_rows) {
+  HELIUM_ASSIGN(const Row locked, session_.query_one(sql_.lock_rows()));
+  if (locked.number(0) == expected_rows) return {};
+  return fail(ErrorCode::kTimeout,
+              fmt::format("lock rows of {}: another transaction changed them", layout_.display_name()));
+}
+
 Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
   report_progress("decide", "comparing with " + layout_.display_name() + " in the target");
+  for (const auto& [column, count] : lost_values_) {
+    const TableConflict conflict{
+        .kind = "column_dropped_in_target", .count = count, .only_choice = Choice::kTarget, .column = column};
+    HELIUM_TRY(log.add_conflict(layout_, conflict, outcome_));
+  }
   if (!layout_.has_key) return decide_rows_without_key(log);
   if (has_repeated_key_) {
-    problems.push_back({.kind = "key_changed",
+    problems.push_back({.kind = "other_key",
                         .message = fmt::format("the key of table {} has another type now, so the rows that the source "
                                                "changed cannot be paired with those of the base",
                                                layout_.display_name()),
-                        .hint = "Merge the change of the type by itself, from a branch that changes no rows of this "
-                                "table. Then change the rows on a new branch.",
+                        .hint = "Pass the change of the type with --migration FILE, and add --with-rows.",
                         .object = layout_.display_name()});
     return {};
   }
@@ -165,7 +221,7 @@ Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
     // An empty table cannot have a key twice. A script may create the index after the rows are written.
     HELIUM_ASSIGN(const std::vector<Row> rows, session_.query(fmt::format("SELECT FROM {} LIMIT 1", sql_.target())));
     if (!rows.empty()) {
-      problems.push_back({.kind = "key_changed",
+      problems.push_back({.kind = "other_key",
                           .message = fmt::format("table {} does not have the same key in the target as in the source",
                                                  layout_.display_name()),
                           .hint = "Give the table the same primary key on both branches.",
@@ -178,8 +234,11 @@ Status StagedTable::decide(ConflictLog& log, std::vector<Problem>& problems) {
 
 // The cursor does not see the changes that this function makes to the stage.
 Status StagedTable::decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems) {
+  const bool has_unlocked_keys = locked_rows_ < outcome_.writes.updated + outcome_.writes.deleted;
   HELIUM_TRY(session_.execute("DECLARE diverged NO SCROLL CURSOR FOR " +
                               sql_.select_diverged(is_updated_, outcome_.writes.deleted > 0)));
+  // A row that was missing could not be locked, so the cursor must not see it either.
+  if (has_unlocked_keys) HELIUM_TRY(lock_again(locked_rows_));
   const size_t batch_rows = std::clamp<size_t>(kMaxBatchBytes / longest_line_bytes_, 1, kMaxBatchRows);
   for (uint64_t done = 0;; done += batch_rows) {
     std::vector<std::string> replaced, replacements;
@@ -213,6 +272,7 @@ Status StagedTable::decide_rows_without_key(ConflictLog& log) {
   if (outcome_.writes.deleted == 0) return {};
   HELIUM_TRY(session_.execute(sql_.find_rows_to_delete()));
   HELIUM_ASSIGN(const Row missing, session_.query_one(sql_.count_missing_rows()));
+  HELIUM_TRY(lock_again(outcome_.writes.deleted - missing.number(0)));
   if (missing.number(0) == 0) return {};
   HELIUM_ASSIGN(const RowVersions example, read_change(missing.number(1)));
   const TableConflict conflict{.kind = "missing_rows",
@@ -236,16 +296,15 @@ Result<RowVersions> StagedTable::read_change(int64_t id) const {
     return RowVersion(std::move(row));
   };
   RowVersions row;
-  HELIUM_TRY(
-      diff_.read_rows(changes_.id, {.after_id = id - 1, .limit = 1}, [&](const RowChange& change) -> Result<bool> {
-        if (change.change != Change::kInsert) {
-          HELIUM_ASSIGN(row.base, decode(change.old_line));
-        }
-        if (change.change != Change::kDelete) {
-          HELIUM_ASSIGN(row.source, decode(change.new_line));
-        }
-        return false;
-      }));
+  HELIUM_TRY(read_changes({.after_id = id - 1, .limit = 1}, [&](const RowChange& change) -> Result<bool> {
+    if (change.change != Change::kInsert) {
+      HELIUM_ASSIGN(row.base, decode(change.old_line));
+    }
+    if (change.change != Change::kDelete) {
+      HELIUM_ASSIGN(row.source, decode(change.new_line));
+    }
+    return false;
+  }));
   if (!row.base && !row.source) return malformed_row(changes_);
   return row;
 }
@@ -266,6 +325,10 @@ Result<RowVersions> StagedTable::read_diverged(const Row& diverged) const {
     }
     if (row.base) (*row.base)[i] = old_value;
     if (row.source) (*row.source)[i] = new_value;
+  }
+  for (size_t i = 0, next = converted; i < layout_.columns.size(); ++i) {
+    if (!layout_.columns[i].has_computed_rule()) continue;
+    if (const Value result = diverged.value(next++)) row.computed[i] = *result;
   }
   return row;
 }
@@ -293,7 +356,7 @@ Result<RowVersion> StagedTable::decide_row(const RowVersions& row, ConflictLog& 
 // columns change, so an empty string serves as the old value.
 std::string StagedTable::replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged) {
   ++count_of(outcome_.writes, target.has_value(), merged.has_value());
-  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d"};
+  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d", Value(), Value()};
   for (size_t i = 0; i < layout_.columns.size(); ++i) {
     if (layout_.columns[i].role == ColumnRole::kKey) line.push_back((merged ? *merged : *target)[i]);
     if (!layout_.columns[i].is_written()) continue;

@@ -11,7 +11,9 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <set>
+#include <functional>
+#include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -19,6 +21,7 @@
 #include "diff/base/session.h"
 #include "diff/file/diff_file.h"
 #include "diff/merge/conflict_log.h"
+#include "diff/merge/locks.h"
 #include "diff/merge/outcome.h"
 #include "diff/merge/row_sql.h"
 #include "diff/merge/table_layout.h"
@@ -33,8 +36,11 @@ class StagedTable {
 
   // Copies the changes to the server. It does not read the target's rows.
   Status stage();
-  // Compares the changes with the target's rows, which must be locked. Afterwards the stage has what must be written.
-  // A resolution that is not valid is added to `problems`.
+  // Returns the lock on the target's rows that decide() needs, if it needs one.
+  std::optional<Lock> row_lock();
+  // Compares the changes with the target's rows. Afterwards the stage has what must be written. A resolution that is
+  // not valid is added to `problems`. Errors: also kTimeout if another transaction changed rows that were not yet
+  // locked.
   Status decide(ConflictLog& log, std::vector<Problem>& problems);
 
   // Returns the base's and the source's row of a staged change. It does not use the session.
@@ -45,11 +51,11 @@ class StagedTable {
   const RowSql& sql() const { return sql_; }
   const TableOutcome& outcome() const { return outcome_; }
   const std::vector<bool>& is_updated() const { return is_updated_; }  // for each column of the layout
-  // The columns of the source that have changed values, but that the target has dropped.
-  const std::set<std::string>& lost_columns() const { return lost_columns_; }
 
  private:
+  Status read_changes(const RowFilter& filter, const std::function<Result<bool>(const RowChange&)>& visit) const;
   Status stage_change(const RowChange& change, std::string& line);
+  Status lock_again(int64_t expected_rows);
   Status convert_column(size_t column);
   Status remove_empty_pairs();
   Status decide_rows_with_key(ConflictLog& log, std::vector<Problem>& problems);
@@ -65,8 +71,9 @@ class StagedTable {
   const RowSql sql_;
   TableOutcome outcome_;
   std::vector<bool> is_updated_;
-  std::vector<size_t> dropped_positions_;  // in DiffTable::columns
-  std::set<std::string> lost_columns_;
+  std::vector<size_t> dropped_positions_;       // in DiffTable::columns
+  std::map<std::string, int64_t> lost_values_;  // how many values the source wrote to each of those columns
+  int64_t locked_rows_ = 0;
   size_t longest_line_bytes_ = 1;
   bool has_repeated_key_ = false;
 };

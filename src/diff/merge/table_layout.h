@@ -5,11 +5,13 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "diff/file/copy_text.h"
+#include "diff/schema/schema_merge.h"
 
 namespace helium::diff::merge {
 
@@ -19,6 +21,9 @@ enum class ColumnRole {
   kNew,         // The source added it, and the first script has just added it to the target. The source's value wins.
   kTargetOnly,  // The source does not have it. The merge shows it in conflicts, and never writes it.
 };
+
+// Decides a column that both sides have changed (docs/guides/merge.md).
+enum class Rule { kNone, kOnce, kSum, kGreatest, kSource, kTarget };
 
 struct Column {
   std::string name;  // in the target
@@ -36,7 +41,9 @@ struct Column {
   // For a key column, the equality operator of the target's unique index in the form OPERATOR(schema.=), if it has one.
   std::string equality;
   bool has_exact_equality = false;  // Two values that `equality` finds equal have the same text.
+  Rule rule = Rule::kNone;
 
+  bool has_computed_rule() const { return rule == Rule::kSum || rule == Rule::kGreatest; }
   bool is_written() const { return role == ColumnRole::kValue || role == ColumnRole::kNew; }
 };
 
@@ -48,8 +55,13 @@ struct TableLayout {
   std::vector<Column> columns;  // in the target's order
   bool has_key = false;
   bool has_unique_index = false;  // The target has a unique index on exactly the key columns.
-  // A sequence generates the key, so two rows that both sides inserted with the same key are unrelated.
+  // A sequence or a function generates the key, so two rows that both sides inserted with the same key are unrelated.
   bool has_serial_key = false;
+
+  // The renamed enum labels in the base and in the source, by the position in DiffTable::columns.
+  std::map<size_t, std::pair<schema::RenamedLabels, schema::RenamedLabels>> labels;
+  // The positions there of the columns that the second script converts from text to a number with a fixed scale.
+  std::vector<size_t> padded_later;
 
   std::string display_name() const { return schema + "." + name; }
 };
@@ -59,6 +71,9 @@ using RowVersion = std::optional<Values>;
 
 struct RowVersions {
   RowVersion base, source, target;  // The base and the source differ.
+  // The results of the rules that PostgreSQL computes, by the position of the column. A rule that had to work on NULL
+  // has none.
+  std::map<size_t, std::string> computed;
 
   const Values& any() const { return source ? *source : *base; }
 };

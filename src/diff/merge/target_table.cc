@@ -5,14 +5,17 @@
 #include <vector>
 
 #include "diff/base/quote.h"
+#include "diff/rows/table_filter.h"
 
 namespace helium::diff::merge {
 namespace {
 
 constexpr const char* kReadTable = R"(
-  SELECT oid, coalesce(pg_partition_root(oid)::oid, oid), relkind = 'p' FROM pg_class
-  WHERE oid = to_regclass($1) AND relkind IN ('r', 'p'))";
+  SELECT c.oid, root.oid, c.relkind = 'p', nspname, root.relname
+  FROM pg_class c JOIN pg_class root ON root.oid = coalesce(pg_partition_root(c.oid)::oid, c.oid)
+  JOIN pg_namespace n ON n.oid = root.relnamespace WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p'))";
 
+// The last column tells whether the default calls nextval(), which has OID 1574, or a function of a user.
 constexpr const char* kReadColumns = R"(
   WITH RECURSIVE types (number, type, modifier) AS (
     SELECT attnum, atttypid, atttypmod FROM pg_attribute WHERE attrelid = $1::oid AND attnum > 0 AND NOT attisdropped
@@ -21,7 +24,10 @@ constexpr const char* kReadColumns = R"(
   SELECT attnum, attname, format_type(atttypid, atttypmod), format_type(type, modifier), type <> atttypid,
          attgenerated <> '', attidentity = 'a',
          type = ANY ('{int2, int4, int8, uuid, date, timestamp, timestamptz, bool, bytea, text, varchar}'::regtype[])
-           AND NOT EXISTS (SELECT FROM pg_collation c WHERE c.oid = attcollation AND NOT collisdeterministic)
+           AND NOT EXISTS (SELECT FROM pg_collation c WHERE c.oid = attcollation AND NOT collisdeterministic),
+         typcategory,
+         type <> 'uuid'::regtype AND EXISTS (SELECT FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum
+           AND attgenerated = '' AND typcategory IN ('N', 'S') AND adbin::text ~ 'FUNCEXPR :funcid ([0-9]{5,}|1574) ')
   FROM types JOIN pg_type y ON y.oid = type AND typtype <> 'd'
   JOIN pg_attribute ON attrelid = $1::oid AND attnum = number ORDER BY attnum)";
 
@@ -59,6 +65,20 @@ Status read_key_operators(Session& session, TableLayout& table, size_t key_size)
   return {};
 }
 
+// A rule for the table comes before one for all tables. A rule that does not suit the column's type does not apply.
+Rule find_rule(const std::vector<ColumnRule>& rules, const Relation& table, const Relation& root,
+               const std::string& column, const std::string& type_category) {
+  Rule found = Rule::kNone;
+  for (const ColumnRule& rule : rules) {
+    if (rule.column != column) continue;
+    const rows::TableFilter filter(rule.table);
+    if (rule.table == "*" ? found == Rule::kNone : filter.selects(table) || filter.selects(root)) found = rule.rule;
+  }
+  const std::string_view categories = found == Rule::kSum ? "NT" : "NTDSEB";
+  const bool is_computed = found == Rule::kSum || found == Rule::kGreatest;
+  return is_computed && !categories.contains(type_category) ? Rule::kNone : found;
+}
+
 }  // namespace
 
 Result<ColumnCounts> read_column_counts(Session& session) {
@@ -75,8 +95,8 @@ Result<uint32_t> find_relation(Session& session, const std::string& quoted_name)
 }
 
 Result<std::optional<TableLayout>> read_layout(Session& session, const DiffTable& changes,
-                                               const schema::TargetRelation& names,
-                                               const std::optional<ColumnCounts>& before_script) {
+                                               const schema::TargetRelation& names, const LayoutContext& context) {
+  const std::optional<ColumnCounts>& before_script = context.before_script;
   const std::string quoted = quote_qualified(names.schema, names.name);
   HELIUM_ASSIGN(const std::vector<Row> found, session.query(kReadTable, {quoted}));
   if (found.empty()) return std::optional<TableLayout>();
@@ -92,7 +112,11 @@ Result<std::optional<TableLayout>> read_layout(Session& session, const DiffTable
   std::map<std::string, size_t> positions;  // by the name in the target
   for (size_t i = 0; i < changes.columns.size(); ++i) {
     const auto name = names.columns.find(changes.columns[i].name);
-    if (name != names.columns.end()) positions[name->second] = i;
+    if (name == names.columns.end()) continue;
+    const schema::TargetColumn& column = name->second;
+    positions[column.name] = i;
+    if (!column.labels_of_base.names.empty() || !column.labels_of_source.names.empty())
+      table.labels[i] = {column.labels_of_base, column.labels_of_source};
   }
   HELIUM_ASSIGN(const std::vector<Row> rows, session.query(kReadColumns, {std::to_string(table.oid)}));
   for (const Row& row : rows) {
@@ -111,10 +135,14 @@ Result<std::optional<TableLayout>> read_layout(Session& session, const DiffTable
                     : is_added && source.old_name.empty() ? ColumnRole::kNew
                                                           : ColumnRole::kValue;
       const std::string& base_type = source.old_type.empty() ? source.type : source.old_type;
-      if (column.role == ColumnRole::kValue && (base_type != row.text(2) || source.type != row.text(2))) {
-        column.converted_from = base_type;
+      const bool is_text = context.text_columns.contains(names.columns.at(source.name).id) && row.text(2) == "text";
+      if (is_text && source.type.starts_with("numeric(")) table.padded_later.push_back(column.position);
+      if (column.role == ColumnRole::kValue && !is_text) {
+        if (base_type != row.text(2) || source.type != row.text(2)) column.converted_from = base_type;
+        column.rule = find_rule(context.rules, {0, names.schema, names.name}, {0, found[0].text(3), found[0].text(4)},
+                                column.name, row.text(8));
       }
-      table.has_serial_key |= is_key && source.has_sequence && !is_created;
+      table.has_serial_key |= is_key && (source.has_sequence || row.boolean(9)) && !is_created;
     } else if (is_added) {
       continue;
     }

@@ -5,11 +5,14 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
+#include <vector>
 
 #include "common/base/result.h"
 #include "diff/base/session.h"
 #include "diff/file/summary.h"
+#include "diff/merge/merge_input.h"
 #include "diff/merge/table_layout.h"
 #include "diff/schema/schema_merge.h"
 
@@ -23,12 +26,17 @@ Result<ColumnCounts> read_column_counts(Session& session);
 // Returns the OID of the relation with this quoted name, or 0 if there is none.
 Result<uint32_t> find_relation(Session& session, const std::string& quoted_name);
 
-// Matches the columns of `changes` with those of the table that `names` describes. `before_script` is from before the
-// first script ran, or is absent if there was no script. Returns nothing if the target has no such table.
+struct LayoutContext {
+  const std::optional<ColumnCounts>& before_script;  // It is absent if there was no script.
+  const std::set<schema::ObjectId>& text_columns;    // as in schema::Migration
+  const std::vector<ColumnRule>& rules;
+};
+
+// Matches the columns of `changes` with those of the table that `names` describes. Returns nothing if the target has no
+// such table.
 //
 // It locks the table against schema changes until the end of the transaction.
 Result<std::optional<TableLayout>> read_layout(Session& session, const DiffTable& changes,
-                                               const schema::TargetRelation& names,
-                                               const std::optional<ColumnCounts>& before_script);
+                                               const schema::TargetRelation& names, const LayoutContext& context);
 
 }  // namespace helium::diff::merge

@@ -2,7 +2,9 @@
 
 #pragma once
 
+#include <cstdint>
 #include <list>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -19,9 +21,11 @@ class Suspensions {
  public:
   explicit Suspensions(Session& session) : session_(session) {}
 
-  // Disables triggers and rules, whose effects are already in the diff, and stops forcing row security on the owner.
-  // Foreign keys and constraint triggers stay enabled.
-  Status suspend_triggers_and_policies(const TableLayout& table);
+  // Adds statements to `locks` that disable triggers and rules, whose effects are already in the diff, and that stop
+  // forcing row security on the owner. The caller must run them. Foreign keys and constraint triggers stay enabled.
+  Status plan_triggers_and_policies(const TableLayout& table, std::vector<Lock>& locks);
+  // Drops the index of a unique or exclusion constraint. restore() creates it again, and thereby checks the rows.
+  Status suspend_unique_index(const std::string& quoted_name);
   // Allows updates of the GENERATED ALWAYS identity columns that the source changed.
   Status suspend_identities(const StagedTable& table);
   // No trigger event may be pending.
@@ -34,12 +38,17 @@ class Suspensions {
   std::vector<std::string> undo_;
 };
 
-// Returns one statement that deletes, then updates, then inserts in all tables, or an empty string if there is nothing
-// to write. PostgreSQL checks foreign keys at the end of a statement, so the order of the tables does not matter.
-std::string write_statement(const std::list<StagedTable>& tables);
+// By the OID of a table, or of the root of its partition tree.
+using CountsByTable = std::map<uint32_t, WriteCounts>;
 
-// Runs that statement and all deferred checks. Returns a problem for each table in which the numbers of written rows
-// differ from the plan, which happens if a foreign key's action reaches rows that only the target has.
-Result<std::vector<Problem>> write_rows(Session& session, const std::list<StagedTable>& tables);
+// Returns the numbers of rows that the session has written since it read `earlier`.
+Result<CountsByTable> read_write_counts(Session& session, const CountsByTable& earlier = {});
+
+// Runs one statement that deletes, then updates, then inserts in all tables, and then all deferred checks. PostgreSQL
+// checks foreign keys at the end of a statement, so the order of the tables does not matter. Returns a problem for each
+// table in which the numbers of written rows differ from the plan, which happens if a foreign key's action reaches rows
+// that only the target has.
+Result<std::vector<Problem>> write_rows(Session& session, const std::list<StagedTable>& tables,
+                                        Suspensions& suspensions);
 
 }  // namespace helium::diff::merge

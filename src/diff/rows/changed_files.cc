@@ -1,6 +1,10 @@
 #include "diff/rows/changed_files.h"
 
+#include <algorithm>
 #include <nlohmann/json.hpp>
+
+#include "common/base/text/json.h"
+#include "common/io/durable_file.h"
 
 namespace helium::diff::rows {
 
@@ -10,6 +14,12 @@ const std::vector<BlockRange>* ChangedFiles::blocks_of(const FileId& id) const {
   const auto found = files.find(id);
   if (found == files.end()) return &kNoBlocks;
   return found->second.is_whole ? nullptr : &found->second.blocks;
+}
+
+bool ChangedFiles::may_differ(uint32_t database, uint32_t file) const {
+  return all_blocks || std::ranges::any_of(files, [&](const auto& entry) {
+           return entry.first.database == database && entry.first.file == file;
+         });
 }
 
 Result<ChangedFiles> parse_changed_files(const nlohmann::json& response) {
@@ -33,6 +43,12 @@ Result<ChangedFiles> parse_changed_files(const nlohmann::json& response) {
     }
   }
   return changes;
+}
+
+Result<ChangedFiles> read_changed_files(const nlohmann::json& job) {
+  if (job.value("changed_blocks", nlohmann::json()).is_null()) return ChangedFiles();
+  HELIUM_ASSIGN(const std::string text, read_text_file(job.at("changed_blocks").get<std::string>()));
+  return parse_changed_files(parse_json(text));
 }
 
 }  // namespace helium::diff::rows

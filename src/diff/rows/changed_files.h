@@ -46,9 +46,13 @@ struct ChangedFiles {
 
   // Returns the blocks in which a file that both states have may differ. Returns null if all blocks count.
   const std::vector<BlockRange>* blocks_of(const FileId& id) const;
+  // Returns false if no file with this number has a changed block, in any tablespace of the database.
+  bool may_differ(uint32_t database, uint32_t file) const;
 };
 
 // Errors: kInvalid, or an exception of nlohmann::json.
 Result<ChangedFiles> parse_changed_files(const nlohmann::json& response);
+// Reads the file that the job's field "changed_blocks" names. Without that field, all blocks count.
+Result<ChangedFiles> read_changed_files(const nlohmann::json& job);
 
 }  // namespace helium::diff::rows

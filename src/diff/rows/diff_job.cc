@@ -3,13 +3,15 @@
 #include <cstdlib>
 #include <filesystem>
 #include <map>
+#include <nlohmann/json.hpp>
 
-#include "common/io/durable_file.h"
 #include "diff/base/job.h"
+#include "diff/base/queries.h"
 #include "diff/rows/compare_rows.h"
+#include "diff/rows/other_contents.h"
+#include "diff/schema/raw_catalog.h"
 #include "diff/schema/schema_diff.h"
 #include "common/base/failpoint.h"
-#include "common/base/text/json.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -34,17 +36,11 @@ Result<RowsBug> parse_planted_bug(const nlohmann::json& job) {
   return found->second;
 }
 
-Result<ChangedFiles> read_changed_files(const nlohmann::json& job) {
-  if (job.value("changed_blocks", nlohmann::json()).is_null()) return ChangedFiles();
-  HELIUM_ASSIGN(const std::string text, read_text_file(job.at("changed_blocks").get<std::string>()));
-  return parse_changed_files(parse_json(text));
-}
-
-Result<std::unique_ptr<Session>> open_state(const nlohmann::json& connection) {
-  HELIUM_ASSIGN(auto session, Session::connect(connection));
-  // A prepared transaction can hold a lock, and in a state that never changes, it holds it forever.
-  HELIUM_TRY(session->execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '10s'"));
-  return session;
+Status write_raw_catalogs(Session& a, Session& b, DiffWriter& writer) {
+  HELIUM_ASSIGN(const schema::RawCatalog of_a, schema::read_raw_catalog(a));
+  HELIUM_ASSIGN(const schema::RawCatalog of_b, schema::read_raw_catalog(b));
+  return writer.put_document("raw_catalogs",
+                             {{"a", schema::raw_catalog_json(of_a)}, {"b", schema::raw_catalog_json(of_b)}});
 }
 
 }  // namespace
@@ -71,32 +67,34 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     fork = {
         .next_oid = changes.fork->next_oid, .next_xid = changes.fork->next_xid, .is_linear = changes.fork->is_linear};
   }
-  HELIUM_ASSIGN(schema::Comparison schemas, schema::compare_schemas(*a, *b, fork));
-  if (!job.value("schema_only", false)) HELIUM_TRY(schema::find_filled_columns(*b, schemas));
-  if (!job.value("schema_only", false) && job.value("for_merge", true)) {
-    HELIUM_TRY(schema::record_dropped_columns(*a, schemas, [&](uint32_t oid) {
-      const auto table = facts_a.relations.find(oid);
-      const bool has_key = table != facts_a.relations.end() && !table->second.keys.empty();
-      return has_key ? table->second.keys[0].columns : std::vector<int>();
-    }));
-  }
+  HELIUM_ASSIGN(schema::Comparison schemas,
+                schema::compare_schemas(*a, *b, fork, job.value("identities", schema::Identities())));
+  const bool reads_rows = !job.value("schema_only", false);
+  if (reads_rows) HELIUM_TRY(schema::find_filled_columns(*b, schemas));
+  const schema::Scope scope{.tables = job.value("tables", std::vector<std::string>()),
+                            .is_merge = job.value("for_merge", true),
+                            .is_undo = job.value("for_undo", false)};
 
-  PlanInput input{.a = facts_a,
-                  .b = facts_b,
-                  .changes = changes,
-                  .table_filters = job.value("tables", std::vector<std::string>()),
-                  .planted_bug = planted_bug};
+  PlanInput input{
+      .a = facts_a, .b = facts_b, .changes = changes, .table_filters = scope.tables, .planted_bug = planted_bug};
   for (schema::RelationPair& pair : schema::relation_pairs(schemas)) {
     input.matches.push_back({.a = pair.a_oid, .b = pair.b_oid, .columns = std::move(pair.columns)});
   }
+  if (scope.is_merge) {
+    const schema::SeparatePartitions separate = find_separate_partitions(schemas, select_tables(schemas, scope));
+    input.separate_in_a = separate.a;
+    input.separate_in_b = separate.b;
+  }
   HELIUM_ASSIGN(Plan plan, make_plan(input));
+  if (scope.is_merge && reads_rows) HELIUM_TRY(examine_other_contents(*a, *b, input, plan));
 
   const auto write_file = [&](const std::filesystem::path& path) -> Result<nlohmann::json> {
     HELIUM_ASSIGN(const auto writer, DiffWriter::create(path, job.value("max_file_bytes", uint64_t{0})));
     writer->summary().is_full = changes.all_blocks;
     writer->summary().table_filters = input.table_filters;
-    HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, *writer));
-    if (!job.value("schema_only", false)) HELIUM_TRY(compare_rows(*a, *b, plan, changes, planted_bug, *writer));
+    HELIUM_ASSIGN(const size_t schema_change_count, schema::write_schema_diff(schemas, scope, *writer));
+    if (scope.is_merge) HELIUM_TRY(write_raw_catalogs(*a, *b, *writer));
+    if (reads_rows) HELIUM_TRY(compare_rows(*a, *b, plan, changes, planted_bug, *writer));
     HELIUM_TRY(writer->finish());
     nlohmann::json result = to_json(writer->summary());
     result["schema_change_count"] = schema_change_count;

@@ -32,10 +32,6 @@ std::string select_list_for(const DiffTable& table, bool is_state_a) {
   return list;
 }
 
-bool is_top_level_table(const RelationFacts* relation) {
-  return relation != nullptr && relation->is_table() && relation->parent == 0;
-}
-
 class Planner {
  public:
   explicit Planner(const PlanInput& input) : input_(input), rules_(input.a, input.b, input.planted_bug) {}
@@ -48,10 +44,10 @@ class Planner {
 
     for (const auto& [oid, in_b] : input_.b.relations) {
       const RelationFacts* const in_a = partner(&in_b);
-      if (is_top_level_table(&in_b)) plan_table(is_top_level_table(in_a) ? in_a : nullptr, &in_b);
+      if (is_own_table(input_.b, &in_b)) plan_table(is_own_table(input_.a, in_a) ? in_a : nullptr, &in_b);
     }
     for (const auto& [oid, in_a] : input_.a.relations) {
-      if (is_top_level_table(&in_a) && !is_top_level_table(partner(&in_a))) plan_table(&in_a, nullptr);
+      if (is_own_table(input_.a, &in_a) && !is_own_table(input_.b, partner(&in_a))) plan_table(&in_a, nullptr);
     }
     for (const auto& [oid, in_b] : input_.b.relations) {
       if (in_b.kind == 'S') plan_sequence(in_b);
@@ -72,6 +68,13 @@ class Planner {
 
  private:
   bool has_bug(RowsBug bug) const { return input_.planted_bug == bug; }
+
+  // Returns whether the diff lists the relation's rows under its own name.
+  bool is_own_table(const StateFacts& state, const RelationFacts* relation) const {
+    if (relation == nullptr || !relation->is_table()) return false;
+    const std::set<uint32_t>& separate = &state == &input_.a ? input_.separate_in_a : input_.separate_in_b;
+    return relation->parent == 0 || (relation->kind == 'r' && separate.contains(relation->name.oid));
+  }
 
   // --- matching ---
 
@@ -108,19 +111,25 @@ class Planner {
     return found == partners_.end() ? nullptr : found->second;
   }
 
-  // Returns whether a filter names the relation or one of its partitions, and notes which filters do.
+  // Returns whether a filter names the relation, one of its partitions or one of its parents, and notes which do.
   bool is_named(const StateFacts& state, const RelationFacts* relation) {
     if (relation == nullptr) return false;
     bool is_found = filters_.empty();
+    const auto check = [&](const RelationFacts& each) {
+      for (size_t i = 0; i < filters_.size(); ++i) {
+        if (filters_[i].selects(each.name)) is_filter_used_[i] = is_found = true;
+      }
+    };
+    const RelationFacts* above = relation;
+    for (size_t depth = 0; above->parent != 0 && depth < state.relations.size(); ++depth)
+      check(*(above = &state.relations.at(above->parent)));
     for (Leaves tree = {relation}; !filters_.empty() && !tree.empty();) {
       const RelationFacts* const next = tree.back();
       tree.pop_back();
       for (const uint32_t partition : next->partitions) {
         if (partition != relation->name.oid) tree.push_back(&state.relations.at(partition));
       }
-      for (size_t i = 0; i < filters_.size(); ++i) {
-        if (filters_[i].selects(next->name)) is_filter_used_[i] = is_found = true;
-      }
+      check(*next);
     }
     return is_found;
   }
@@ -132,7 +141,7 @@ class Planner {
     if (!is_named_in_a && !is_named_in_b) return;
     const RelationFacts& shape = in_b != nullptr ? *in_b : *in_a;
     if (shape.is_in_extension && (in_a == nullptr || in_b == nullptr)) {
-      not_compared_.emplace("table", shape.name.display_name(),
+      not_compared_.emplace("extension_table", shape.name.display_name(),
                             "It belongs to an extension, and only one state has it.");
       return;
     }
@@ -158,6 +167,7 @@ class Planner {
     Leaves leaves = state.leaves_of(*table);
     const size_t left_out = std::erase_if(leaves, [&](const RelationFacts* leaf) {
       const RelationFacts* const other = partner(leaf);
+      if (leaf != table && is_own_table(state, leaf)) return true;
       if (leaf->kind == 'f') {
         list_foreign_table(*leaf);
       } else if (leaf->is_unlogged && !has_bug(RowsBug::kHidesUnloggedTables)) {
@@ -216,7 +226,7 @@ class Planner {
     const RelationFacts* const in_a = partner(&in_b);
     if (!is_named(input_.b, &in_b) && !used_sequences_.contains(in_b.name.oid)) return;
     if (in_b.is_unlogged || (in_a != nullptr && in_a->is_unlogged)) {
-      not_compared_.emplace("sequence", in_b.name.display_name(),
+      not_compared_.emplace("unlogged_sequence", in_b.name.display_name(),
                             "The value of an unlogged sequence is not in the WAL.");
     } else if (in_a == nullptr) {
       if (!in_b.is_in_extension) plan_.sequences.push_back({.b = in_b.name});

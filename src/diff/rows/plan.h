@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -28,6 +29,8 @@ struct PlanInput {
   const ChangedFiles& changes;
   std::vector<RelationMatch> matches;  // The members of extensions are added by name.
   std::vector<std::string> table_filters;
+  // The OIDs of the partitions that count as tables of their own instead of parts of their root, in each state.
+  std::set<uint32_t> separate_in_a, separate_in_b;
   RowsBug planted_bug = RowsBug::kNone;
 };
 

@@ -1,6 +1,5 @@
 // Deliberate bugs, each of which omits one rule of docs/internals/diff.md. Tests use them to show that they would
-// notice the omission. A job can select one only if Failpoint::kPlantedBugs is set. The control plane starts
-// the program with an environment of its own, which never has failpoints.
+// notice the omission. A job can select one only if Failpoint::kPlantedBugs is set.
 
 #pragma once
 

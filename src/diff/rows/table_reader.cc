@@ -7,6 +7,8 @@
 #include <iterator>
 #include <utility>
 
+#include "diff/base/queries.h"
+
 namespace helium::diff::rows {
 namespace {
 
@@ -69,7 +71,7 @@ Status TableReader::read_rows(Side side, const std::string& from_and_where) {
 }
 
 Status TableReader::copy_rows(Side side, const std::string& query) {
-  return session(side).copy_out(fmt::format("COPY ({}) TO STDOUT", query), [&](std::string_view line) -> Status {
+  return session(side).copy_out(copy_statement(query), [&](std::string_view line) -> Status {
     ++context_.statistics.rows_read;
     if (++rows_read_ % 4096 == 0) context_.on_progress(rows_read_);
     has_skipped_row_ = has_skipped_row_ || line.size() > kMaxRowBytes;
@@ -90,7 +92,7 @@ Status TableReader::compare_blocks(const LeafBlocks& leaf, const std::vector<Blo
 Result<std::vector<TableReader::TupleVersion>> TableReader::read_versions(Side side, const std::string& from,
                                                                           const std::vector<BlockRange>& blocks) {
   std::vector<TupleVersion> versions;
-  const std::string sql = fmt::format("COPY ({}) TO STDOUT", range_query("t.ctid, t.xmin", from, blocks));
+  const std::string sql = copy_statement(range_query("t.ctid, t.xmin", from, blocks));
   HELIUM_TRY(session(side).copy_out(sql, [&](std::string_view line) -> Status {
     TupleVersion version;  // The line is "(block,offset)", a tab, and the xmin.
     if (!take_number(line, 1, version.block) || !take_number(line, 1, version.offset) ||

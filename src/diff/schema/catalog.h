@@ -43,7 +43,8 @@ enum class Kind {
   kPublication,
   kPublicationMember,
   kDefaultPrivileges,
-  kOther,  // It is compared, but a migration can only drop it. Its detail "type" says what it is.
+  // Its detail "type" says what it is. A migration can create it only if it has the detail "statement".
+  kOther,
 };
 
 std::string_view to_string(Kind kind);  // such as "materialized view"

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/pg/secret_options.h"
+#include "diff/schema/other_statements.h"
 
 namespace helium::diff::schema {
 namespace {
@@ -359,24 +360,24 @@ void add_publications_and_privileges(std::vector<Branch>& all, int major_version
 // differ between branches. The object's dependencies stand in for them.
 void add_other_objects(std::vector<Branch>& all) {
   struct Source {
-    std::string catalog, where = "true", row = "to_jsonb(x)";
+    std::string catalog, where = "true", row = "to_jsonb(x)", statement = "NULL";
   };
   const auto without_secrets = [](const std::string& column) {
     return fmt::format("to_jsonb(x) || jsonb_build_object('{}', {})", column, pg::without_secret_options(column));
   };
   const Source sources[] = {
       {"pg_am"},
-      {"pg_cast"},
-      {"pg_collation"},
+      {.catalog = "pg_cast", .statement = kCreateCast},
+      {.catalog = "pg_collation", .statement = kCreateCollation},
       {"pg_conversion"},
       {"pg_event_trigger"},
       {"pg_foreign_data_wrapper", "true", without_secrets("fdwoptions")},
       {"pg_foreign_server", "true", without_secrets("srvoptions")},
       {"pg_language"},
       {"pg_opclass"},
-      {"pg_operator"},
+      {.catalog = "pg_operator", .statement = kCreateOperator},
       {"pg_transform"},
-      {"pg_ts_dict"},
+      {.catalog = "pg_ts_dict", .statement = kCreateDictionary},
       {"pg_ts_parser"},
       {"pg_ts_template"},
       {"pg_opfamily", "true", R"(to_jsonb(x) || jsonb_build_object(
@@ -386,11 +387,13 @@ void add_other_objects(std::vector<Branch>& all) {
                             WHERE amprocfamily = x.oid ORDER BY 1)))"},
       {"pg_ts_config", "true", R"(to_jsonb(x) || jsonb_build_object('mappings',
          ARRAY(SELECT maptokentype || ' ' || mapdict::regdictionary FROM pg_ts_config_map
-               WHERE mapcfg = x.oid ORDER BY maptokentype, mapseqno)))"},
+               WHERE mapcfg = x.oid ORDER BY maptokentype, mapseqno)))",
+       kCreateSearchConfiguration},
       {"pg_proc", "prokind = 'a'",
-       "to_jsonb(x) - 'proargtypes' || (SELECT to_jsonb(a) - 'aggfnoid' FROM pg_aggregate a WHERE aggfnoid = x.oid)"},
+       "to_jsonb(x) - 'proargtypes' || (SELECT to_jsonb(a) - 'aggfnoid' FROM pg_aggregate a WHERE aggfnoid = x.oid)",
+       kCreateAggregate},
       {"pg_type", "typtype NOT IN ('c', 'd', 'e')",
-       "to_jsonb(x) || coalesce((SELECT to_jsonb(r) FROM pg_range r WHERE rngtypid = x.oid), '{}')"},
+       "to_jsonb(x) || coalesce((SELECT to_jsonb(r) FROM pg_range r WHERE rngtypid = x.oid), '{}')", kCreateRange},
       {"pg_class", "relkind NOT IN ('r', 'p', 'v', 'm', 'c', 'S', 'i', 'I', 't')",
        R"(jsonb_build_object(
          'relowner', relowner, 'privileges', relacl, 'partition bound', pg_get_expr(relpartbound, x.oid),
@@ -404,8 +407,9 @@ void add_other_objects(std::vector<Branch>& all) {
   };
   std::vector<std::string> rows;
   for (const Source& source : sources)
-    rows.push_back(fmt::format("SELECT x.tableoid, x.oid, {} AS fields FROM {} x WHERE {} AND {}", source.row,
-                               source.catalog, kIsUserObject, source.where));
+    rows.push_back(
+        fmt::format("SELECT x.tableoid, x.oid, {} AS fields, ({})::text AS statement FROM {} x WHERE {} AND {}",
+                    source.row, source.statement, source.catalog, kIsUserObject, source.where));
   all.push_back(
       {.from = fmt::format("({}) x, pg_identify_object(x.tableoid, x.oid, 0) i", fmt::join(rows, " UNION ALL ")),
        .where = "(x.tableoid, x.oid) NOT IN (SELECT * FROM internal_objects)",
@@ -417,7 +421,8 @@ void add_other_objects(std::vector<Branch>& all) {
        .properties = R"('definition', (SELECT string_agg(key || ' = ' || value, E'\n' ORDER BY key)
          FROM jsonb_each(fields) WHERE key !~ '(^oid|name|namespace|owner|version)$' AND value <> 'null'
            AND NOT (jsonb_typeof(value) = 'string' AND key !~ 'val$' AND value::text ~ '^"[0-9]{5,}"$')))",
-       .details = R"('type', i.type, 'own name', (SELECT value FROM jsonb_each_text(fields) WHERE key LIKE '%name'))"});
+       .details = R"('type', i.type, 'statement', statement,
+                     'own name', (SELECT value FROM jsonb_each_text(fields) WHERE key LIKE '%name'))"});
 }
 
 // Privileges are listed for each grantee, where they differ from PostgreSQL's defaults. A star is the grant option.

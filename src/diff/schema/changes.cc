@@ -5,7 +5,6 @@
 #include <tuple>
 
 #include "diff/schema/definitions.h"
-#include "diff/schema/selection.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::schema {
@@ -68,10 +67,10 @@ bool is_implied(const Catalog& catalog, const std::vector<ObjectId>& matches, Ob
 
 }  // namespace
 
-std::vector<SchemaChange> list_changes(const Comparison& comparison, const std::vector<std::string>& tables) {
+std::vector<SchemaChange> list_changes(const Comparison& comparison, const Scope& scope) {
   const auto& [a, b, matching] = comparison;
   const CatalogIndex a_index(a), b_index(b);
-  const Selection selection = select_tables(comparison, tables);
+  const Selection selection = select_tables(comparison, scope);
   using Position = std::tuple<Kind, std::string, bool, std::string>;
   std::vector<std::pair<Position, SchemaChange>> found;
   const auto add = [&](const Catalog& catalog, ObjectId id, SchemaChange change) {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "diff/schema/matching.h"
+#include "diff/schema/selection.h"
 
 namespace helium::diff::schema {
 
@@ -24,8 +25,8 @@ struct SchemaChange {
 };
 
 // Lists the changes, with those of a table next to each other. The list leaves out the parts of a removed object, the
-// columns of an added one, and what a partition only inherits. `tables` is as for select_tables().
-std::vector<SchemaChange> list_changes(const Comparison& comparison, const std::vector<std::string>& tables = {});
+// columns of an added one, and what a partition only inherits.
+std::vector<SchemaChange> list_changes(const Comparison& comparison, const Scope& scope = {});
 
 nlohmann::json to_json(const std::vector<SchemaChange>& changes);
 

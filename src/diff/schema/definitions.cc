@@ -79,6 +79,10 @@ std::string object_clause(const Catalog& catalog, ObjectId id) {
   });
   switch (object.kind) {
     case Kind::kEnum: keyword = "TYPE"; break;
+    case Kind::kOther:
+      if (keyword == "AGGREGATE" && object.name.ends_with("()"))
+        return keyword + " " + catalog.full_name(id).insert(catalog.full_name(id).size() - 1, "*");
+      break;
     case Kind::kStatistics: keyword = "STATISTICS"; break;
     case Kind::kConstraint:
     case Kind::kTrigger:
@@ -159,8 +163,8 @@ std::string create_statement(const CatalogIndex& index, ObjectId id, const std::
       return fmt::format("{}{}{} WITH ({})", create(), items.empty() ? "" : " FOR ", join(items),
                          object.get("parameters"));
     case Kind::kPublicationMember: return alter_publication(catalog, id, "ADD") + definition;
-    case Kind::kDefaultPrivileges:
-    case Kind::kOther: break;
+    case Kind::kOther: return object.detail("statement");
+    case Kind::kDefaultPrivileges: break;
   }
   return "";
 }

@@ -13,7 +13,7 @@ namespace helium::diff::schema {
 
 // Returns the statement that creates the object. A table, a type and an enum include their columns or values, and a
 // table includes those of its defaults for which `defaults` is true, or all of them if it is null. A partition is
-// created as an ordinary table. Returns an empty string for an object of Kind::kOther and for default privileges.
+// created as an ordinary table. Returns an empty string for default privileges and for some objects of Kind::kOther.
 std::string create_statement(const CatalogIndex& index, ObjectId id, const std::vector<bool>* defaults = nullptr);
 
 // Returns whether create_statement() sets this property.

@@ -16,12 +16,13 @@ int level_of(Kind kind) { return kind == Kind::kSchema ? 0 : !is_part(kind) ? 1 
 
 class Matcher {
  public:
-  Matcher(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork)
-      : a_(a), b_(b), fork_(fork), result_(a.size(), b.size()) {}
+  Matcher(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities)
+      : a_(a), b_(b), fork_(fork), identities_(identities), result_(a.size(), b.size()) {}
 
   Matching run() && {
     for (int level = 0; level <= 3; ++level) {
       if (fork_) match_by_oid(level);
+      if (!identities_.empty() && !(fork_ && fork_->is_linear)) match_by_identity(level);
       if (fork_ && level == 2) match_columns_by_number();
       match_by_key(level, [&](const Object& object, ObjectId link) {
         if (object.kind == Kind::kPublicationMember) return std::to_string(link);
@@ -56,6 +57,26 @@ class Matcher {
     }
   }
 
+  void match_by_identity(int level) {
+    std::map<std::pair<Kind, std::string>, ObjectId> candidates;
+    for (ObjectId id = 0; id < b_.size(); ++id)
+      if (level_of(b_[id].kind) == level && result_.to_a[id] == kNone)
+        candidates[{b_[id].kind, address_of(b_[id])}] = id;
+    for (ObjectId id = 0; id < a_.size(); ++id) {
+      const Object& object = a_[id];
+      const auto identity = identities_.find(address_of(object));
+      if (level_of(object.kind) != level || result_.to_b[id] != kNone || identity == identities_.end()) continue;
+      const auto found = candidates.find({object.kind, identity->second});
+      if (found != candidates.end() && (!is_part(object.kind) || in_b(object.parent) == b_[found->second].parent)) {
+        result_.add(id, found->second, false);
+        candidates.erase(found);
+      } else if (object.kind == Kind::kColumn && in_b(object.parent) != kNone &&
+                 identity->second.starts_with(address_of(b_[in_b(object.parent)]) + ":")) {
+        excluded_a_.insert(id);  // B has dropped the column, so one with its name is another column.
+      }
+    }
+  }
+
   // The fork does not tell how many columns a table had. A column existed at the fork if either side still has a row of
   // pg_attribute for it from before the fork, or for a column with a higher number.
   void match_columns_by_number() {
@@ -70,13 +91,13 @@ class Matcher {
     for (ObjectId id = 0; id < b_.size(); ++id) {
       if (b_[id].kind != Kind::kColumn || !has_old_table(result_.to_a[b_[id].parent])) continue;
       note(b_[id], b_[id].parent);
-      candidates[{b_[id].parent, b_[id].number}] = id;
+      if (result_.to_a[id] == kNone) candidates[{b_[id].parent, b_[id].number}] = id;
     }
     std::vector<ObjectId> columns;
     for (ObjectId id = 0; id < a_.size(); ++id) {
       if (a_[id].kind != Kind::kColumn || a_[id].oid == 0 || !has_old_table(a_[id].parent)) continue;
       note(a_[id], in_b(a_[id].parent));
-      columns.push_back(id);
+      if (result_.to_b[id] == kNone && !excluded_a_.contains(id)) columns.push_back(id);
     }
     // A column of the fork that one side has dropped is not the same as a new column with its name.
     for (const ObjectId id : columns) {
@@ -118,6 +139,7 @@ class Matcher {
 
   const Catalog &a_, &b_;
   const std::optional<Fork>& fork_;
+  const Identities& identities_;
   Matching result_;
   std::set<ObjectId> excluded_a_, excluded_b_;  // These are not matched by name.
 };
@@ -139,8 +161,21 @@ std::string name_key(const Object& object) {
   return object.name + '\0' + qualifier;
 }
 
-Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork) {
-  return Matcher(a, b, fork).run();
+std::string address_of(const Object& object) {
+  return std::to_string(object.oid) + (object.kind == Kind::kColumn ? ":" + std::to_string(object.number) : "");
+}
+
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities) {
+  return Matcher(a, b, fork, identities).run();
+}
+
+Identities Comparison::identities() const {
+  Identities found;
+  for (ObjectId id = 0; id < a.size(); ++id) {
+    if (!matching.is_by_oid[id])
+      found[address_of(a[id])] = matching.to_b[id] == kNone ? "" : address_of(b[matching.to_b[id]]);
+  }
+  return found;
 }
 
 bool Comparison::has_same_dependencies(ObjectId id) const {

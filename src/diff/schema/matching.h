@@ -1,11 +1,13 @@
 // Decides which objects of two catalogs are the same object, and how the two versions of an object differ. It is pure.
 //
 // An object that existed at the fork has the same OID or column number in both states, so a rename is known exactly.
-// After the fork both sides hand out the same numbers to different objects, so all others are matched by name.
+// After the fork both sides hand out the same numbers to different objects. An object that a merge has copied is known
+// from that merge's Identities, and all others are matched by name.
 
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,6 +24,12 @@ struct Fork {
   bool is_linear = false;  // One state is an ancestor of the other. The numbers are then not needed.
 };
 
+// Gives the address in B of objects of A that are younger than the fork, or an empty string if B never had the object.
+using Identities = std::map<std::string, std::string>;
+
+// Returns "OID", or "OID:attnum" for a column.
+std::string address_of(const Object& object);
+
 struct Matching {
   Matching() = default;
   Matching(size_t a_size, size_t b_size) : to_b(a_size, kNone), to_a(b_size, kNone), is_by_oid(a_size) {}
@@ -36,7 +44,7 @@ struct Matching {
 std::string name_key(const Object& object);
 
 // Without a fork, all objects are matched by name.
-Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork);
+Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities = {});
 
 // Two catalogs and their matching. The functions take an object of A that has a match.
 struct Comparison {
@@ -52,6 +60,8 @@ struct Comparison {
   bool is_moved(ObjectId id) const;  // to another schema
   // Returns whether the dependencies of the object in A are those of the object in B.
   bool has_same_dependencies(ObjectId id) const;
+
+  Identities identities() const;  // of all objects that the fork did not match
 };
 
 // Returns whether the columns or enum values that an object has on both sides are in a different order.

@@ -42,11 +42,18 @@ Migration Migrator::run() && {
   rename_objects();
   for (const ObjectId id : order)
     if (is_needed_by_rows(id)) ensure(id);
+  // These statements come before all others of the second script.
+  std::string after_rows;
+  script_ = &after_rows;
+  for (const ObjectId id : result_.text_columns)
+    if (!follows_parent(matching_.to_a[id])) convert_column(id);
+  if (!options_.attaches_after_rows && result_.text_columns.empty()) script_ = &result_.before;
   for (const ObjectId id : order)
     if (b_[id].kind == Kind::kTable) attach(id);
+  script_ = &result_.before;
   drop_objects(true);
 
-  script_ = &result_.after;
+  script_ = &(result_.after = std::move(after_rows));
   for (const ObjectId id : order)
     if (b_[id].kind == Kind::kColumn) fill_column(id);
   for (const ObjectId id : order)
@@ -58,7 +65,6 @@ Migration Migrator::run() && {
   for (std::string* script : {&result_.before, &result_.after})
     if (has_routines_ && script->contains("CREATE OR REPLACE "))
       script->insert(0, "SET LOCAL check_function_bodies = off;\n");
-  result_.altered_tables.assign(altered_tables_.begin(), altered_tables_.end());
   return std::move(result_);
 }
 
@@ -91,6 +97,25 @@ void Migrator::decide() {
     for (const ObjectId needed : a_[id].dependencies)
       if (a_[needed].kind != Kind::kColumn && !is_routine(a_[needed].kind)) postpone_drop(needed);
   }
+  choose_text_columns();
+}
+
+void Migrator::choose_text_columns() {
+  const auto topmost = [&](ObjectId column) {
+    while (b_index_.parent_column(column) != kNone) column = b_index_.parent_column(column);
+    return column;
+  };
+  const auto needs_its_type = [&](ObjectId other) { return b_[other].has("identity") || b_[other].has("generated"); };
+  std::set<ObjectId> chosen;
+  for (const ObjectId changed : options_.changed_columns) {
+    const ObjectId id = topmost(changed);
+    if (!is_new(id) && retyped_[matching_.to_a[id]] && b_[id].get("type") != "text" && !b_[id].has("generated") &&
+        std::ranges::none_of(b_index_.linked[id], needs_its_type) &&
+        std::ranges::none_of(b_index_.dependents[id], needs_its_type))
+      chosen.insert(id);
+  }
+  for (ObjectId id = 0; id < b_.size() && !chosen.empty(); ++id)
+    if (b_[id].kind == Kind::kColumn && !is_new(id) && chosen.contains(topmost(id))) result_.text_columns.insert(id);
 }
 
 bool Migrator::has_changed(ObjectId id, std::string_view property) const {
@@ -149,6 +174,7 @@ bool Migrator::needs_replacing(ObjectId id) const {
     case Kind::kPolicy:
     case Kind::kPublicationMember: return changed("definition", "access method", "constraint", "excluded");
     case Kind::kPublication: return changed("all tables", "all sequences");
+    case Kind::kOther: return changed("definition") && after.has_detail("statement");
     default: return false;
   }
 }
@@ -212,17 +238,6 @@ void Migrator::postpone_drop(ObjectId id) {
   if (is_part(a_[id].kind)) postpone_drop(a_[id].parent);
   for (const ObjectId part : a_index_.parts[id])
     if (a_[part].kind == Kind::kColumn || a_[part].kind == Kind::kEnumValue) postpone_drop(part);
-}
-
-void Migrator::emit(ObjectId id, const std::string& statement) {
-  while (is_part(b_[id].kind)) id = b_[id].parent;
-  emit_for_old(matching_.to_a[id], statement);
-}
-
-void Migrator::emit_for_old(ObjectId id, const std::string& statement) {
-  while (id != kNone && is_part(a_[id].kind)) id = a_[id].parent;
-  if (id != kNone && a_[id].kind == Kind::kTable) altered_tables_.insert(a_.full_name(id));
-  script_->append(statement).append(";\n");
 }
 
 void Migrator::report(const Catalog& catalog, ObjectId id, std::string_view reason) {

@@ -4,20 +4,11 @@
 
 #include "diff/schema/definitions.h"
 #include "diff/schema/migrator.h"
+#include "diff/schema/row_statements.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::schema {
 namespace {
-
-// Returns whether an assignment cast converts between the types without changing a value that fits the new type.
-bool converts_by_assignment(const std::string& from, const std::string& to) {
-  const auto family = [](std::string type) -> std::string {
-    if (const size_t open = type.find('('); open != std::string::npos) type.erase(open, type.find(')') - open + 1);
-    if (type == "smallint" || type == "integer" || type == "bigint") return "numeric";
-    return type == "character varying" ? "text" : type;
-  };
-  return family(from) == family(to);
-}
 
 // Returns whether a default is the constant `value`, as PostgreSQL prints constants.
 bool is_constant(const std::string& expression, const std::string& value) {
@@ -28,6 +19,15 @@ bool is_constant(const std::string& expression, const std::string& value) {
 }
 
 }  // namespace
+
+bool converts_by_assignment(const std::string& from, const std::string& to) {
+  const auto family = [](std::string type) -> std::string {
+    if (const size_t open = type.find('('); open != std::string::npos) type.erase(open, type.find(')') - open + 1);
+    if (type == "smallint" || type == "integer" || type == "bigint") return "numeric";
+    return type == "character varying" ? "text" : type;
+  };
+  return family(from) == family(to);
+}
 
 void Migrator::add_enum_values(ObjectId enum_type) {
   const ObjectId old_type = matching_.to_a[enum_type];
@@ -63,7 +63,7 @@ bool Migrator::is_needed_by_rows(ObjectId id) const {
       return old == kNone ? is_new(b_[object.link].parent) : a_[old].has("not null");
     }
     case Kind::kColumn: return !is_view(b_[object.parent].kind);
-    case Kind::kDefault: return is_needed_by_rows(object.parent);
+    case Kind::kDefault: return is_needed_by_rows(object.parent) && !result_.text_columns.contains(object.parent);
     case Kind::kConstraint:
       // A merge finds rows by their primary key. A domain cannot get a constraint once an array column uses it.
       return is_new(object.parent) && !object.has("not valid") &&
@@ -117,7 +117,8 @@ void Migrator::ensure_prerequisites(ObjectId id) {
 
 void Migrator::create(ObjectId id) {
   const Object& object = b_[id];
-  if (object.kind == Kind::kOther) return report(b_, id, "it does not create objects of this kind");
+  if (object.kind == Kind::kOther && !object.has_detail("statement"))
+    return report(b_, id, "it does not create objects of this kind");
   if (object.has("of type")) return report(b_, id, "it is a typed table");
   if (object.has("excluded")) return report(b_, id, "the table is excluded from the publication");
   if (object.has("invalid")) return report(b_, id, "the index is invalid. Drop it, or complete it with REINDEX");
@@ -128,26 +129,24 @@ void Migrator::create(ObjectId id) {
   if (object.kind == Kind::kEnumValue || object.kind == Kind::kDefaultPrivileges || object.has_detail("of extension"))
     return;
 
-  emit(id, create_statement(b_index_, id));
+  emit(create_statement(b_index_, id));
   // A new domain copies the default of the domain that it is based on.
   if (object.kind == Kind::kDomain && !object.has("default") &&
       std::ranges::any_of(object.dependencies, [&](ObjectId type) { return b_[type].has("default"); }))
-    emit(id, "ALTER " + object_clause(b_, id) + " DROP DEFAULT");
+    emit("ALTER " + object_clause(b_, id) + " DROP DEFAULT");
   has_routines_ |= is_routine(object.kind);
   for (const ObjectId column : b_index_.parts_of(id, Kind::kColumn)) exists_[column] = true;
   if (object.has_detail("populated")) new_materialized_views_.push_back(id);
   if (const ObjectId old = original_.matching.to_a[id]; object.kind == Kind::kSequence && keeps_value(old)) {
-    emit(
-        id,
-        fmt::format(
-            "SELECT pg_catalog.setval({}, split_part(saved, ',', 1)::bigint, split_part(saved, ',', 2)::boolean) FROM current_setting('helium.sequence_{}') saved",
-            quote_literal(b_.full_name(id)), old));
+    emit(fmt::format(
+        "SELECT pg_catalog.setval({}, split_part(saved, ',', 1)::bigint, split_part(saved, ',', 2)::boolean) FROM current_setting('helium.sequence_{}') saved",
+        quote_literal(b_.full_name(id)), old));
   } else if (object.has("identity") && !options_.has_only_known_rows && !is_new(b_[object.link].parent) &&
              !object.get("increment").starts_with('-')) {
     const std::string column = identifier(b_[object.link].name);
-    emit(id, fmt::format("SELECT pg_catalog.setval({}, max({})) FROM {} WHERE {} BETWEEN {} AND {}",
-                         quote_literal(b_.full_name(id)), column, b_.full_name(b_[object.link].parent), column,
-                         object.get("start"), object.get("maximum")));
+    emit(fmt::format("SELECT pg_catalog.setval({}, max({})) FROM {} WHERE {} BETWEEN {} AND {}",
+                     quote_literal(b_.full_name(id)), column, b_.full_name(b_[object.link].parent), column,
+                     object.get("start"), object.get("maximum")));
   }
 }
 
@@ -162,12 +161,12 @@ void Migrator::create_table(ObjectId table) {
       exists_[value] = !is_only_inherited(column) &&
                        std::ranges::all_of(b_[value].dependencies, [&](ObjectId needed) { return exists_[needed]; });
   }
-  emit(table, create_statement(b_index_, table, &exists_));
+  emit(create_statement(b_index_, table, &exists_));
   if (!b_[table].has("inherits")) return;
   for (const ObjectId column : columns) {
     // The column gets the default that the parent has at this moment.
     if (is_inherited(b_[column]) && b_index_.parts[column].empty() && !b_[column].has("generated"))
-      emit(table, alter_column(b_, column, true) + " DROP DEFAULT");
+      emit(alter_column(b_, column, true) + " DROP DEFAULT");
   }
 }
 
@@ -184,15 +183,15 @@ void Migrator::add_column(ObjectId column) {
     const ObjectId inherited = b_index_.parent_column(column);
     if (options_.has_only_known_rows && b_[object.parent].has("inherits") && !object.has("generated") &&
         inherited != kNone && b_index_.missing_value(inherited) != missing)
-      emit(column, fmt::format("UPDATE ONLY {} SET {} = {}", b_.full_name(object.parent), identifier(object.name),
-                               quote_literal(missing)));
+      emit(fmt::format("UPDATE ONLY {} SET {} = {}", b_.full_name(object.parent), identifier(object.name),
+                       quote_literal(missing)));
     return;
   }
   const std::string statement = create_statement(b_index_, column);
   const bool has_domain_default = std::ranges::any_of(object.dependencies, [&](ObjectId type) {
     return b_[type].has("default") && !b_[type].has("not null") && !object.has("generated");
   });
-  if (!missing && !has_domain_default) return emit(column, statement);
+  if (!missing && !has_domain_default) return emit(statement);
 
   const ObjectId value = b_index_.find_part(column, Kind::kDefault, "");
   const auto is_table = [&](ObjectId id) { return b_[id].kind == Kind::kTable; };
@@ -200,10 +199,10 @@ void Migrator::add_column(ObjectId column) {
       b_[object.parent].has("partition key") || std::ranges::any_of(b_index_.dependents[object.parent], is_table);
   if (missing && value != kNone && !has_children && is_constant(b_[value].get("definition"), *missing)) {
     exists_[value] = true;
-    return emit(column, statement + " DEFAULT " + b_[value].get("definition"));
+    return emit(statement + " DEFAULT " + b_[value].get("definition"));
   }
-  emit(column, statement + " DEFAULT " + quote_literal(missing));
-  emit(column, alter_column(b_, column) + " DROP DEFAULT");
+  emit(statement + " DEFAULT " + quote_literal(missing));
+  emit(alter_column(b_, column) + " DROP DEFAULT");
 }
 
 void Migrator::alter(ObjectId id) {
@@ -211,7 +210,7 @@ void Migrator::alter(ObjectId id) {
   const Object& object = b_[id];
   const auto changed = [&](auto... properties) { return (has_changed(old, properties) || ...); };
   const auto alter_object = [&](const std::string& action) {
-    emit(id, fmt::format("ALTER {} {}", object_clause(b_, id), action));
+    emit(fmt::format("ALTER {} {}", object_clause(b_, id), action));
   };
   switch (object.kind) {
     case Kind::kExtension:
@@ -223,10 +222,10 @@ void Migrator::alter(ObjectId id) {
       if (changed("not null") && !object.has("not null")) alter_object("DROP NOT NULL");
       break;
     case Kind::kSequence:
-      if (changed("identity")) emit(id, alter_column(b_, object.link) + " SET GENERATED " + object.get("identity"));
+      if (changed("identity")) emit(alter_column(b_, object.link) + " SET GENERATED " + object.get("identity"));
       if (changed("minimum") && !options_.set_later.contains(id) && !object.get("increment").starts_with('-'))
-        emit(id, fmt::format("SELECT pg_catalog.setval({0}, {1}, false) FROM {2} WHERE last_value < {1}",
-                             quote_literal(b_.full_name(id)), object.get("minimum"), b_.full_name(id)));
+        emit(fmt::format("SELECT pg_catalog.setval({0}, {1}, false) FROM {2} WHERE last_value < {1}",
+                         quote_literal(b_.full_name(id)), object.get("minimum"), b_.full_name(id)));
       if (changed("type", "start", "increment", "minimum", "maximum", "cache", "cycle"))
         alter_object(fmt::format("AS {} {}{}", object.get("type"), sequence_options(object),
                                  options_.set_later.contains(id) ? " RESTART" : ""));
@@ -245,13 +244,13 @@ void Migrator::alter(ObjectId id) {
     case Kind::kColumn:
       if (retyped_[old]) alter_column_type(id);
       if (changed("generated") && object.has("generated") && !follows_parent(old))
-        emit(id, alter_column(b_, id) + " SET EXPRESSION AS (" + object.get("generated") + ")");
+        emit(alter_column(b_, id) + " SET EXPRESSION AS (" + object.get("generated") + ")");
       if (const ObjectId inherited = follows_parent(old) ? b_index_.parent_column(id) : kNone;
           inherited != kNone && !is_new(inherited) && a_[matching_.to_a[inherited]].has("not null") &&
           !current_[matching_.to_a[inherited]].has("not null") && !a_[old].has("not null name")) {
         current_.objects[old].properties.erase("not null");  // The statement for the parent has done this.
       } else if (a_[old].has("not null") && (!object.has("not null") || changed("not null options"))) {
-        emit(id, alter_column(b_, id) + " DROP NOT NULL");
+        emit(alter_column(b_, id) + " DROP NOT NULL");
         current_.objects[old].properties.erase("not null");
       }
       break;
@@ -264,15 +263,26 @@ void Migrator::alter(ObjectId id) {
 
 void Migrator::alter_column_type(ObjectId column) {
   const ObjectId old = matching_.to_a[column];
-  const Object& object = b_[column];
   // PostgreSQL resets these properties.
   current_.objects[old].properties.erase("storage");
   current_.objects[old].properties.erase("compression");
   if (follows_parent(old)) return;
+  if (!result_.text_columns.contains(column)) return convert_column(column);
+  // The text must be the one that the diff has, which prints times in UTC.
+  const std::string& type = a_[old].get("type");
+  const bool may_have_zone = type.contains(" with time zone") || type.starts_with("tstz") || type.contains('.');
+  if (may_have_zone) emit("SET LOCAL TimeZone = 'UTC'");
+  emit(alter_column(b_, column) + " TYPE text USING " + text_of_column(identifier(b_[column].name)));
+  if (may_have_zone) emit("SET LOCAL TimeZone TO DEFAULT");
+}
+
+void Migrator::convert_column(ObjectId column) {
+  const Object &object = b_[column], &old = a_[matching_.to_a[column]];
   std::string statement = alter_column(b_, column) + " TYPE " + object.get("type");
   if (object.has("collation")) statement += " COLLATE " + object.get("collation");
-  const bool has_user_type = !a_[old].dependencies.empty() || !object.dependencies.empty();
-  if (!object.has("generated") && (has_user_type || !converts_by_assignment(a_[old].get("type"), object.get("type")))) {
+  const bool has_user_type = !old.dependencies.empty() || !object.dependencies.empty();
+  const std::string from = result_.text_columns.contains(column) ? "text" : old.get("type");
+  if (!object.has("generated") && (has_user_type || !converts_by_assignment(from, object.get("type")))) {
     // An explicit cast to a string type would cut a value that is too long, where an assignment reports it.
     statement += " USING " + identifier(object.name) + "::text";
     const std::string& type = object.get("type");
@@ -284,7 +294,7 @@ void Migrator::alter_column_type(ObjectId column) {
       statement += "::" + (has_length ? "text" + brackets : type);
     }
   }
-  emit(column, statement);
+  emit(statement);
 }
 
 void Migrator::attach(ObjectId table) {
@@ -307,15 +317,15 @@ void Migrator::attach(ObjectId table) {
       if (own != kNone) {
         ensure(own);
       } else {
-        emit(table, fmt::format("ALTER TABLE {} ADD CONSTRAINT {} {}{}", b_.full_name(table), identifier(b_[id].name),
-                                b_[id].get("definition"), b_[id].has("not valid") ? " NOT VALID" : ""));
+        emit(fmt::format("ALTER TABLE {} ADD CONSTRAINT {} {}{}", b_.full_name(table), identifier(b_[id].name),
+                         b_[id].get("definition"), b_[id].has("not valid") ? " NOT VALID" : ""));
       }
     }
   }
   for (const ObjectId part : b_index_.parts[table])
     if (b_[part].kind != Kind::kColumn && is_inherited(b_[part]) && exists_[b_[part].link]) ensure(part);
-  emit(parent, fmt::format("ALTER TABLE {} ATTACH PARTITION {} {}", b_.full_name(parent), b_.full_name(table),
-                           b_[table].get("partition bound")));
+  emit(fmt::format("ALTER TABLE {} ATTACH PARTITION {} {}", b_.full_name(parent), b_.full_name(table),
+                   b_[table].get("partition bound")));
 }
 
 // Gives a new column's default to the rows that only the target of a merge has, if all rows of the source have a value.
@@ -325,8 +335,8 @@ void Migrator::fill_column(ObjectId column) {
   if (!object.has("not null") && !object.has_detail("filled")) return;
   if (b_[object.parent].kind != Kind::kTable || b_index_.parts[column].empty() || b_index_.missing_value(column))
     return;
-  emit(column, fmt::format("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NOT DISTINCT FROM NULL",
-                           b_.full_name(object.parent), identifier(object.name)));
+  emit(fmt::format("UPDATE {0} SET {1} = DEFAULT WHERE {1} IS NOT DISTINCT FROM NULL", b_.full_name(object.parent),
+                   identifier(object.name)));
 }
 
 void Migrator::set_not_null(ObjectId column) {
@@ -342,9 +352,9 @@ void Migrator::set_not_null(ObjectId column) {
     return;  // The statement for the parent does this.
 
   const std::string table = b_.full_name(object.parent), name = identifier(object.name);
-  if (!object.has_detail("not null name")) return emit(column, alter_column(b_, column) + " SET NOT NULL");
-  emit(column, fmt::format("ALTER TABLE {} ADD CONSTRAINT {} NOT NULL {}{}", table,
-                           identifier(object.detail("not null name")), name, object.get("not null options")));
+  if (!object.has_detail("not null name")) return emit(alter_column(b_, column) + " SET NOT NULL");
+  emit(fmt::format("ALTER TABLE {} ADD CONSTRAINT {} NOT NULL {}{}", table, identifier(object.detail("not null name")),
+                   name, object.get("not null options")));
 }
 
 }  // namespace helium::diff::schema

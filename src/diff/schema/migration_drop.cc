@@ -36,19 +36,18 @@ void Migrator::release_objects() {
   for (ObjectId id = 0; id < a_.size(); ++id) {
     Object& object = current_.objects[id];
     if (object.kind == Kind::kSequence && keeps_value(id))
-      emit_for_old(
-          id, fmt::format(
-                  "SELECT pg_catalog.set_config('helium.sequence_{}', last_value || ',' || is_called, true) FROM {}",
-                  id, a_.full_name(id)));
+      emit(fmt::format(
+          "SELECT pg_catalog.set_config('helium.sequence_{}', last_value || ',' || is_called, true) FROM {}", id,
+          a_.full_name(id)));
     if (removed_[id]) continue;
     if (object.kind == Kind::kSequence && object.link != kNone && (has_changed(id, "link") || removed_[object.link])) {
-      emit_for_old(id, "ALTER " + object_clause(a_, id) + " OWNED BY NONE");
+      emit("ALTER " + object_clause(a_, id) + " OWNED BY NONE");
       object.link = kNone;
     } else if (object.has("generated") && !b_[matching_.to_b[id]].has("generated")) {
-      if (!follows_parent(id)) emit_for_old(id, alter_column(a_, id) + " DROP EXPRESSION");
+      if (!follows_parent(id)) emit(alter_column(a_, id) + " DROP EXPRESSION");
       object.properties.erase("generated");
     } else if (object.has_detail("drop default")) {
-      emit_for_old(id, "ALTER " + object_clause(a_, id) + " DROP DEFAULT");
+      emit("ALTER " + object_clause(a_, id) + " DROP DEFAULT");
       object.properties.erase("default");
     }
   }
@@ -62,16 +61,14 @@ bool Migrator::keeps_value(ObjectId sequence) const {
 }
 
 void Migrator::detach(ObjectId table) {
-  emit_for_old(table,
-               fmt::format("ALTER TABLE {} DETACH PARTITION {}", a_.full_name(a_[table].link), a_.full_name(table)));
+  emit(fmt::format("ALTER TABLE {} DETACH PARTITION {}", a_.full_name(a_[table].link), a_.full_name(table)));
   current_.objects[table].link = kNone;
   if (removed_[table]) return;
   // The table keeps copies of the checks and foreign keys that it has inherited. B lists those that it should have.
   for (ObjectId above = a_[table].link; above != kNone; above = a_[above].link)
     for (const ObjectId id : a_index_.parts_of(above, Kind::kConstraint))
       if (!a_[id].has_detail("unique"))
-        emit_for_old(table, fmt::format("ALTER TABLE {} DROP CONSTRAINT IF EXISTS {}", a_.full_name(table),
-                                        identifier(a_[id].name)));
+        emit(fmt::format("ALTER TABLE {} DROP CONSTRAINT IF EXISTS {}", a_.full_name(table), identifier(a_[id].name)));
 }
 
 void Migrator::drop_objects(bool postponed) {
@@ -130,7 +127,7 @@ void Migrator::drop(ObjectId id) {
         if (!members.contains(other)) drop(other);
   }
   if (dropped_[id]) return;  // One of those was the object that this one is a part of.
-  if (const std::string statement = drop_statement(id); !statement.empty()) emit_for_old(id, statement);
+  if (const std::string statement = drop_statement(id); !statement.empty()) emit(statement);
   if (object.kind == Kind::kDefaultPrivileges) set_privileges(current_, id, object.properties, {});
   for (const ObjectId member : group) visited_[member] = dropped_[member] = true;
 }
@@ -204,8 +201,8 @@ void Migrator::rename_group(const std::vector<ObjectId>& group,
     const bool is_owned = a_[id].kind == Kind::kSequence && current_[id].link != kNone;
     if (original_.is_moved(id) && !is_owned) {
       ensure(schema);
-      emit_for_old(id, fmt::format("ALTER {} SET SCHEMA {}", object_clause(current_, id),
-                                   schema == kNone ? "pg_catalog" : b_.full_name(schema)));
+      emit(fmt::format("ALTER {} SET SCHEMA {}", object_clause(current_, id),
+                       schema == kNone ? "pg_catalog" : b_.full_name(schema)));
       current_.objects[id].parent = schema == kNone ? kNone : current_.size();
       if (schema != kNone) current_.objects.push_back(b_[schema]);
     }
@@ -224,7 +221,7 @@ void Migrator::rename(ObjectId id, const std::string& name) {
   if (object.kind == Kind::kColumn)
     rename_part(a_[object.parent].kind == Kind::kComposite ? "ATTRIBUTE" : "COLUMN", identifier(object.name),
                 identifier(name));
-  emit_for_old(id, statement);
+  emit(statement);
   current_.objects[id].name = name;
 }
 

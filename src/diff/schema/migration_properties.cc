@@ -44,6 +44,10 @@ std::string usual_privileges(const Object& object, std::string_view grantee) {
   return privilege_class(object) == "FUNCTIONS" ? "EXECUTE" : privilege_class(object) == "TYPES" ? "USAGE" : "";
 }
 
+bool is_created_by_script(const Object& object) {
+  return !object.has_detail("of extension") && (object.kind != Kind::kOther || object.has_detail("statement"));
+}
+
 std::string option_action(const Object& object, const std::string& property) {
   std::string name = property.substr(kOptionPrefix.size());
   name = name.starts_with("toast.") ? "toast." + identifier(name.substr(6)) : identifier(name);
@@ -63,12 +67,12 @@ void Migrator::set_properties() {
       for (const auto& [property, value] : side->properties)
         if (old.has(property) != object.has(property) || old.get(property) != object.get(property))
           properties.insert(property);
-    if (is_new(id) && (object.kind == Kind::kOther || object.has_detail("of extension"))) continue;
+    if (is_new(id) && !is_created_by_script(object)) continue;
     // Dropping the index that is the replica identity does not reset the table's setting.
     if (old.has_detail("index identity") && !object.has_detail("index identity")) properties.insert("replica identity");
     for (const std::string& property : properties) set_property(id, property, old);
   }
-  for (const ObjectId id : new_materialized_views_) emit(id, "REFRESH " + object_clause(b_, id));
+  for (const ObjectId id : new_materialized_views_) emit("REFRESH " + object_clause(b_, id));
 
   // A new owner needs privileges on the schema, and a sequence must have the owner of its table. Columns come after
   // their tables. Default privileges come last, so that they do not apply to the new objects.
@@ -82,11 +86,11 @@ void Migrator::set_properties() {
     for (ObjectId id = 0; id < b_.size(); ++id) {
       const Object &object = b_[id], &old = old_of(id);
       if (pass_of(object.kind) != pass) continue;
-      if (is_new(id) && (object.kind == Kind::kOther || object.has_detail("of extension"))) continue;
+      if (is_new(id) && !is_created_by_script(object)) continue;
       if (object.get("owner") != old.get("owner") && !object.has("identity"))
-        emit(id, fmt::format("ALTER {} OWNER TO {}", object_clause(b_, id), object.get("owner")));
+        emit(fmt::format("ALTER {} OWNER TO {}", object_clause(b_, id), object.get("owner")));
       if (object.kind == Kind::kSequence && !object.has("identity") && object.link != kNone && old.link == kNone)
-        emit(id, fmt::format("ALTER {} OWNED BY {}", object_clause(b_, id), b_.full_name(object.link)));
+        emit(fmt::format("ALTER {} OWNED BY {}", object_clause(b_, id), b_.full_name(object.link)));
       Properties privileges = old.properties;
       for (const std::string& grantee : unknown_grantees(id)) privileges[grantee] = "?";
       set_privileges(b_, id, privileges, object.properties);
@@ -138,10 +142,7 @@ void Migrator::set_privileges(const Catalog& catalog, ObjectId id, const Propert
   } else if (is_view(object.kind)) {
     target = "TABLE " + catalog.full_name(id);
   }
-  const auto run = [&](const std::string& statement) {
-    if (&catalog == &b_) return emit(id, prefix + statement);
-    emit_for_old(id, prefix + statement);
-  };
+  const auto run = [&](const std::string& statement) { emit(prefix + statement); };
   for (const std::string& property : properties) {
     const std::string grantee = property.substr(kGrantPrefix.size()), role = grantee == "OWNER" ? owner : grantee;
     const auto privileges = [&](const Properties& side) {
@@ -169,15 +170,14 @@ void Migrator::set_property(ObjectId id, const std::string& property, const Obje
   const bool is_set = object.has(property);
   const auto value_or = [&](const std::string& usual) { return is_set ? object.get(property) : usual; };
   const auto alter_object = [&](const std::string& action) {
-    emit(id,
-         (object.kind == Kind::kColumn ? alter_column(b_, id, true) : "ALTER " + object_clause(b_, id)) + " " + action);
+    emit((object.kind == Kind::kColumn ? alter_column(b_, id, true) : "ALTER " + object_clause(b_, id)) + " " + action);
   };
   const auto alter_parent = [&](const std::string& action) {
-    emit(id, fmt::format("ALTER {} {}", object_clause(b_, object.parent), action));
+    emit(fmt::format("ALTER {} {}", object_clause(b_, object.parent), action));
   };
   if (property == "comment") {
-    emit(id, fmt::format("COMMENT ON {} IS {}", object_clause(b_, id),
-                         is_set ? quote_literal(object.get(property)) : "NULL"));
+    emit(fmt::format("COMMENT ON {} IS {}", object_clause(b_, id),
+                     is_set ? quote_literal(object.get(property)) : "NULL"));
   } else if (property == "not valid") {
     if (!is_set) alter_parent("VALIDATE CONSTRAINT " + identifier(object.name));
   } else if (object.kind == Kind::kIndex || object.kind == Kind::kConstraint) {
@@ -229,24 +229,23 @@ void Migrator::set_index_property(ObjectId id, const std::string& property) {
                     index = (schema == kNone ? "" : b_.full_name(schema) + ".") + name,
                     alter_index = "ALTER INDEX " + index;
   if (property.starts_with(kOptionPrefix)) {
-    emit(id, alter_index + " " + option_action(object, property));
+    emit(alter_index + " " + option_action(object, property));
   } else if (property == "tablespace") {
-    emit(id, alter_index + " SET TABLESPACE " + (object.has(property) ? object.get(property) : "pg_default"));
+    emit(alter_index + " SET TABLESPACE " + (object.has(property) ? object.get(property) : "pg_default"));
   } else if (property == "index comment") {
-    emit(id, fmt::format("COMMENT ON INDEX {} IS {}", index,
-                         object.has(property) ? quote_literal(object.get(property)) : "NULL"));
+    emit(fmt::format("COMMENT ON INDEX {} IS {}", index,
+                     object.has(property) ? quote_literal(object.get(property)) : "NULL"));
   } else if (property == "replica identity") {
-    if (object.has(property)) emit(id, alter_table + " REPLICA IDENTITY USING INDEX " + name);
+    if (object.has(property)) emit(alter_table + " REPLICA IDENTITY USING INDEX " + name);
   } else if (property == "clustered") {
     const auto is_clustered = [&](ObjectId part) { return b_[part].has("clustered"); };
-    if (object.has(property)) emit(id, alter_table + " CLUSTER ON " + name);
-    if (std::ranges::none_of(b_index_.parts[object.parent], is_clustered))
-      emit(id, alter_table + " SET WITHOUT CLUSTER");
+    if (object.has(property)) emit(alter_table + " CLUSTER ON " + name);
+    if (std::ranges::none_of(b_index_.parts[object.parent], is_clustered)) emit(alter_table + " SET WITHOUT CLUSTER");
   } else if (property == "column statistics") {
     if (!is_new(id))
       for (const std::string& item : split_list(a_[matching_.to_a[id]].get(property)))
-        emit(id, fmt::format("{} ALTER COLUMN {} SET STATISTICS -1", alter_index, item.substr(0, item.find(' '))));
-    for (const std::string& item : split_list(object.get(property))) emit(id, alter_index + " ALTER COLUMN " + item);
+        emit(fmt::format("{} ALTER COLUMN {} SET STATISTICS -1", alter_index, item.substr(0, item.find(' '))));
+    for (const std::string& item : split_list(object.get(property))) emit(alter_index + " ALTER COLUMN " + item);
   }
 }
 

@@ -28,6 +28,7 @@ class Migrator {
   void remove_dependent(ObjectId id, ObjectId needed);
   void retype(ObjectId column);
   void postpone_drop(ObjectId id);
+  void choose_text_columns();
   bool has_changed(ObjectId id, std::string_view property) const;
   bool is_detached(ObjectId table) const;
   bool follows_parent(ObjectId id) const;
@@ -53,6 +54,7 @@ class Migrator {
   void add_column(ObjectId column);
   void alter(ObjectId id);
   void alter_column_type(ObjectId column);
+  void convert_column(ObjectId column);
   void attach(ObjectId table);
   void fill_column(ObjectId column);
   void set_not_null(ObjectId column);
@@ -66,9 +68,7 @@ class Migrator {
   void set_privileges(const Catalog& catalog, ObjectId id, const Properties& old, const Properties& wanted);
   std::set<std::string> unknown_grantees(ObjectId id) const;
 
-  // Appends a statement to the current script. `id` is the object that it changes.
-  void emit(ObjectId id, const std::string& statement);
-  void emit_for_old(ObjectId id, const std::string& statement);
+  void emit(const std::string& statement) { script_->append(statement).append(";\n"); }
   void report(const Catalog& catalog, ObjectId id, std::string_view reason);
 
   const MigrationOptions& options_;
@@ -88,7 +88,6 @@ class Migrator {
   std::set<ObjectId> has_not_null_;               // the columns that set_not_null() has handled
   std::vector<ObjectId> default_privileges_;      // of A
   std::set<ObjectId> revoked_tables_;             // REVOKE on a table also affects its columns.
-  std::set<std::string> altered_tables_;
   int temporary_names_ = 0;
   bool has_routines_ = false;
   Migration result_;

@@ -1,4 +1,4 @@
-// SchemaMerge::check()
+// The members of SchemaMerge that examine the target after the scripts.
 
 #include <fmt/format.h>
 
@@ -10,6 +10,8 @@
 
 namespace helium::diff::schema {
 namespace {
+
+constexpr Fork kSameDatabase{.is_linear = true};
 
 std::string shown_value(const Catalog& catalog, ObjectId id, const std::string& property) {
   constexpr size_t kMaxBytes = 300;
@@ -47,15 +49,32 @@ bool SchemaMerge::needs_check() const {
   return has_changes();
 }
 
-std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_view scripts) const {
-  const Fork same_database{.is_linear = true};
+Comparison SchemaMerge::compare_with_merged(const Catalog& migrated) const {
   Comparison actual{.a = merged_.b, .b = migrated};
   for (ObjectId id = 0; id < actual.a.size(); ++id) {
     // A generated column may be created again, so it is found by its name.
     const ObjectId old = merged_.matching.to_a[id];
     if (actual.a[id].has("generated") || (old != kNone && merged_.a[old].has("virtual"))) actual.a.objects[id].oid = 0;
   }
-  actual.matching = match(actual.a, actual.b, same_database);
+  actual.matching = match(actual.a, actual.b, kSameDatabase);
+  return actual;
+}
+
+Identities SchemaMerge::identities(const Catalog& migrated) const {
+  const Comparison actual = compare_with_merged(migrated);
+  Identities found;
+  for (ObjectId id = 0; id < source_.b.size(); ++id) {
+    const ObjectId base = source_.matching.to_a[id], merged = from_source_[id];
+    const ObjectId result = merged == kNone ? kNone : actual.matching.to_b[merged];
+    const std::string from = address_of(source_.b[id]), to = result == kNone ? "" : address_of(migrated[result]);
+    if (from != to || base == kNone || !source_.matching.is_by_oid[base] || !target_.matching.is_by_oid[base])
+      found[from] = to;
+  }
+  return found;
+}
+
+std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_view scripts) const {
+  const Comparison actual = compare_with_merged(migrated);
   const Catalog& expected = actual.a;
 
   std::vector<Problem> problems;
@@ -103,7 +122,7 @@ std::vector<Problem> SchemaMerge::check(const Catalog& migrated, std::string_vie
   }
 
   // What the source has dropped must be gone. Unless it holds data, it may serve as the object that takes its place.
-  const Matching survivors = match(merged_.a, migrated, same_database);
+  const Matching survivors = match(merged_.a, migrated, kSameDatabase);
   const auto remains = [&](ObjectId id) {
     if (merged_.matching.to_b[id] != kNone || survivors.to_b[id] == kNone) return false;
     const ObjectId base = target_.matching.to_a[id];

@@ -13,12 +13,13 @@
 
 namespace helium::diff::schema {
 
-Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork) {
+Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork,
+                                   const Identities& identities) {
   auto other = std::async(std::launch::async, [&] { return read_catalog(b); });
   Comparison comparison;
   HELIUM_ASSIGN(comparison.a, read_catalog(a));
   HELIUM_ASSIGN(comparison.b, other.get());
-  comparison.matching = match(comparison.a, comparison.b, fork);
+  comparison.matching = match(comparison.a, comparison.b, fork, identities);
   return comparison;
 }
 
@@ -45,23 +46,6 @@ Status find_filled_columns(Session& session, Comparison& comparison) {
   return {};
 }
 
-Result<std::optional<ColumnChecksum>> read_column_checksum(Session& session, const Catalog& catalog, ObjectId column,
-                                                           const std::vector<ObjectId>& key) {
-  const ObjectId table = catalog[column].parent;
-  const std::string name = identifier(catalog[column].name);
-  std::string fields = name;
-  for (const ObjectId id : key) fields += ", " + identifier(catalog[id].name);
-  HELIUM_TRY(session.execute("SAVEPOINT checksum"));
-  const Result<Row> row = session.query_one(
-      fmt::format("SELECT count(*), coalesce(sum(hashtextextended(concat(ROW({})) COLLATE \"C\", 0)), 0) FROM {}{} "
-                  "WHERE num_nulls({}) = 0",
-                  fields, catalog[table].has("partition key") ? "" : "ONLY ", catalog.full_name(table), name));
-  if (!row && row.error().code != ErrorCode::kInvalid) return fail(row.error());
-  HELIUM_TRY(session.execute("ROLLBACK TO checksum; RELEASE checksum"));
-  if (!row) return std::optional<ColumnChecksum>();
-  return std::make_optional(ColumnChecksum{.count = row->number(0), .sum = row->text(1)});
-}
-
 std::vector<ObjectId> dropped_columns(const Comparison& comparison) {
   const auto& [a, b, matching] = comparison;
   std::vector<ObjectId> columns;
@@ -71,27 +55,6 @@ std::vector<ObjectId> dropped_columns(const Comparison& comparison) {
     if (a[table].kind == Kind::kTable && a[table].link == kNone && matching.to_b[table] != kNone) columns.push_back(id);
   }
   return columns;
-}
-
-Status record_dropped_columns(Session& session, Comparison& comparison,
-                              const std::function<std::vector<int>(uint32_t)>& key_of) {
-  Catalog& a = comparison.a;
-  const CatalogIndex index(a);
-  for (const ObjectId id : dropped_columns(comparison)) {
-    const std::vector<int> numbers = key_of(a[a[id].parent].oid);
-    std::vector<ObjectId> key;
-    std::string key_text;
-    for (const ObjectId column : index.parts_of(a[id].parent, Kind::kColumn)) {
-      if (std::ranges::find(numbers, a[column].number) == numbers.end()) continue;
-      key.push_back(column);
-      key_text += fmt::format("{} ", a[column].number);
-    }
-    HELIUM_ASSIGN(const std::optional<ColumnChecksum> checksum, read_column_checksum(session, a, id, key));
-    if (!checksum) continue;
-    a.objects[id].details["checksum"] = checksum->sum;
-    a.objects[id].details["checksum key"] = key_text;
-  }
-  return {};
 }
 
 std::vector<RelationPair> relation_pairs(const Comparison& comparison) {
@@ -108,7 +71,7 @@ std::vector<RelationPair> relation_pairs(const Comparison& comparison) {
   return pairs;
 }
 
-Result<size_t> write_schema_diff(const Comparison& comparison, DiffWriter& writer) {
+Result<size_t> write_schema_diff(const Comparison& comparison, const Scope& scope, DiffWriter& writer) {
   const auto& [a, b, matching] = comparison;
   auto pairs = nlohmann::json::array();
   for (ObjectId id = 0; id < a.size(); ++id)
@@ -117,14 +80,14 @@ Result<size_t> write_schema_diff(const Comparison& comparison, DiffWriter& write
   HELIUM_TRY(writer.put_document("schema", {{"a", to_json(a)}, {"b", to_json(b)}, {"pairs", std::move(pairs)}}));
 
   Summary& summary = writer.summary();
-  const std::vector<SchemaChange> changes = list_changes(comparison, summary.table_filters);
+  const std::vector<SchemaChange> changes = list_changes(comparison, scope);
   HELIUM_TRY(writer.put_document("schema_changes", to_json(changes)));
   std::map<std::string, std::string> skipped;
   for (const auto& [one, other] : {std::pair(&a, &b), std::pair(&b, &a)})
     for (const SkippedObjects& entry : one->skipped)
       if (entry.fingerprint.empty() || std::ranges::find(other->skipped, entry) == other->skipped.end())
         skipped[entry.kind] = entry.reason;
-  if (summary.table_filters.empty())
+  if (scope.tables.empty())
     for (const auto& [kind, reason] : skipped) summary.not_compared.push_back({.kind = kind, .reason = reason});
   return changes.size();
 }

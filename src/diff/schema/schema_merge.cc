@@ -7,7 +7,6 @@
 #include <tuple>
 #include <utility>
 
-#include "diff/schema/selection.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::schema {
@@ -46,7 +45,7 @@ void copy_entry(const Properties& from, Properties& to, const std::string& key) 
 // both until finish() removes the dropped ones.
 class SchemaMerge::Builder {
  public:
-  Builder(SchemaMerge& merge, const std::vector<std::string>& tables)
+  explicit Builder(SchemaMerge& merge)
       : result_(merge),
         in_source_(merge.source_),
         in_target_(merge.target_),
@@ -55,7 +54,7 @@ class SchemaMerge::Builder {
         target_(in_target_.b),
         source_index_(source_),
         target_index_(target_),
-        selection_(select_tables(in_source_, tables)),
+        selection_(merge.selection_),
         merged_(target_),
         from_source_(source_.size(), kNone),
         dropped_(target_.size()) {}
@@ -394,7 +393,7 @@ class SchemaMerge::Builder {
   const Comparison &in_source_, &in_target_;
   const Catalog &base_, &source_, &target_;
   const CatalogIndex source_index_, target_index_;
-  const Selection selection_;
+  const Selection& selection_;
   Catalog merged_;
   std::vector<ObjectId> from_source_;
   std::vector<bool> dropped_;  // by the object of the target
@@ -405,13 +404,13 @@ class SchemaMerge::Builder {
   std::set<std::string> reported_;
 };
 
-SchemaMerge::SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork,
-                         const std::vector<std::string>& tables)
-    : source_(std::move(diff)) {
+SchemaMerge::SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork, const Scope& scope,
+                         const Identities& identities)
+    : source_(std::move(diff)), selection_(select_tables(source_, scope)) {
   target_.a = source_.a;
   target_.b = std::move(target);
-  target_.matching = match(target_.a, target_.b, fork);
-  Builder(*this, tables).run();
+  target_.matching = match(target_.a, target_.b, fork, identities);
+  Builder(*this).run();
 }
 
 bool SchemaMerge::has_changes() const {
@@ -424,7 +423,36 @@ bool SchemaMerge::has_changes() const {
   return false;
 }
 
-Migration SchemaMerge::migration() const { return conflicts_.empty() ? plan_migration(merged_) : Migration{}; }
+Migration SchemaMerge::migration(const MigrationOptions& options) const {
+  return conflicts_.empty() ? plan_migration(merged_, options) : Migration{};
+}
+
+// `catalog` is the base or the source.
+RenamedLabels SchemaMerge::find_renamed_labels(const Catalog& catalog, ObjectId column) const {
+  RenamedLabels labels;
+  std::vector<ObjectId> parts{column};
+  for (size_t i = 0; i < parts.size(); ++i) {
+    const Object& part = catalog[parts[i]];
+    const auto visit = [&](ObjectId id) {
+      if (std::ranges::find(parts, id) == parts.end()) parts.push_back(id);
+    };
+    if (part.kind == Kind::kColumn || part.kind == Kind::kDomain || part.kind == Kind::kOther) {
+      const bool is_array = part.get("type").ends_with("[]");
+      labels.is_nested |= part.kind == Kind::kOther || (is_array && labels.is_array);
+      labels.is_array |= is_array;
+      if (!part.has("generated")) std::ranges::for_each(part.dependencies, visit);
+    } else if (part.kind == Kind::kEnum || part.kind == Kind::kComposite || part.kind == Kind::kTable) {
+      labels.is_nested |= part.kind != Kind::kEnum;
+      for (ObjectId id = 0; id < catalog.size(); ++id)
+        if (catalog[id].parent == parts[i]) visit(id);
+    } else if (part.kind == Kind::kEnumValue) {
+      const ObjectId in_source = &catalog == &source_.a ? source_.matching.to_b[parts[i]] : parts[i];
+      const ObjectId merged = in_source == kNone ? kNone : from_source_[in_source];
+      if (merged != kNone && merged_.b[merged].name != part.name) labels.names[part.name] = merged_.b[merged].name;
+    }
+  }
+  return labels;
+}
 
 std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) const {
   const ObjectId id = source_.b.find_relation(source_oid);
@@ -433,9 +461,16 @@ std::optional<TargetRelation> SchemaMerge::target_relation(uint32_t source_oid) 
   const Object& object = merged[from_source_[id]];
   TargetRelation relation{.schema = object.parent == kNone ? "pg_catalog" : merged[object.parent].name,
                           .name = object.name};
-  for (ObjectId column = 0; column < source_.b.size(); ++column)
-    if (source_.b[column].parent == id && source_.b[column].kind == Kind::kColumn && from_source_[column] != kNone)
-      relation.columns[source_.b[column].name] = merged[from_source_[column]].name;
+  for (ObjectId column = 0; column < source_.b.size(); ++column) {
+    if (source_.b[column].parent != id || source_.b[column].kind != Kind::kColumn || from_source_[column] == kNone)
+      continue;
+    const ObjectId base = source_.matching.to_a[column];
+    relation.columns[source_.b[column].name] = {
+        .name = merged[from_source_[column]].name,
+        .id = from_source_[column],
+        .labels_of_base = base == kNone ? RenamedLabels() : find_renamed_labels(source_.a, base),
+        .labels_of_source = find_renamed_labels(source_.b, column)};
+  }
   return relation;
 }
 

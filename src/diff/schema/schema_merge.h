@@ -11,29 +11,43 @@
 
 #include "diff/schema/matching.h"
 #include "diff/schema/migration.h"
+#include "diff/schema/selection.h"
 
 namespace helium::diff::schema {
+
+// The enum labels in a column's values that have another name in the merged schema.
+struct RenamedLabels {
+  std::map<std::string, std::string> names;
+  bool is_array = false;
+  bool is_nested = false;  // The labels are inside a composite type or a range.
+};
+
+struct TargetColumn {
+  std::string name;
+  ObjectId id = kNone;  // in the merged schema
+  RenamedLabels labels_of_base, labels_of_source;
+};
 
 // A table or a sequence of the source, as it is called in the target after the first script.
 struct TargetRelation {
   std::string schema, name;
-  std::map<std::string, std::string> columns;  // By the name in the source. Columns that the target dropped are absent.
+  std::map<std::string, TargetColumn> columns;  // By the name in the source. Those that the target dropped are absent.
 };
 
 class SchemaMerge {
  public:
-  // `diff` compares the base with the source. `target` is the catalog before any script has run, and `fork` is that of
-  // the base and the target. Without a fork, an object that the target renamed counts as dropped. If `tables` is not
-  // empty, only the changes of those tables are merged (see select_tables()).
-  SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork,
-              const std::vector<std::string>& tables = {});
+  // `diff` compares the base with the source. `target` is the catalog before any script has run, and `fork` and
+  // `identities` are those of the base and the target. Without them, an object that the target renamed counts as
+  // dropped. Only the changes within `scope` are merged.
+  SchemaMerge(Comparison diff, Catalog target, const std::optional<Fork>& fork, const Scope& scope = {},
+              const Identities& identities = {});
 
   // Lists what both sides changed in different ways. The merged schema has the target's version of it.
   const std::vector<Problem>& conflicts() const { return conflicts_; }
   // Returns whether the source has a change that the target lacks.
   bool has_changes() const;
   // Returns the scripts that make the source's changes in the target, except for those that it already has.
-  Migration migration() const;
+  Migration migration(const MigrationOptions& options = {}) const;
 
   // Takes the OID in the source. Returns nothing if the target has dropped the relation, or if it is not in the
   // catalog, as is the case for a member of an extension.
@@ -45,6 +59,12 @@ class SchemaMerge {
   // target that the source did not drop. `scripts` is the text of all scripts that ran.
   std::vector<Problem> check(const Catalog& migrated, std::string_view scripts) const;
 
+  // Returns the addresses that the source's objects have in `migrated`, unless both have them from their fork.
+  Identities identities(const Catalog& migrated) const;
+
+  const Selection& selection() const { return selection_; }  // in the base and in the source
+  // Compares the base with the source.
+  const Comparison& source() const { return source_; }
   // Compares the base with the target.
   const Comparison& target() const { return target_; }
   // Compares the target with the merged schema.
@@ -54,11 +74,14 @@ class SchemaMerge {
 
  private:
   class Builder;
+  Comparison compare_with_merged(const Catalog& migrated) const;
+  RenamedLabels find_renamed_labels(const Catalog& catalog, ObjectId column) const;
   void check_existing_rows(const Comparison& actual, std::vector<Problem>& problems) const;
 
-  Comparison source_;                  // from the base to the source
-  Comparison target_;                  // from the base to the target
-  Comparison merged_;                  // from the target to the merged schema
+  Comparison source_;  // from the base to the source
+  Comparison target_;  // from the base to the target
+  Comparison merged_;  // from the target to the merged schema
+  Selection selection_;
   std::vector<ObjectId> from_source_;  // for each object of the source, the merged object or kNone
   std::vector<Problem> conflicts_;
 };

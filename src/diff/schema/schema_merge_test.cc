@@ -31,7 +31,11 @@ TEST(Migration, AViewIsDroppedAndCreatedAroundAChangeOfType) {
   const Migration migration = plan_migration(compare(shop(), b));
   EXPECT_EQ(migration.before, "DROP VIEW public.v;\nALTER TABLE public.t ALTER COLUMN price TYPE bigint;\n");
   EXPECT_EQ(migration.after, "CREATE VIEW public.v AS\nSELECT price FROM public.t;\n");
-  EXPECT_EQ(migration.altered_tables, std::vector<std::string>{"public.t"});
+
+  const Migration of_changed_values = plan_migration(compare(shop(), b), {.changed_columns = {kPrice}});
+  EXPECT_THAT(of_changed_values.before, ::testing::HasSubstr("ALTER COLUMN price TYPE text USING"));
+  EXPECT_THAT(of_changed_values.after,
+              ::testing::StartsWith("ALTER TABLE public.t ALTER COLUMN price TYPE bigint USING price::text::bigint;"));
 }
 
 TEST(SchemaMerge, ChangesUseTheNamesOfTheTarget) {
@@ -42,7 +46,7 @@ TEST(SchemaMerge, ChangesUseTheNamesOfTheTarget) {
   EXPECT_EQ(
       merged.migration().before,
       "ALTER TABLE public.u ADD COLUMN stock integer DEFAULT '5';\nALTER TABLE public.u ALTER COLUMN stock DROP DEFAULT;\n");
-  EXPECT_EQ(merged.target_relation(16400)->columns.at("id"), "number");
+  EXPECT_EQ(merged.target_relation(16400)->columns.at("id").name, "number");
 }
 
 TEST(SchemaMerge, AChangeThatTheTargetHasIsLeftOut) {

@@ -34,7 +34,8 @@ bool is_named(const Catalog& catalog, ObjectId table, const std::string& filter)
 
 }  // namespace
 
-Selection select_tables(const Comparison& comparison, const std::vector<std::string>& tables) {
+Selection select_tables(const Comparison& comparison, const Scope& scope) {
+  const std::vector<std::string>& tables = scope.tables;
   Selection selection{std::vector(comparison.a.size(), tables.empty()),
                       std::vector(comparison.b.size(), tables.empty())};
   if (tables.empty()) return selection;
@@ -61,20 +62,68 @@ Selection select_tables(const Comparison& comparison, const std::vector<std::str
     const Object& object = catalog[id];
     select(!in_b, in_b ? comparison.matching.to_a[id] : comparison.matching.to_b[id]);
     if (object.kind == Kind::kSchema) continue;
-    if (object.kind == Kind::kTable) select(in_b, object.link);
-    for (const ObjectId part : index.parts[id]) select(in_b, part);
+    if (object.kind == Kind::kTable && !scope.is_merge) select(in_b, object.link);
+    const bool follows_unselected_parent = object.kind == Kind::kTable && object.link != kNone &&
+                                           !(in_b ? selection.b : selection.a)[object.link] &&
+                                           (in_b ? comparison.matching.to_a : comparison.matching.to_b)[id] != kNone;
+    for (const ObjectId part : index.parts[id])
+      if (!follows_unselected_parent || !is_inherited(catalog[part])) select(in_b, part);
     for (const ObjectId other : index.linked[id])
       if (catalog[other].kind == Kind::kTable || catalog[other].kind == Kind::kSequence) select(in_b, other);
     for (const ObjectId other : index.dependents[id])
       if (catalog[other].kind == Kind::kStatistics && object.kind == Kind::kColumn) select(in_b, other);
     if (!in_b) continue;
-    select(in_b, catalog.schema_of(id));
+    const auto select_prerequisite = [&](ObjectId needed) {
+      if (needed != kNone && (!scope.is_undo || comparison.matching.to_a[needed] == kNone)) select(true, needed);
+    };
+    select_prerequisite(catalog.schema_of(id));
     for (const ObjectId needed : object.dependencies) {
       const Kind kind = catalog[needed].kind;
-      if (!is_part(kind) && !is_view(kind) && kind != Kind::kTable) select(in_b, needed);
+      if (!is_part(kind) && !is_view(kind) && kind != Kind::kTable) select_prerequisite(needed);
     }
   }
   return selection;
+}
+
+std::vector<ObjectId> find_missing_dependents(const Comparison& comparison, const Selection& selection) {
+  const Catalog& b = comparison.b;
+  const CatalogIndex index(b);
+  std::vector<ObjectId> needed, found;
+  std::vector<bool> is_seen = selection.b;
+  for (ObjectId id = 0; id < b.size(); ++id)
+    if (selection.b[id] && (b[id].kind == Kind::kTable || is_part(b[id].kind))) needed.push_back(id);
+  for (size_t i = 0; i < needed.size(); ++i) {
+    for (const auto* others : {&index.dependents, &index.linked, &index.parts}) {
+      for (const ObjectId other : (*others)[needed[i]]) {
+        if (is_seen[other] || comparison.matching.to_a[other] != kNone) continue;
+        is_seen[other] = true;
+        needed.push_back(other);
+        if (!is_part(b[other].kind) || comparison.matching.to_a[b[other].parent] != kNone) found.push_back(other);
+      }
+    }
+  }
+  return found;
+}
+
+SeparatePartitions find_separate_partitions(const Comparison& comparison, const Selection& selection) {
+  const auto& [a, b, matching] = comparison;
+  const auto stays_in_its_tree = [&](ObjectId table) {
+    for (; table != kNone; table = comparison.a[table].link) {
+      if (comparison.matching.to_b[table] == kNone || comparison.differs(table, "link") ||
+          comparison.differs(table, "partition bound") || (comparison.a[table].link == kNone && !selection.a[table]))
+        return false;
+    }
+    return true;
+  };
+  SeparatePartitions separate;
+  for (ObjectId id = 0; id < a.size(); ++id)
+    if (a[id].kind == Kind::kTable && a[id].link != kNone && !stays_in_its_tree(id)) separate.a.insert(a[id].oid);
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    const ObjectId old = matching.to_a[id];
+    if (b[id].kind == Kind::kTable && b[id].link != kNone && (old == kNone || !stays_in_its_tree(old)))
+      separate.b.insert(b[id].oid);
+  }
+  return separate;
 }
 
 }  // namespace helium::diff::schema

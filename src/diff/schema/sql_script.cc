@@ -74,7 +74,7 @@ class ScriptWriter {
     index_relations(comparison_.b, b_relations_);
     if (summary_.table_filters.empty()) return {};
     // The goal is A with the changes of the selected tables.
-    const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true}, summary_.table_filters);
+    const SchemaMerge merge(comparison_, comparison_.a, Fork{.is_linear = true}, {summary_.table_filters});
     if (!check_references(merge.merged().b))
       return fail(ErrorCode::kInvalid, "write the SQL for the selected tables: " + merge.conflicts().front().message,
                   "Select the other table too.");
@@ -92,6 +92,10 @@ class ScriptWriter {
   Status plan() {
     const CatalogIndex a_index(comparison_.a), b_index(comparison_.b);
     moved_ = find_moved_partitions(comparison_);
+    if (!moved_.empty() && reader_.document("raw_catalogs")) {
+      problems_.push_back({"partitions", "This diff was made for a merge, and lists the rows of changed partitions "
+                                         "separately. Run 'helium diff --sql' for a script."});
+    }
     for (const DiffTable& table : summary_.tables) {
       TableWork work = plan_table(comparison_, a_index, b_index, table, find(a_relations_, table.a),
                                   find(b_relations_, table.b), moved_);

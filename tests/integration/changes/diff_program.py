@@ -120,7 +120,7 @@ def run_job(job, env=None):
 def diff_job(a, b, blocks=None, **fields):
     directory = a.endpoint.cluster.dir
     (directory / "blocks.json").write_text(json.dumps(blocks or changed_blocks(a, b)))
-    return {"job": "diff", "a": connection_of(a.endpoint), "b": connection_of(b.endpoint),
+    return {"job": "diff", "for_merge": False, "a": connection_of(a.endpoint), "b": connection_of(b.endpoint),
             "changed_blocks": str(directory / "blocks.json"), "output": str(directory / "diff.sqlite")} | fields
 
 

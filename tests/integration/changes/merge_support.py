@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from harness import failpoints
-from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block
+from harness.cluster import BIN, PG_DISTRIB_DIR, free_port_block, wait_until
 from harness.directories import cluster_directory
 from harness.stock_server import StockServer
 
@@ -84,10 +84,10 @@ class Database:
     def value(self, query):
         return self.sql(query)[0][0]
 
-    def dump(self):
+    def dump(self, *options):
         """Returns the text of pg_dump, which has the schema, the rows, the sequences and helium.merges."""
-        text = subprocess.run([PG_DISTRIB_DIR / f"v{self.server.version}" / "bin" / "pg_dump", self.dsn], check=True,
-                              capture_output=True, text=True).stdout
+        text = subprocess.run([PG_DISTRIB_DIR / f"v{self.server.version}" / "bin" / "pg_dump", *options,
+                               f"{self.dsn} user={self.server.user}"], check=True, capture_output=True, text=True).stdout
         return [line for line in text.splitlines() if not line.startswith(("\\restrict", "\\unrestrict"))]
 
     def drop(self):
@@ -95,22 +95,24 @@ class Database:
 
 
 class Fork:
-    """A target and a source that began as copies. The target also serves as the base, so change it only after diff()."""
+    """A target and a source that began as copies. The target also serves as the base, so change it only with change()."""
 
     def __init__(self, server, directory, base):
         self.directory = directory
         self.target = Database(server)
         self.target.sql(base)
         self.source = Database(server, self.target)
+        self.base = self.target
         self.diff_file = directory / f"{self.target.name}.diff"
         self.report_file = directory / f"{self.target.name}.report"
         with server.connect() as connection:
             connection.execute("CREATE TEMPORARY TABLE marker ()")
             next_oid, next_xid = connection.execute(
                 "SELECT 'marker'::regclass::oid::bigint, pg_current_xact_id()::text::bigint").fetchone()
+        self.numbers = {"next_oid": next_oid, "next_xid": next_xid}
         self.blocks_file = directory / f"{self.target.name}.blocks"
         self.blocks_file.write_text(json.dumps({
-            "fork": {"timeline_id": "0" * 32, "lsn": "0/0", "next_oid": next_oid, "next_xid": next_xid, "is_linear": False},
+            "fork": {"timeline_id": "0" * 32, "lsn": "0/0", "is_linear": False} | self.numbers,
             "floor_lsn": "0/0", "late_transactions": 0, "all_blocks": True, "files": []}))
 
     def diff(self, a=None, b=None, **options):
@@ -122,14 +124,29 @@ class Fork:
         """Runs SQL in the source and in the target, and writes the diff from the base to the source."""
         for statement in [source] if isinstance(source, str) else source:
             self.source.sql(statement)
-        self.diff(**diff_options)
+        has_schema_changes = self.diff(**diff_options)["schema_change_count"]
         if target:
+            if has_schema_changes:  # Only then does a merge read the base.
+                self.base = Database(self.target.server, self.target)
             self.target.sql(target)
         return self
 
+    def migration(self, sql, with_rows=False):
+        """Runs a migration on a copy of the base, as the control plane does, and returns the options for its merge."""
+        migrated = Database(self.target.server, self.base)
+        for setting, in self.base.sql("SELECT unnest(setconfig) FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase "
+                                      "WHERE datname = current_database()"):  # A copy does not have them.
+            migrated.sql("ALTER DATABASE {} SET {} = '{}'".format(migrated.name, *setting.split("=")))
+        result = run_job(self.job(job="migrate", target=migrated.dsn, migration=sql))
+        assert result["outcome"] == "merged", result
+        self.diff(migrated, schema_only=not with_rows)
+        migrated.drop()
+        return {"migration": sql, "rows": with_rows, "migration_changes_schema": result["changes_schema"],
+                "base_is_ancestor": False}
+
     def job(self, **options):
         return {"job": "merge", "diff_file": str(self.diff_file), "report_file": str(self.report_file),
-                "target": self.target.dsn, "mode": "commit", "request_id": "mr-1",
+                "target": self.target.dsn, "base": self.base.dsn, "fork": self.numbers, "mode": "commit", "request_id": "mr-1",
                 "source": {"branch_id": "br-source", "timeline_id": "1" * 32, "lsn": "0/10001000"}} | options
 
     def merge(self, **options):
@@ -139,27 +156,41 @@ class Fork:
         return result
 
     def blocked(self, kind, **options):
-        """Runs a merge that must be blocked and must change nothing. Returns its first problem."""
+        """Like problems(), but returns only the first one."""
+        return self.problems(kind, **options)[0]
+
+    def problems(self, kind, **options):
+        """Runs a merge that must change nothing, and whose first problem must have this kind. Returns its problems."""
         before = self.target.dump()
         result = run_job(self.job(**options))
         assert result["outcome"] == "blocked" and result["problems"][0]["kind"] == kind, result
         assert self.target.dump() == before
-        return result["problems"][0]
+        return result["problems"]
 
     def is_committed(self, request_id="mr-1"):
-        return run_job({"job": "merges", "target": self.target.dsn, "request_id": request_id})["committed"]
+        merges = run_job({"job": "merges", "target": self.target.dsn, "wait": True})["merges"]
+        return request_id in [each["request_id"] for each in merges]
 
     def report(self, entries="conflicts"):
         with contextlib.closing(sqlite3.connect(self.report_file)) as connection:
             return [json.loads(entry) for entry, in connection.execute(f"SELECT entry FROM {entries} ORDER BY number")]
 
     def drop(self):
-        self.source.drop()
-        self.target.drop()
+        for database in {self.source, self.base, self.target}:
+            database.drop()
 
 
 def resolve(conflict, choice, **values):
     return {"id": conflict["id"], "version": conflict["version"], "choice": choice, "values": values}
+
+
+def rules(**by_column):
+    return [{"table": "*", "column": column, "rule": rule} for column, rule in by_column.items()]
+
+
+def wait_for_waiter(database, condition="wait_event_type = 'Lock'"):
+    wait_until(lambda: database.value(f"SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND {condition}"),
+               what=f"a session with {condition}", interval=0.01)
 
 
 def totals(result):

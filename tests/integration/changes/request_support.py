@@ -10,9 +10,9 @@ from harness.cluster import PG_BIN, wait_until
 class Request:
     """A merge request. Each method waits for the work that it starts. `fields` is the latest response."""
 
-    def __init__(self, api, project, wait=True, **body):
+    def __init__(self, api, project, wait=True, planted_bug="", **body):
         self.api = api
-        self.fields = self.send("POST", f"{project}/merge_requests", body)["merge_request"]
+        self.fields = self.send("POST", f"{project}/merge_requests" + (planted_bug and f"?planted_bug={planted_bug}"), body)["merge_request"]
         self.path = f"{project}/merge_requests/{self['id']}"
         if wait:
             self.wait()

@@ -139,14 +139,14 @@ class States:
 
     def script(self, old, new, **options):
         """Returns the script of `diff --sql`, and the objects that it cannot migrate."""
-        path = self.diff(old, new, **options)
+        path = self.diff(old, new, for_merge=False, **options)
         result = run_job(job="sql", diff_file=path, output=path.with_suffix(".sql"))
         return path.with_suffix(".sql").read_text(), [each["object"] for each in result["unsupported"]]
 
-    def merge(self, diff_file, mode="commit", **options):
-        """Merges a diff into A, and returns the job's result."""
+    def merge(self, diff_file, mode="commit", base=None, **options):
+        """Merges a diff into A, and returns the job's result. `base` is a copy of A from before A has changed."""
         return run_job(job="merge", diff_file=diff_file, report_file=diff_file.with_suffix(".report"), target=self.a.dsn,
-                       mode=mode, request_id=f"mr-{next(_numbers)}",
+                       base=(base or self.a).dsn, mode=mode, request_id=f"mr-{next(_numbers)}",
                        source={"branch_id": "br-b", "timeline_id": "1" * 32, "lsn": "0/1000"}, **options)
 
     def check_scripts(self, context="", is_linear=True):

@@ -89,12 +89,12 @@ def test_a_diff_and_the_tools_of_agents_list_all_tables(api, changed):
     assert len(names) == len(set(names)) == TABLES + 1
 
 
-def test_a_merge_with_an_edited_script(changed):
+def test_a_merge_with_a_migration(changed):
     source, target = changed
     request = open_merge(source, target).expect("ready")
-    scripts = {name: request["scripts"][name] + "\n-- Reviewed." for name in ("before", "after")}
-    assert len(scripts["before"]) > 64 << 10
-    request.patch(scripts=scripts).expect("ready").post("merge").expect("merged")
+    migration = request["scripts"]["before"] + "\n-- Reviewed."
+    assert len(migration) > 64 << 10
+    request.patch(migration=migration, with_rows=True).expect("ready").post("merge").expect("merged")
     assert total(target, "amount + length(coalesce(a_column_of_the_next_release, ''))") == 3 * TABLES
 
 

@@ -24,7 +24,9 @@ LONG = pytest.mark.long
 @pytest.fixture(scope="module")
 def load(api):
     target = api.project()
-    target.sql("CREATE TABLE event (n int)")
+    target.sql("""CREATE TABLE event (n int);
+                  CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NULL; END';
+                  CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON event INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wait()""")
     return Pgbench(target).initialize()
 
 
@@ -76,6 +78,13 @@ def test_control_dies_during_the_preparation(api, load, source, step):
     check_outcome(request, load.branch, "ready")
 
 
+@LONG
+def test_control_dies_after_it_has_migrated_a_copy_of_the_base(api, load, source):
+    with control_dies(api.cluster, "merge_dies_at", "after copy of base"):
+        request = open_merge(source, load.branch, wait=False, migration=f"INSERT INTO event SELECT generate_series(1, {ROWS})")
+    check_outcome(request, load.branch, "ready")
+
+
 @pytest.mark.parametrize("step, status", [pytest.param("before merge", "merged", marks=LONG), pytest.param("before program", "ready", marks=LONG),
                                           ("after commit", "merged"), pytest.param("after merge", "merged", marks=LONG)])
 def test_control_dies_during_the_merge(api, load, source, step, status):
@@ -98,12 +107,12 @@ def find_child(pid, program):
 @pytest.mark.parametrize("victim", ["control", "control twice", "helium_diff", "backend"])
 def test_a_process_dies_after_the_rows_were_written(api, load, source, victim):
     target, cluster = load.branch, api.cluster
-    request = open_merge(source, target, scripts={"after": "SELECT pg_advisory_xact_lock(7)"}).expect("ready")
+    request = open_merge(source, target).expect("ready")
     waiting = "SELECT max(pid) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
     with target.connect() as holder:
         holder.execute("SELECT pg_advisory_lock(7)")
         request.post("merge", wait=False)
-        wait_until(lambda: target.sql(waiting), 120, "the second script to wait")
+        wait_until(lambda: target.sql(waiting), 120, "the trigger to wait")
         if victim == "backend":
             target.sql(f"SELECT pg_terminate_backend(({waiting}))")
         elif victim == "helium_diff":

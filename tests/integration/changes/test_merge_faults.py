@@ -9,16 +9,11 @@ import pytest
 
 from harness import failpoints
 from harness.cluster import PG_DISTRIB_DIR, wait_until
-from merge_support import finish_job, fork, merge_server, run_job, start_job, totals  # noqa: F401
+from merge_support import finish_job, fork, merge_server, run_job, start_job, totals, wait_for_waiter  # noqa: F401
 
 TWO_TABLES = """CREATE TABLE a (id int PRIMARY KEY, x int); CREATE TABLE b (id int PRIMARY KEY, x int);
                 INSERT INTO a VALUES (1, 0), (2, 0); INSERT INTO b VALUES (1, 0), (2, 0)"""
 CHANGE_BOTH = "UPDATE a SET x = 1 WHERE id = 1; UPDATE b SET x = 1 WHERE id = 1"
-
-
-def wait_for_waiter(database, condition="wait_event_type = 'Lock'"):
-    wait_until(lambda: database.value(f"SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND {condition}"),
-               what=f"a session with {condition}", interval=0.01)
 
 
 def pgbench(database, *options):
@@ -85,7 +80,7 @@ def test_the_outcome_is_not_decided_while_the_backend_of_a_killed_job_can_still_
         blocker.execute("SELECT pg_advisory_lock(1)")
         job = start_job(f.job(scripts={"before": hold}))
         wait_for_waiter(f.target, "wait_event = 'advisory' AND query = 'COMMIT'")
-        line = finish_job(start_job({"job": "merges", "target": f.target.dsn, "request_id": "mr-1", "lock_timeout_ms": 1}))
+        line = finish_job(start_job({"job": "merges", "target": f.target.dsn, "wait": True, "lock_timeout_ms": 1}))
         assert line["error"]["code"] == "timeout"
         job.kill()
         finish_job(job)
@@ -106,7 +101,7 @@ def test_the_merge_gives_way_to_a_transaction_that_locks_in_another_order_and_se
 def test_a_lock_timeout_and_a_cancel_change_nothing(fork):
     f = fork(TWO_TABLES).change(CHANGE_BOTH)
     with f.target.connect(autocommit=False) as application:
-        application.execute("SELECT FROM b WHERE id = 2 FOR SHARE")
+        application.execute("SELECT FROM b WHERE id = 1 FOR SHARE")
         error = finish_job(start_job(f.job(lock_timeout_ms=1)))["error"]
         assert error["code"] == "timeout" and "public.b" in error["message"]
         job = start_job(f.job())

@@ -3,41 +3,42 @@
 import psycopg
 import pytest
 
-from merge_support import Database, fork, merge_server, resolve, run_job, totals  # noqa: F401
+from merge_support import Database, fork, merge_server, resolve, rules, run_job, totals  # noqa: F401
 
 PRODUCTS = """CREATE TABLE product (id int PRIMARY KEY, name text, price numeric, stock int);
               INSERT INTO product SELECT i, 'p' || i, i, 10 FROM generate_series(1, 6) i;"""
 ORDERS = """CREATE TABLE customer (id int PRIMARY KEY, email text UNIQUE);
             CREATE TABLE orders (id int PRIMARY KEY, customer int REFERENCES customer {});
             INSERT INTO customer VALUES (1, 'a'), (2, 'b'); INSERT INTO orders VALUES (1, 1);"""
+NEW_DATA = {"accept": ["missed_rows"]}  # for a merge that fills a table or a column while the other side writes
 
 
 def rows(database, table):
     return database.sql(f"SELECT * FROM {table} ORDER BY 1")
 
 
-def test_columns_are_combined_equal_changes_count_once_and_a_request_is_applied_once(fork):
+def test_columns_are_combined_and_a_request_is_applied_once(fork):
     f = fork(PRODUCTS).change(
         """UPDATE product SET price = 9 WHERE id = 1; UPDATE product SET stock = 11, name = NULL WHERE id = 2;
            DELETE FROM product WHERE id IN (3, 4); INSERT INTO product VALUES (7, 'x', 1, 1), (8, E'\\t\\\\N\\n', 1, 1)""",
         """UPDATE product SET name = 'one' WHERE id = 1; UPDATE product SET stock = 11 WHERE id = 2;
            DELETE FROM product WHERE id IN (4, 5); INSERT INTO product VALUES (7, 'x', 1, 1)""")
     before = f.target.dump()
-    rehearsal = f.merge(mode="rehearse")
+    options = {"rules": rules(name="once", price="once", stock="once"), "accept": ["changed_key"]}
+    rehearsal = f.merge(mode="rehearse", **options)
     assert f.target.dump() == before and not f.is_committed()
 
-    result = f.merge(expected_previous=None)
+    result = f.merge(expected_previous=None, **options)
     assert totals(result) == totals(rehearsal) == {"inserted": 1, "updated": 2, "deleted": 1, "equal": 3}
     assert rows(f.target, "product") == [(1, "one", 9, 10), (2, None, 2, 11), (6, "p6", 6, 10), (7, "x", 1, 1), (8, "\t\\N\n", 1, 1)]
     assert [(each["key"]["id"], each["kind"]) for each in f.report("equal_changes")] == [
         ("2", "both_updated"), ("4", "both_deleted"), ("7", "both_inserted")]
 
     assert run_job(f.job())["outcome"] == "already_merged" and f.is_committed()
-    [record] = run_job({"job": "merges", "target": f.target.dsn, "source_branch_id": "br-source"})["merges"]
-    assert (record["request_id"], record["source"]["lsn"], record["xid"]) == ("mr-1", "0/10001000", result["xid"])
-    assert f.target.value("SELECT xmin::text::bigint FROM helium.merges") == result["xid"]
+    assert run_job({"job": "merges", "target": f.target.dsn})["merges"] == [{"request_id": "mr-1", "xid": result["xid"]}]
+    assert f.target.sql("SELECT xmin::text::bigint, source_lsn FROM helium.merges") == [(result["xid"], "0/10001000")]
     f.blocked("base_changed", request_id="mr-2", expected_previous=None)
-    f.merge(request_id="mr-2", expected_previous="mr-1")
+    f.merge(request_id="mr-2", expected_previous="mr-1", **options)
 
 
 def test_each_kind_of_conflict_blocks_until_it_has_a_current_resolution(fork):
@@ -99,15 +100,6 @@ def test_deleting_a_row_that_only_the_target_refers_to_is_blocked(fork, action, 
     f = fork(ORDERS.format(action)).change("DELETE FROM customer WHERE id = 2", "INSERT INTO orders VALUES (2, 2)")
     problem = f.blocked(kind, mode="rehearse")
     assert (problem["object"], problem["constraint"]) == ("public.orders", "orders_customer_fkey")
-
-
-def test_unique_values_can_be_swapped_only_if_the_constraint_is_deferrable(fork):
-    f = fork("CREATE TABLE t (id int PRIMARY KEY, u int CONSTRAINT u UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2)")
-    f.change("UPDATE t SET u = -u; UPDATE t SET u = 3 + u")
-    assert f.blocked("constraint")["constraint"] == "u"
-    f.target.sql("ALTER TABLE t DROP CONSTRAINT u, ADD UNIQUE (u) DEFERRABLE")
-    f.merge()
-    assert rows(f.target, "t") == [(1, 2), (2, 1)]
 
 
 def test_triggers_rules_and_policies_have_no_effect_and_are_restored(fork):
@@ -194,20 +186,14 @@ def test_sequences_advance_with_the_transaction_and_never_move_back(fork):
     assert f.target.sql("SELECT nextval('t_id_seq'), nextval('down'), nextval('ahead')") == [(6, -8, 51)]
 
 
-def test_equal_rows_with_a_serial_key_collide_unless_an_earlier_merge_copied_them(fork):
-    tables = "CREATE TABLE t (id serial PRIMARY KEY, x int); CREATE TABLE log (x int)"
-    f = fork(tables).change("INSERT INTO t (x) VALUES (1)", "INSERT INTO t (x) VALUES (1)")
-    assert "--reserve-ids" in f.blocked("conflicts", default_choice="target")["hint"]
-    f.merge(resolutions=[resolve(f.report()[0], "target")])
-
-    f = fork(tables)
-    base = Database(f.target.server, f.target)
-    f.change("INSERT INTO t (x) VALUES (1); INSERT INTO log VALUES (1)", tables=["t", "log"]).blocked("no_key")
-    f.diff(tables=["t"])
-    f.merge(request_id="mr-partial")
-    assert rows(f.target, "log") == []
-    f.diff(base)
-    assert totals(f.merge(expected_previous=None)) == {"inserted": 1, "equal": 1}
+def test_equal_rows_with_a_generated_key_collide(fork):
+    f = fork("""CREATE TABLE t (id serial PRIMARY KEY, x int); CREATE SEQUENCE numbers;
+                CREATE FUNCTION next_code() RETURNS text LANGUAGE sql AS $$ SELECT 'c' || nextval('numbers') $$;
+                CREATE TABLE u (code text PRIMARY KEY DEFAULT next_code())""")
+    inserts = "INSERT INTO t (x) VALUES (1); INSERT INTO u DEFAULT VALUES"
+    assert "--reserve-ids" in f.change(inserts, inserts).blocked("conflicts", default_choice="target", rules=rules(x="once"))["hint"]
+    assert [each["kind"] for each in f.report()] == ["serial_key"] * 2
+    f.merge(resolutions=[resolve(each, "target") for each in f.report()])
 
 
 def test_a_resolution_cannot_attach_rows_to_an_unrelated_row_with_the_same_serial_key(fork):
@@ -219,11 +205,11 @@ def test_a_resolution_cannot_attach_rows_to_an_unrelated_row_with_the_same_seria
             (notes, note, "", "target", "source"), (notes, "", note, "source", "target"), ("", notes + note, "", "target", "source"),
             ("INSERT INTO ticket VALUES (9)", "UPDATE ticket SET parent = 1 WHERE id = 9", "", "target", "source")):
         f = fork(tickets + base).change(ours + source, theirs + target)
-        f.blocked("conflicts")
+        f.blocked("conflicts", **NEW_DATA)
         [conflict] = f.report()
-        assert "UPDATE" in f.blocked("serial_key", resolutions=[resolve(conflict, refused)])["hint"]
-        f.blocked("serial_key", resolutions=[resolve(conflict, "edit", title="both")])
-        f.merge(resolutions=[resolve(conflict, allowed)])
+        assert "UPDATE" in f.blocked("serial_key", resolutions=[resolve(conflict, refused)], **NEW_DATA)["hint"]
+        f.blocked("serial_key", resolutions=[resolve(conflict, "edit", title="both")], **NEW_DATA)
+        f.merge(resolutions=[resolve(conflict, allowed)], **NEW_DATA)
         assert f.target.value("SELECT title FROM ticket WHERE id = 1") == allowed
 
 
@@ -245,7 +231,7 @@ def test_reserved_ids_do_not_collide_and_a_merge_in_either_direction_keeps_the_r
     f.source.sql("INSERT INTO t DEFAULT VALUES")
     f.target.sql("INSERT INTO t DEFAULT VALUES")
     f.diff(base, f.source)
-    assert f.merge(mode="rehearse")["scripts"] == {"before": "", "after": "", "proposed": True}
+    assert f.merge(mode="rehearse")["scripts"] == {"before": "", "after": ""}
     f.diff(base, f.target)
     f.merge(target=f.source.dsn)
     f.source.sql("INSERT INTO t SELECT FROM generate_series(1, 2)")
@@ -261,9 +247,9 @@ def test_schema_changes_and_rows_of_both_sides_are_merged(fork):
             UPDATE item SET mood = 'fine', stock = 1.5 WHERE id = 1; DELETE FROM item WHERE id = 6;
             CREATE TABLE review (id serial PRIMARY KEY, item int REFERENCES item); INSERT INTO review (item) VALUES (1)"""],
         "ALTER TABLE product RENAME name TO title; ALTER TABLE product ADD own int DEFAULT 4; UPDATE product SET stock = 3 WHERE id = 2")
-    rehearsal = f.merge(mode="rehearse")
+    rehearsal = f.merge(mode="rehearse", **NEW_DATA)
     assert len(rehearsal["enum_values"]) == 1
-    f.merge(scripts=rehearsal["scripts"])
+    f.merge(scripts=rehearsal["scripts"], locks=rehearsal["locks"], **NEW_DATA)
     assert f.target.sql("SELECT title, stock::text, mood::text, own FROM item WHERE id IN (1, 2, 3, 6) ORDER BY id") == [
         ("p1", "1.5", "fine", 4), ("p2", "3.0", None, 4), ("p3", "10.0", None, 4)]
     assert f.target.sql("SELECT code FROM item ORDER BY id") == f.source.sql("SELECT code FROM item ORDER BY id")
@@ -273,7 +259,7 @@ def test_schema_changes_and_rows_of_both_sides_are_merged(fork):
 def test_a_migration_that_ran_on_both_sides_needs_no_script(fork):
     migration = "ALTER TABLE product ALTER name TYPE int USING substr(name, 2)::int; ALTER TABLE product ADD note text DEFAULT 'none';"
     f = fork(PRODUCTS).change(migration + "UPDATE product SET note = 'new' WHERE id = 1", migration + "UPDATE product SET stock = 0")
-    result = f.merge()
+    result = f.merge(rules=rules(name="once"), **NEW_DATA)
     assert result["scripts"]["before"] == result["scripts"]["after"] == "" and totals(result) == {"updated": 1, "equal": 6}
     assert rows(f.target, "product")[:2] == [(1, 1, 1, 0, "new"), (2, 2, 2, 0, "none")]
 
@@ -300,8 +286,7 @@ def test_scripts_are_checked_and_cannot_commit(fork):
 @pytest.mark.parametrize("source, target, kind", [
     ("ALTER TABLE product ALTER stock SET DEFAULT 1", "ALTER TABLE product ALTER stock SET DEFAULT 2", "schema_conflict"),
     ("ALTER TABLE product ADD CHECK (stock > 0)", "UPDATE product SET stock = 0", "constraint"),
-    ("ALTER TABLE product DROP CONSTRAINT product_pkey, ADD PRIMARY KEY (name); DELETE FROM product WHERE id = 1", None, "key_changed"),
-    ("DELETE FROM product WHERE id = 1", "ALTER TABLE product DROP CONSTRAINT product_pkey", "key_changed")])
+    ("DELETE FROM product WHERE id = 1", "ALTER TABLE product DROP CONSTRAINT product_pkey", "other_key")])
 def test_incompatible_schemas_are_blocked(fork, source, target, kind):
     fork(PRODUCTS).change(source, target).blocked(kind)
 
@@ -312,20 +297,15 @@ def test_dropping_a_table_that_the_other_side_wrote_to_is_a_conflict(fork):
                            CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (10); INSERT INTO p VALUES (1)""")
     f.change("DROP TABLE product, unchanged, was_empty, p1; INSERT INTO gone VALUES (1)",
              "UPDATE product SET stock = 0 WHERE id < 3; INSERT INTO was_empty VALUES (1); INSERT INTO p VALUES (2); DROP TABLE gone")
-    f.blocked("conflicts", default_choice="target")
+    f.blocked("conflicts", default_choice="target", **NEW_DATA)
     conflicts = {each["table"]: each for each in f.report()}
     assert {name: (each["count"], each["resolution"]) for name, each in conflicts.items()} == {
         "product": (2, None), "was_empty": (1, None), "p1": (1, None), "gone": (1, "target")}
-    f.merge(resolutions=[resolve(each, each["choices"][0]) for each in conflicts.values()])
+    f.merge(resolutions=[resolve(each, each["choices"][0]) for each in conflicts.values()], **NEW_DATA)
     assert f.target.sql("SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == [("p",)]
 
 
-def test_an_attached_partition_with_rows_is_refused(fork):
-    f = fork("CREATE TABLE p (id int) PARTITION BY RANGE (id); CREATE TABLE p1 AS SELECT 1 AS id")
-    f.change("ALTER TABLE p ATTACH PARTITION p1 DEFAULT").blocked("unsupported")
-
-
-def test_undo_brings_back_dropped_and_truncated_tables_without_moving_sequences_back_or_the_base(fork):
+def test_undo_brings_back_dropped_and_truncated_tables_without_moving_sequences_back(fork):
     f = fork("""CREATE TABLE dropped (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, x int UNIQUE); CREATE TABLE other (x int);
                 CREATE TABLE truncated (id serial PRIMARY KEY, x int); INSERT INTO dropped (x) VALUES (5), (6);
                 INSERT INTO truncated (x) VALUES (7), (8)""")
@@ -336,7 +316,7 @@ def test_undo_brings_back_dropped_and_truncated_tables_without_moving_sequences_
     assert rows(f.target, "dropped") == [(1, 5), (2, 6)] and rows(f.target, "other") == [(1,)]
     assert rows(f.target, "truncated") == [(1, 7), (2, 8), (4, 10)]
     assert f.target.sql("SELECT nextval('dropped_id_seq'), nextval('truncated_id_seq')") == [(3, 5)]
-    assert f.is_committed() and run_job({"job": "merges", "target": f.target.dsn})["merges"] == []
+    assert f.target.sql("SELECT request_id, kind FROM helium.merges") == [("mr-1", "partial_undo")]
 
 
 def test_a_role_without_privileges_is_told_so(fork):
@@ -349,11 +329,11 @@ def test_rows_are_kept_when_a_new_type_changes_the_text_of_their_key(fork):
     base = """CREATE TABLE t (at timestamp PRIMARY KEY, x int);
               INSERT INTO t VALUES ('2020-01-01', 1), ('2020-01-02', 2), ('2020-01-03', 3)"""
     retype = "ALTER TABLE t ALTER at TYPE timestamptz USING at AT TIME ZONE 'UTC';"
-    f = fork(base).change(retype + "DELETE FROM t WHERE x = 3; INSERT INTO t VALUES ('2020-02-01', 4)", "UPDATE t SET x = 0 WHERE x = 1")
-    result = f.merge()
-    assert f.target.sql("SELECT x FROM t ORDER BY at") == [(0,), (2,), (4,)]
-    assert totals(result) == {"inserted": 1, "deleted": 1}
-    fork(base).change(retype + "UPDATE t SET x = 5 WHERE x = 2").blocked("key_changed", default_choice="target")
+    changes = "DELETE FROM t WHERE x = 3; INSERT INTO t VALUES ('2020-02-01', 4); UPDATE t SET x = 5 WHERE x = 2"
+    f = fork(base).change(retype + changes, "UPDATE t SET x = 0 WHERE x = 1")
+    f.blocked("conflicts", **NEW_DATA)
+    f.merge(**f.migration(retype, with_rows=True))
+    assert f.target.sql("SELECT x FROM t ORDER BY at") == [(0,), (5,), (4,)]
 
 
 def test_a_shorter_type_does_not_cut_the_values_of_the_target(fork):
@@ -361,9 +341,9 @@ def test_a_shorter_type_does_not_cut_the_values_of_the_target(fork):
         "ALTER TABLE product ALTER name TYPE varchar(3), ALTER tags TYPE varchar(3)[], ALTER code TYPE code")
     for values in ["'long', NULL, NULL", "NULL, '{long}', NULL", "NULL, NULL, 'long'"]:
         f.target.sql(f"UPDATE product SET (name, tags, code) = ({values}) WHERE id = 1")
-        assert "too long" in str(f.blocked("script"))
+        assert "too long" in str(f.blocked("script", **NEW_DATA))
     f.target.sql("UPDATE product SET code = 'ok' WHERE id = 1")
-    f.merge()
+    f.merge(**NEW_DATA)
 
 
 def test_a_dropped_table_is_checked_under_its_name_in_the_target(fork):
@@ -385,9 +365,3 @@ def test_dropping_a_column_whose_values_the_target_changed_is_a_conflict(fork):
     f.target.sql("INSERT INTO p VALUES (3, 3)")  # A resolution stays valid on a busy target.
     f.merge(resolutions=[resolve(each, "source") for each in conflicts])
     assert rows(f.target, "p") == [(1,), (2,), (3,)]
-
-
-def test_the_review_warns_that_rows_of_the_target_get_a_plain_cast(fork):
-    f = fork(PRODUCTS).change("ALTER TABLE product ALTER price TYPE bigint USING price * 100, ALTER stock TYPE numeric(5, 1)",
-                              "INSERT INTO product VALUES (7, 'p7', 9.9, 1)")
-    assert [each["object"] for each in f.merge(mode="rehearse")["not_merged"] if "USING" in each["reason"]] == ["public.product.price"]

@@ -104,20 +104,21 @@ def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
         assert "no admin has approved" in caller.expect_error(403, "POST", request.path + "/merge", {"revision": request["revision"]})
     viewer = api.cluster.key("viewer", "--read-only")
     viewer.expect_error(403, "GET", request.path)
-    assert not {"scripts", "result", "error"} & set(viewer("GET", f"{shop.project}/merge_requests")["merge_requests"][0])
+    assert not {"scripts", "migration", "result", "error"} & set(viewer("GET", f"{shop.project}/merge_requests")["merge_requests"][0])
 
     reviewed = request.post("approve", api)["revision"]
-    request.patch(scripts={"after": "UPDATE product SET name = 'scripted' WHERE id = 3"}).expect("ready")
+    request.patch(migration="UPDATE product SET name = 'scripted' WHERE price = 99", with_rows=True).expect("ready")
     member.expect_error(409, "POST", request.path + "/merge", {"revision": reviewed})
     member.expect_error(403, "POST", request.path + "/merge", {"revision": request["revision"]})
     api.expect_error(409, "POST", request.path + "/approve", {"revision": reviewed})
     assert rows(shop, "SELECT name, price FROM product WHERE id = 3") == [("c", 30)]
 
     set_price(dev, 3, 666)  # The request has pinned an earlier state.
+    shop.sql("INSERT INTO product VALUES (4, 'd', 99)")
     run(shop, "merge-request", "approve", request["id"], "--revision", str(request["revision"]))
     request.post("merge").expect("merged")
     assert request["merged_by"] == "member@example.com"
-    assert rows(shop, "SELECT name, price FROM product ORDER BY id") == [("a", 0), ("b", 25), ("scripted", 31)]
+    assert rows(shop, "SELECT name, price FROM product ORDER BY id") == [("a", 0), ("b", 25), ("c", 31), ("scripted", 99)]
     member.expect_error(409, "POST", request.path + "/merge", {"revision": request["revision"]})
 
     undo = Request(project_key, shop.project, kind="revert_merge", merge_request_id=request["id"]).expect("ready")
@@ -127,7 +128,7 @@ def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
     member.expect_error(403, "POST", f"{shop.project}/merge_requests", {"source_branch_id": dev.id})
     run(shop, "merge-request", "approve", undo["id"], "--yes")
     assert "Undid the changes" in run(shop, "merge-request", "apply", undo["id"], "--yes").stdout
-    assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30)]
+    assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30), (4, 99)]
 
     # The base of these two branches is a past state of the protected branches.
     protect(dev)
@@ -142,15 +143,15 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     target = f"host=127.0.0.1 port={shop.open_port()} dbname=neondb user=neondb_owner password={shop.password}"
     attack = f"SELECT public.dblink_exec('{target}', 'UPDATE product SET price = price + 1')"
     dev.sql(attack)  # An ordinary branch can do this.
-    open_merge(dev, shop, scripts={"before": attack}).expect("conflicts", "cannot connect to another server").post("close")
+    open_merge(dev, shop, migration=attack).expect("conflicts", "cannot connect to another server").post("close")
     assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
     verifier = "SELECT rolpassword FROM pg_authid WHERE rolname = 'neondb_owner'"
-    request = open_merge(dev, shop, scripts={"before": f"DO $$ BEGIN RAISE 'found %', ({verifier}); END $$"})
+    request = open_merge(dev, shop, migration=f"DO $$ BEGIN RAISE 'found %', ({verifier}); END $$")
     found = request.expect("conflicts")["result"]["problems"][0]["detail"]
     assert "found SCRAM-SHA-256" in found and shop.sql(verifier) not in found
     api.cluster.helium("endpoint", "set", shop.endpoint_id, "-c", "app.signing=marker", "-c", "geqo_effort=7")
     settings = "DO $$ BEGIN RAISE 'found % %', current_setting('app.signing', true), current_setting('geqo_effort'); END $$"
-    assert request.patch(scripts={"before": settings}).expect("conflicts")["result"]["problems"][0]["detail"] == "found <NULL> 7"
+    assert request.patch(migration=settings).expect("conflicts")["result"]["problems"][0]["detail"] == "found <NULL> 7"
     request.post("close")
     wait_for_clean_up(shop, snapshots=0)
 
@@ -207,6 +208,8 @@ def test_bad_requests_are_refused(api, shop):
             (400, "different branches", {"source_branch_id": shop.id, "target_branch_id": shop.id}),
             (400, "only for the kind", {"source_branch_id": dev.id, "lsn": "0/1"}),
             (400, "only these fields", {"source_branch_id": dev.id, "table": "product"}),
+            (400, "must not be empty", {"source_branch_id": dev.id, "migration": " "}),
+            (400, "schema_only", {"source_branch_id": dev.id, "migration": "SELECT", "schema_only": True}),
             (400, "superuser", {"source_branch_id": dev.id, "role_name": "cloud_admin"}),
             (404, "database", {"source_branch_id": dev.id, "database_name": "other"}),
             (422, "no read_write endpoint", {"source_branch_id": shop.id, "target_branch_id": dev.id}),
@@ -221,7 +224,7 @@ def test_bad_requests_are_refused(api, shop):
 
 
 @pytest.mark.long
-def test_conflicts_on_the_command_line(api, shop, tmp_path):
+def test_conflicts_on_the_command_line(api, shop):
     dev = shop.child(name="dev")
     dev.sql("UPDATE product SET price = price + 1; CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
     shop.sql("UPDATE product SET price = 0")
@@ -231,12 +234,12 @@ def test_conflicts_on_the_command_line(api, shop, tmp_path):
     options = ["--resolve", f"{ids[0]}=target", "--resolve", ids[1] + '={"price": 7}', "--on-conflict", "source"]
     assert "The rehearsal passed" in run(shop, "merge", "dev", "--dry-run", *options).stdout
     assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 0)]
-    (tmp_path / "after.sql").write_text("COMMENT ON TABLE product IS 'merged'")
-    merge(dev, shop, "--table", "product", "--after", str(tmp_path / "after.sql"), *options)
+    merge(dev, shop, "--table", "product", *options)
     assert rows(shop, PRICES) == [(1, 0), (2, 7), (3, 31)]
-    assert rows(shop, "SELECT obj_description('product'::regclass), to_regclass('other')") == [("merged", None)]
+    assert shop.sql("SELECT to_regclass('other')") is None
 
-    # A merge of selected tables has not moved the base, so two conflicts are back. A terminal asks about them.
+    # The next merge takes the other table and the new changes. A terminal asks about the conflicts.
+    dev.sql("UPDATE product SET price = price + 100 WHERE id < 3")
     terminal, device = pty.openpty()
     os.write(terminal, b"what\ns\ne\n8\ny\n")
     result = subprocess.run([api.cluster.bin / "helium", "merge", "dev", "--project", shop.project_id], cwd=api.cluster.dir,
@@ -244,7 +247,7 @@ def test_conflicts_on_the_command_line(api, shop, tmp_path):
     assert result.returncode == 0, os.read(terminal, 65536)
     os.close(terminal)
     os.close(device)
-    assert rows(shop, PRICES) == [(1, 11), (2, 8), (3, 31)] and shop.sql("SELECT count(*) FROM other") == 1
+    assert rows(shop, PRICES) == [(1, 111), (2, 8), (3, 31)] and shop.sql("SELECT count(*) FROM other") == 1
 
     listed = api("GET", f"{shop.project}/merge_requests?limit=3")
     listed["merge_requests"] += api("GET", f"{shop.project}/merge_requests?cursor={listed['pagination']['next']}")["merge_requests"]
@@ -257,7 +260,7 @@ def test_ctrl_c_cancels_a_merge_that_waits_for_a_lock(api, shop):
     dev = shop.child()
     set_price(dev, 1, 11)
     with shop.connect() as holder, holder.transaction():
-        holder.execute("UPDATE product SET name = name WHERE id = 3")
+        holder.execute("UPDATE product SET name = name WHERE id = 1")
         command = subprocess.Popen([api.cluster.bin / "helium", "merge", dev.id, "--yes", "--project", shop.project_id],
                                    cwd=api.cluster.dir, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         wait_until(lambda: shop.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the merge to wait")
@@ -350,7 +353,7 @@ def test_a_restricted_key_only_proposes_its_own_branches(api, shop):
     path = f"{shop.project}/merge_requests"
     assert [each["id"] for each in key("GET", path)["merge_requests"]] == [request["id"]]
     assert key("GET", f"{shop.project}/diffs/{request['diff_id']}")["diff"]["summary"]["rows_changed"] == 1
-    key.expect_error(404, "PATCH", others.path, {"scripts": {"before": "DROP TABLE product"}})
+    key.expect_error(404, "PATCH", others.path, {"migration": "DROP TABLE product"})
     for action in ("approve", "merge"):
         key.expect_error(403, "POST", f"{request.path}/{action}", {"revision": 1})
     for body in ({"source_branch_id": others["source_branch_id"]}, {"source_branch_id": shop.id, "target_branch_id": own.id},

@@ -19,8 +19,12 @@ def merge_changes(states, fork, source, target, **options):
     both = states(fork)
     both.b.run(source)
     diff_file = both.diff(both.a, both.b)
+    base = Database(both.a.server, both.a)
     both.a.run(target)
-    return both, both.merge(diff_file, **options)
+    try:
+        return both, both.merge(diff_file, base=base, **options)
+    finally:
+        base.drop()
 
 
 def assert_merged(result):
@@ -40,7 +44,7 @@ def test_an_unchanged_target_becomes_the_source_when(states, name):
 @pytest.mark.parametrize("name", CASES)
 def test_a_migration_that_ran_on_both_sides_needs_no_script_when(states, name):
     fork, changes = CASES[name]
-    _, result = merge_changes(states, fork, changes, changes, mode="rehearse")
+    _, result = merge_changes(states, fork, changes, changes, mode="rehearse", accept=["missed_rows"])
     assert [problem for problem in result["problems"] if problem["kind"].startswith("s")] == []
     assert (result["scripts"]["before"], result["scripts"]["after"], result["enum_values"]) == ("", "", [])
 
@@ -60,7 +64,7 @@ def test_changes_of_both_sides_are_combined(states):
     target = """
         ALTER TYPE size ADD VALUE 'l'; INSERT INTO t VALUES (2, 20); CREATE VIEW v AS SELECT price FROM t; COMMENT ON VIEW v IS 'own';
         ALTER TABLE t ADD note text; CREATE TABLE p3 PARTITION OF p FOR VALUES IN (3); ALTER TABLE p ADD b int; GRANT INSERT ON t TO team;"""
-    both, result = merge_changes(states, SHOP, source, target)
+    both, result = merge_changes(states, SHOP, source, target, accept=["missed_rows"])
     assert_merged(result)
     with both.a.connect() as connection:
         assert connection.execute("SELECT id, stock, code IS NOT NULL FROM t ORDER BY id").fetchall() == [(1, 5, True), (2, 5, True)]
@@ -100,7 +104,8 @@ def check_repeated_merges(states, seed):
     base = Database(both.a.server, both.b)
     try:
         history += "-- The first merge was here.\n" + run_history(both.b, seed + 0.5, 20, 0)
-        result = both.merge(both.diff(base, both.b), base_is_ancestor=False, fork=both.fork, generation=2)
+        result = both.merge(both.diff(base, both.b), base=base, base_is_ancestor=False, fork=both.fork,
+                            identities=result["identities"])
     finally:
         base.drop()
     if not any("a value that was renamed" in problem["message"] for problem in result["problems"]):
@@ -114,7 +119,7 @@ def check_changes_on_both_sides(states, seed):
     history = run_history(both.b, seed, 8, 0)
     diff_file = both.diff(both.a, both.b)
     history += "-- The target:\n" + run_history(both.a, -seed, 8, 0)
-    result = both.merge(diff_file)
+    result = both.merge(diff_file, accept=["missed_rows"])
     assert {problem["kind"] for problem in result["problems"]} <= {"schema_conflict", "unsupported"}, (result["problems"], history)
 
 

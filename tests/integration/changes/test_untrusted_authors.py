@@ -110,10 +110,11 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     assert work.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'of_extension' AND nspowner = 10") == cluster.is_isolated
     assert not work.sql("SELECT bool_or(rolbypassrls) FROM pg_roles WHERE rolname <> 'cloud_admin'")
 
-    work.sql("UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
-    request = open_merge(work, main, agent, scripts={"before": "DO $$ BEGIN RAISE 'escapes: <%>', escapes(); END $$"})
+    with work.connect() as connection, connection.transaction():
+        connection.execute(RUNS_AT_COMMIT + "; UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
+    request = open_merge(work, main, agent, migration="DO $$ BEGIN RAISE 'escapes: <%>', escapes(); END $$")
     assert request.expect("conflicts")["result"]["problems"][0]["detail"] == "escapes: <>"
-    request.patch(scripts={"after": RUNS_AT_COMMIT}).expect("ready")
+    request.patch(migration=RUNS_AT_COMMIT, with_rows=True).expect("ready")
     assert [each["object"] for each in request["result"]["stored_code"]] == ["function public.at_commit()", "trigger at_commit on table public.queue"]
     assert "Runs later: trigger at_commit" in run(main, "merge-request", "show", request["id"]).stdout
     request.post("approve", api)
@@ -171,11 +172,11 @@ def test_a_script_cannot_hide_what_it_does_from_the_review(cluster):
     only_in_the_merge = """DO $$ BEGIN
         IF current_setting('autovacuum')::bool THEN CREATE FUNCTION public.hidden() RETURNS int LANGUAGE sql AS 'SELECT 1'; END IF;
     END $$"""
-    request = open_merge(work, main, scripts={"before": only_in_the_merge}).expect("ready")
+    request = open_merge(work, main, migration=only_in_the_merge).expect("ready")
     assert request["result"]["stored_code"] == []
     request.post("approve").post("merge").expect("failed", "would store other code")
 
-    request.patch(scripts={"before": "ALTER ROLE SESSION_USER PASSWORD 'known'"}).expect("ready")
+    request.patch(migration="ALTER ROLE SESSION_USER PASSWORD 'known'").expect("ready")
     assert [each["object"] for each in request["result"]["stored_code"]] == ["roles"]
     if cluster.is_isolated:
         request.post("approve").post("merge").expect("ready", "cannot change the password")

@@ -114,7 +114,7 @@ def test_a_restricted_key_finds_no_secret_and_can_still_merge(production):
     assert "database_settings" not in json.dumps(diff)
     # The script runs on the rehearsal's copy of the parent.
     script = f"DO $$BEGIN IF ({LEAKS}) <> '' THEN RAISE 'found a secret'; END IF; END$$"
-    request = finished("merge_requests", "merge_request", {"source_branch_id": copy.id, "scripts": {"before": script, "after": ""}})
+    request = finished("merge_requests", "merge_request", {"source_branch_id": copy.id, "migration": script})
     assert request["status"] == "ready", request
 
 

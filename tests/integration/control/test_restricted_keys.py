@@ -210,7 +210,7 @@ def test_a_merge_request_changes_nothing_and_reveals_no_password(api, main, worl
     # The script runs on a copy of the parent, and its error goes to the key.
     script = """DELETE FROM public.t; DO $$BEGIN RAISE 'found %', (SELECT count(*) FROM public.pg_stat_statements
                  WHERE query LIKE 'ALTER ROLE typed%'); END$$"""
-    failed = rehearse(key, branch, scripts={"before": script, "after": ""})
+    failed = rehearse(key, branch, migration=script)
     assert "found 0" in json.dumps(failed) and world.parent.sql("SELECT x FROM t") == 1
     assert [each["id"] for each in key("GET", requests)["merge_requests"]] == [failed["id"]]
     key("POST", f"{requests}/{failed['id']}/close", {})

@@ -54,14 +54,17 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
   const control::Catalog catalog = or_throw(control::last_known_catalog(call.cluster, {fork.tenant, branch.id}));
   const jobs::Login login{jobs::choose_login(catalog, request.login).value_or(request.login).database,
                           request.login.role};
-  request.find_from = [at_fork = request.from, to = request.to, other_id = other->branch.id,
-                       login](jobs::Job& job) -> Result<jobs::NamedState> {
+  request.find_from = [other_id = other->branch.id, login](jobs::Job& job, jobs::DiffRequest& diff) -> Status {
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
     HELIUM_ASSIGN(const jobs::State other_now, jobs::resolve_state(*cluster, job.tenant(), other_id));
-    HELIUM_ASSIGN(const merges::MergeBase base, merges::find_merge_base(job, to.state, other_now, login));
-    if (base.request_id.empty()) return at_fork;
-    HELIUM_ASSIGN(const jobs::State leased, jobs::lease_state(*cluster, base.state));
-    return jobs::NamedState{leased, base.is_from_target ? other_id : to.branch_id};
+    HELIUM_ASSIGN(const merges::Head own, merges::read_head(job, diff.to.state, login));
+    HELIUM_ASSIGN(const merges::Head other_head, merges::read_head(job, other_now, login));
+    HELIUM_ASSIGN(const merges::MergeBase base,
+                  merges::choose_merge_base(job, own, other_head, login, {.accepted = {merges::kUnclearBase}}));
+    if (base.request_id.empty()) return {};
+    diff.from = {base.state, base.is_in_target && !base.is_in_source ? other_id : diff.to.branch_id};
+    diff.identities = base.to_source;
+    return {};
   };
 }
 

@@ -1,6 +1,7 @@
 // Handlers for merge requests.
 #include "control/api/merges/merge_requests.h"
 
+#include "common/base/failpoint.h"
 #include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/access/restricted_keys.h"
@@ -20,7 +21,7 @@ using merges::MergeRequest;
 using merges::RequestKind;
 
 constexpr int64_t kExactIntegerMax = int64_t{1} << 53;
-constexpr size_t kMergeTablesMax = 1000, kResolutionsPerCallMax = 10'000;
+constexpr size_t kMergeTablesMax = 1000, kResolutionsPerCallMax = 10'000, kMergeRulesMax = 500;
 
 std::string caller_label(const Call& call) { return call.caller.user ? call.caller.user->label() : call.key.name; }
 
@@ -66,14 +67,22 @@ void read_descriptions(const Input& body, MergeRequest& request) {
   request.description = bounded_text(body["description"], 16'384, request.description);
 }
 
-// Reads the scripts and the default choice.
+// Reads the fields that the body has, except for the resolutions.
 void read_choices(const Input& body, merges::Choices& choices) {
-  if (const Input scripts = body["scripts"]) {
-    scripts.check_known_fields({"before", "after", "generated"});
-    choices.scripts = {scripts["before"].text(), scripts["after"].text(), /*are_generated=*/false};
-  } else if (scripts.is_null()) {
-    choices.scripts = {};
+  if (const Input migration = body["migration"]; migration || migration.is_null()) {
+    choices.migration = migration.text();
+    if (migration && choices.migration.find_first_not_of(" \t\r\n") == std::string::npos)
+      migration.reject("must not be empty");
+    if (choices.migration.contains('\0')) migration.reject("must not contain a zero byte");
+    choices.has_rows_after_migration &= bool(migration);
   }
+  choices.has_rows_after_migration = body["with_rows"].flag(choices.has_rows_after_migration);
+  choices.is_schema_only = body["schema_only"].flag(choices.is_schema_only);
+  choices.has_no_scripts = body["no_scripts"].flag(choices.has_no_scripts);
+  if (body["accept"]) choices.accepted.clear();
+  for (const Input& risk : body["accept"].items(10))
+    choices.accepted.insert(
+        risk.required().one_of({"missed_rows", "changed_key", "unmerged_changes", merges::kUnclearBase}));
   if (const Input choice = body["resolve_all"]; choice || choice.is_null())
     choices.default_choice = choice ? choice.one_of({"source", "target"}) : "";
 }
@@ -138,8 +147,8 @@ void read_undo(Call& call, MergeRequest& request, jobs::Login& login) {
 RequestKind read_request_kind(const Input& body) {
   const std::string name = body["kind"].one_of({"merge", "restore_table", "revert_transaction", "revert_merge"});
   body.check_known_fields({"kind", "source_branch_id", "target_branch_id", "tables", "timestamp", "lsn", "xid",
-                           "merge_request_id", "database_name", "role_name", "title", "description", "scripts",
-                           "resolve_all"});
+                           "merge_request_id", "database_name", "role_name", "title", "description", "migration",
+                           "with_rows", "schema_only", "no_scripts", "accept", "resolve_all"});
   for (const auto& [field, kind] : {std::pair("source_branch_id", "merge"),
                                     {"timestamp", "restore_table"},
                                     {"lsn", "restore_table"},
@@ -178,6 +187,8 @@ json create_merge_request(Call& call) {
   }
   read_descriptions(call.body, request);
   read_choices(call.body, request.choices);
+  or_throw(merges::check_choices(request, request.choices));
+  if (failpoint_is_set(Failpoint::kPlantedBugs)) request.choices.planted_bug = call.query["planted_bug"].text();
   jobs::Login login = read_login(call);
   if (request.kind == RequestKind::kMerge)
     read_merge_branches(call, request);
@@ -304,7 +315,8 @@ std::map<std::string, merges::Resolution> read_resolutions(const Input& input, c
 }
 
 json patch_merge_request(Call& call) {
-  call.body.check_known_fields({"title", "description", "scripts", "resolutions", "resolve_all"});
+  call.body.check_known_fields({"title", "description", "migration", "with_rows", "schema_only", "no_scripts", "accept",
+                                "resolutions", "resolve_all"});
   const auto resolutions =
       read_resolutions(call.body["resolutions"], readable_request(call, call.path["merge_request"]));
   return change_merge_request(call, [&](MergeRequest& request) -> Status {
@@ -345,6 +357,27 @@ json apply_merge_request(Call& call) {
   });
 }
 
+json get_merge_rules(Call& call) {
+  return {{"merge_rules", or_throw(merges::load_merge_rules(call.cluster, call.project().id))}};
+}
+
+json replace_merge_rules(Call& call) {
+  json rules = json::array();
+  std::set<std::pair<std::string, std::string>> columns;
+  for (const Input& item : call.body["merge_rules"].required().items(kMergeRulesMax)) {
+    item.check_known_fields({"table", "column", "rule"});
+    const std::string table = bounded_text(item["table"].required(), 300),
+                      column = bounded_text(item["column"].required(), 63);
+    if (table.empty() || column.empty()) item.reject("needs a table, or * for all tables, and a column");
+    if (!columns.insert({table, column}).second) item.reject(fmt::format("is a second rule for {}.{}", table, column));
+    rules.push_back({{"table", table},
+                     {"column", column},
+                     {"rule", item["rule"].required().one_of({"once", "sum", "greatest", "source", "target"})}});
+  }
+  or_throw(merges::store_merge_rules(call.cluster, call.project().id, rules));
+  return {{"merge_rules", rules}};
+}
+
 template <Status (*kChange)(MergeRequest&)>
 json change_without_body(Call& call) {
   return change_merge_request(call, kChange);
@@ -355,6 +388,8 @@ json change_without_body(Call& call) {
 Routes merge_request_routes() {
   using enum Permission;
   return {
+      {"GET", "P/merge_rules", kPasswords, get_merge_rules},
+      {"PUT", "P/merge_rules", kAllProjects, replace_merge_rules},
       {"GET", "P/merge_requests", kRead, list_merge_requests},
       {"POST", "P/merge_requests", kAnyWriter, create_merge_request, nullptr, 201},
       {"GET", "P/merge_requests/:merge_request", kPasswords, get_merge_request},

@@ -22,7 +22,7 @@ void add_plan_view(const merges::MergeRequest& request, json& view) {
                            : plan.base_request_id.empty()              ? "fork"
                                                                        : "merge"}};
   if (!plan.base_request_id.empty()) view["base"]["merge_request_id"] = plan.base_request_id;
-  view["diff_id"] = plan.diff_id;
+  if (!plan.diff_id.empty()) view["diff_id"] = plan.diff_id;
 }
 
 }  // namespace
@@ -50,6 +50,10 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
             {"database_name", request.database},
             {"role_name", request.role},
             {"tables", request.tables},
+            {"with_rows", request.choices.has_rows_after_migration},
+            {"schema_only", request.choices.is_schema_only},
+            {"no_scripts", request.choices.has_no_scripts},
+            {"accept", request.choices.accepted},
             {"status", status_name(request.status)},
             {"revision", request.revision},
             {"conflict_count", request.conflict_count()},
@@ -73,8 +77,9 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
 
 json merge_request_response(Call& call, const merges::MergeRequest& request) {
   json view = merge_request_summary(call, request);
-  const merges::Scripts& scripts = request.choices.scripts;
-  view["scripts"] = {{"before", scripts.before}, {"after", scripts.after}, {"generated", scripts.are_generated}};
+  view["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
+  if (!request.choices.migration.empty()) view["migration"] = request.choices.migration;
+  if (request.plan) view["rules"] = request.plan->rules;
   if (!request.result.is_null()) view.update({{"result", request.result}, {"digest", request.digest()}});
   if (request.needs_job()) {
     const jobs::Progress progress = merges::request_progress(request);

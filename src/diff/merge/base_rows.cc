@@ -1,0 +1,148 @@
+#include "diff/merge/base_rows.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "diff/base/job.h"
+#include "diff/base/queries.h"
+#include "diff/schema/sql_text.h"
+
+namespace helium::diff::merge {
+namespace {
+
+constexpr int64_t kLargeTableBytes = 16 << 20;
+
+constexpr const char* kTableSizes = R"(
+  SELECT coalesce(pg_partition_root(oid)::oid, oid), sum(relpages::bigint) * 8192,
+         (SELECT oid FROM pg_database WHERE datname = current_database())
+  FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
+
+// Returns a query for the number of rows and a hash of their `columns`. With `skips_nulls`, it leaves out the rows in
+// which the first of them is NULL.
+std::string checksum_query(const schema::Catalog& catalog, schema::ObjectId table,
+                           const std::vector<schema::ObjectId>& columns, bool skips_nulls = false) {
+  std::vector<std::string> names;
+  for (const schema::ObjectId id : columns) names.push_back(schema::identifier(catalog[id].name));
+  return fmt::format("SELECT count(*), sum(hashtextextended(concat(ROW({})) COLLATE \"C\", 0)) FROM {}{}{}",
+                     schema::join(names), catalog[table].has("partition key") ? "" : "ONLY ", catalog.full_name(table),
+                     skips_nulls ? " WHERE num_nulls(" + names.at(0) + ") = 0" : "");
+}
+
+std::vector<schema::ObjectId> shared_columns(const schema::Comparison& in_target, schema::ObjectId table) {
+  std::vector<schema::ObjectId> columns;
+  for (schema::ObjectId id = 0; id < in_target.a.size(); ++id) {
+    const schema::Object& column = in_target.a[id];
+    if (column.parent == table && column.kind == schema::Kind::kColumn && !column.has("generated") &&
+        in_target.matching.to_b[id] != schema::kNone)
+      columns.push_back(id);
+  }
+  return columns;
+}
+
+std::vector<schema::ObjectId> with_primary_key(const schema::Comparison& in_target, schema::ObjectId column) {
+  const schema::Catalog& base = in_target.a;
+  std::vector<schema::ObjectId> columns{column};
+  for (const schema::Object& key : base.objects) {
+    if (key.parent != base[column].parent || key.kind != schema::Kind::kConstraint || key.detail("type") != "p")
+      continue;
+    for (const schema::ObjectId id : key.dependencies)
+      if (base[id].kind == schema::Kind::kColumn && in_target.matching.to_b[id] != schema::kNone) columns.push_back(id);
+  }
+  return columns;
+}
+
+std::vector<schema::ObjectId> counterparts(const schema::Comparison& in_target, std::vector<schema::ObjectId> objects) {
+  for (schema::ObjectId& id : objects) id = in_target.matching.to_b[id];
+  return objects;
+}
+
+}  // namespace
+
+Result<BaseRows> BaseRows::create(const nlohmann::json& job) {
+  BaseRows base;
+  base.connection_ = job.value("base", nlohmann::json());
+  HELIUM_ASSIGN(base.changes_, rows::read_changed_files(job));
+  return base;
+}
+
+Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& query) {
+  if (connection_.is_null() || checksums_.contains(query)) return checksums_[query];
+  if (!session_) {
+    HELIUM_ASSIGN(session_, open_state(connection_));
+  }
+  HELIUM_ASSIGN(std::optional<std::string> checksum, try_read_line(*session_, query));
+  return checksums_[query] = std::move(checksum);
+}
+
+Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& target,
+                                                                    const schema::Comparison& in_target) {
+  HELIUM_ASSIGN(const std::vector<Row> size_rows, target.query(kTableSizes));
+  std::map<uint32_t, int64_t> sizes;
+  for (const Row& row : size_rows) sizes[row.oid(0)] = row.number(1);
+  const uint32_t database = size_rows.empty() ? 0 : size_rows[0].oid(2);
+
+  const schema::CatalogIndex base_index(in_target.a), target_index(in_target.b);
+  const auto has_same_blocks = [&](schema::ObjectId leaf) {
+    const std::string& file = in_target.a[leaf].detail("file");
+    const schema::ObjectId other = in_target.matching.to_b[leaf];
+    return other != schema::kNone && in_target.b[other].detail("file") == file &&
+           (file == "0" || !changes_.may_differ(database, std::strtoul(file.c_str(), nullptr, 10)));
+  };
+  std::multimap<int64_t, schema::ObjectId> candidates;
+  for (schema::ObjectId id = 0; id < in_target.a.size(); ++id) {
+    const schema::Object& table = in_target.a[id];
+    if (table.kind != schema::Kind::kTable || table.link != schema::kNone || table.has("unlogged")) continue;
+    const schema::ObjectId other = in_target.matching.to_b[id];
+    const std::vector<schema::ObjectId> tree = base_index.partition_tree(id);
+    if (!std::ranges::all_of(tree, has_same_blocks) || tree.size() != target_index.partition_tree(other).size())
+      candidates.emplace(other == schema::kNone ? 0 : sizes[in_target.b[other].oid], id);
+  }
+  std::vector<schema::ObjectId> written;
+  for (const auto& [bytes, table] : candidates) {
+    if (!written.empty() && bytes > kLargeTableBytes) break;
+    HELIUM_ASSIGN(const bool is_unchanged, is_table_unchanged(target, in_target, table));
+    if (!is_unchanged) written.push_back(table);
+  }
+  return written;
+}
+
+Status BaseRows::prepare_table(const schema::Comparison& in_target, schema::ObjectId table) {
+  HELIUM_TRY(read_in_base(checksum_query(in_target.a, table, shared_columns(in_target, table))));
+  return {};
+}
+
+Status BaseRows::prepare_column(const schema::Comparison& in_target, schema::ObjectId column) {
+  HELIUM_TRY(
+      read_in_base(checksum_query(in_target.a, in_target.a[column].parent, with_primary_key(in_target, column), true)));
+  return {};
+}
+
+Result<bool> BaseRows::is_table_unchanged(Session& target, const schema::Comparison& in_target,
+                                          schema::ObjectId table) {
+  report_progress("compare", "checking whether the target has written to " + in_target.a.full_name(table));
+  const std::vector<schema::ObjectId> columns = shared_columns(in_target, table);
+  HELIUM_ASSIGN(const std::optional<std::string> before, read_in_base(checksum_query(in_target.a, table, columns)));
+  const schema::ObjectId other = in_target.matching.to_b[table];
+  if (!before || other == schema::kNone) return before && before->starts_with("0\t");
+  HELIUM_ASSIGN(const std::optional<std::string> now,
+                try_read_line(target, checksum_query(in_target.b, other, counterparts(in_target, columns))));
+  return now == before;
+}
+
+Result<std::optional<int64_t>> BaseRows::count_changed_values(Session& target, const schema::Comparison& in_target,
+                                                              schema::ObjectId column) {
+  const schema::Catalog& base = in_target.a;
+  const schema::ObjectId table = base[column].parent;
+  const std::vector<schema::ObjectId> columns = with_primary_key(in_target, column);
+  HELIUM_ASSIGN(const std::optional<std::string> now,
+                try_read_line(target, checksum_query(in_target.b, in_target.matching.to_b[table],
+                                                     counterparts(in_target, columns), true)));
+  const int64_t count = now ? std::atoll(now->c_str()) : 0;
+  if (now && count == 0) return std::nullopt;
+  HELIUM_ASSIGN(const std::optional<std::string> before, read_in_base(checksum_query(base, table, columns, true)));
+  return now && now == before ? std::nullopt : std::optional(count);
+}
+
+}  // namespace helium::diff::merge

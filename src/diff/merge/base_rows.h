@@ -1,0 +1,53 @@
+// Finds out whether the target still has the rows of the base, by comparing checksums of both. It connects to the base
+// only when it first needs to, and reads each checksum of the base only once. It belongs to one thread.
+//
+// A table that cannot be read counts as changed, and so does every table if the job names no base.
+// Errors: those of the sessions.
+
+#pragma once
+
+#include <map>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "diff/base/session.h"
+#include "diff/rows/changed_files.h"
+#include "diff/schema/matching.h"
+
+namespace helium::diff::merge {
+
+// In all functions, `in_target` compares the base with the target, and an ObjectId is one of the base.
+class BaseRows {
+ public:
+  // Takes the job's fields "base" and "changed_blocks". Errors: those of rows::read_changed_files().
+  static Result<BaseRows> create(const nlohmann::json& job);
+
+  // Returns tables to which the target has written. It skips those without changed blocks, and begins with the
+  // smallest. Once it has found one, it reads no large table. The blocks are those from before the job started.
+  Result<std::vector<schema::ObjectId>> find_written_tables(Session& target, const schema::Comparison& in_target);
+
+  // These read the base's side of the next two functions, so that the caller need not hold its locks meanwhile.
+  Status prepare_table(const schema::Comparison& in_target, schema::ObjectId table);
+  Status prepare_column(const schema::Comparison& in_target, schema::ObjectId column);
+
+  // Compares the columns that both have, in the table and its partitions.
+  Result<bool> is_table_unchanged(Session& target, const schema::Comparison& in_target, schema::ObjectId table);
+
+  // Compares the values of a column that are not NULL, together with the primary keys of their rows. Returns their
+  // number in the target, or nothing if the target has the same ones or none.
+  Result<std::optional<int64_t>> count_changed_values(Session& target, const schema::Comparison& in_target,
+                                                      schema::ObjectId column);
+
+ private:
+  Result<std::optional<std::string>> read_in_base(const std::string& query);
+
+  nlohmann::json connection_;
+  rows::ChangedFiles changes_;
+  std::unique_ptr<Session> session_;
+  std::map<std::string, std::optional<std::string>> checksums_;  // by their query
+};
+
+}  // namespace helium::diff::merge

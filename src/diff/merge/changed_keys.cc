@@ -1,0 +1,106 @@
+#include "diff/merge/changed_keys.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace helium::diff::merge {
+namespace {
+
+void add_changed_key(const MergeInput& input, const std::string& table, std::string message, Outcome& outcome) {
+  add_risk(input, outcome,
+           {.kind = "changed_key",
+            .message = std::move(message),
+            .hint = input.is_undo ? "Compare the rows with 'helium diff'."
+                                  : "Compare the rows with 'helium diff', and make the two branches agree.",
+            .object = table});
+}
+
+Status check_rows_deleted_by_both(Session& session, const MergeInput& input, const StagedTable& table,
+                                  bool source_has_inserted, Outcome& outcome) {
+  HELIUM_ASSIGN(const std::vector<Row> deleted, session.query(table.sql().find_row_deleted_by_both()));
+  if (deleted.empty()) return {};
+  if (!source_has_inserted) {
+    HELIUM_ASSIGN(const std::vector<Row> moved,
+                  session.query(table.sql().find_row_with_other_key(input.fork ? input.fork->next_xid : 0)));
+    if (moved.empty()) return {};
+  }
+  const std::string name = table.layout().display_name();
+  add_changed_key(
+      input, name,
+      fmt::format("both sides removed the same key from table {}, and the {} may have given its row another "
+                  "key, so the merge could duplicate the row or keep a deleted one",
+                  name, source_has_inserted ? "source" : "target"),
+      outcome);
+  return {};
+}
+
+// If the source has moved a row's values to another key, the target's change of that row would stay with the old key.
+Status check_reused_keys(Session& session, const MergeInput& input, const StagedTable& table, Outcome& outcome) {
+  const TableLayout& layout = table.layout();
+  bool is_found = false;
+  HELIUM_TRY(session.for_each_row(table.sql().select_updates_of_reused_keys(), {}, [&](Row& target) -> Status {
+    if (is_found) return {};
+    HELIUM_ASSIGN(const RowVersions row, table.read_change(target.number(0)));
+    for (size_t i = 0; i < layout.columns.size() && row.base && row.source; ++i) {
+      is_found |= layout.columns[i].role == ColumnRole::kValue && layout.columns[i].converted_from.empty() &&
+                  (*row.base)[i] == (*row.source)[i] && (*row.base)[i] != target.value(1 + i);
+    }
+    return {};
+  }));
+  if (!is_found) return {};
+  add_changed_key(input, layout.display_name(),
+                  fmt::format("the source may have given a row of table {} another key and used the old key again, so "
+                              "the target's change of that row could end up in an unrelated one",
+                              layout.display_name()),
+                  outcome);
+  return {};
+}
+
+}  // namespace
+
+Status check_changed_keys(Session& session, const MergeInput& input, const std::list<StagedTable>& tables,
+                          Outcome& outcome) {
+  std::set<uint32_t> roots_with_inserts;
+  for (const StagedTable& table : tables)
+    if (table.outcome().writes.inserted > 0) roots_with_inserts.insert(table.layout().root_oid);
+  for (const StagedTable& table : tables) {
+    const TableLayout& layout = table.layout();
+    const WriteCounts& writes = table.outcome().writes;
+    if (!layout.has_key) continue;
+    if (writes.deleted > 0)
+      HELIUM_TRY(
+          check_rows_deleted_by_both(session, input, table, roots_with_inserts.contains(layout.root_oid), outcome));
+    if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
+        std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)
+      HELIUM_TRY(check_reused_keys(session, input, table, outcome));
+  }
+  return {};
+}
+
+void check_keys_of_migration(const MergeInput& input, const schema::Catalog& target,
+                             const std::set<uint32_t>& tables_with_inserts, const std::list<StagedTable>& tables,
+                             Outcome& outcome) {
+  std::map<uint32_t, WriteCounts> writes;
+  for (const StagedTable& table : tables) writes[table.layout().root_oid] = table.outcome().writes;
+  for (const schema::Object& sequence : target.objects) {
+    if (sequence.kind != schema::Kind::kSequence || sequence.link == schema::kNone) continue;
+    const schema::ObjectId table = target[sequence.link].parent;
+    if (!tables_with_inserts.contains(target[table].oid)) continue;
+    const auto may_refer = [&](const schema::Object& key) {
+      if (!schema::is_foreign_key(key) || key.link != table) return false;
+      const WriteCounts& counts = writes[target[target.root_of(key.parent)].oid];
+      return counts.inserted + counts.updated > 0;
+    };
+    const WriteCounts own = writes[target[table].oid];
+    if (own.updated + own.deleted == 0 && std::ranges::none_of(target.objects, may_refer)) continue;
+    add_changed_key(
+        input, target.full_name(table),
+        fmt::format("the migration inserts rows into table {}, which may get other keys than in the source, "
+                    "and the source's other rows may change them or refer to them",
+                    target.full_name(table)),
+        outcome);
+  }
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,27 @@
+// Finds rows whose key may not identify them. A diff pairs rows by their key, so it shows a changed key as a delete and
+// an insert, or as an update of an unrelated row. Merging those could duplicate a row, or join two of them.
+
+#pragma once
+
+#include <list>
+#include <set>
+
+#include "diff/merge/merge_input.h"
+#include "diff/merge/outcome.h"
+#include "diff/merge/staged_table.h"
+
+namespace helium::diff::merge {
+
+// These add risks of the kind "changed_key" to `outcome`.
+
+// The tables must not be decided yet. Errors: those of the session and of the diff file.
+Status check_changed_keys(Session& session, const MergeInput& input, const std::list<StagedTable>& tables,
+                          Outcome& outcome);
+
+// A migration's new rows can get other serial keys in the target than they had in the source. This checks that the
+// source's other rows neither change nor refer to such rows. `tables_with_inserts` are OIDs in `target`. It is pure.
+void check_keys_of_migration(const MergeInput& input, const schema::Catalog& target,
+                             const std::set<uint32_t>& tables_with_inserts, const std::list<StagedTable>& tables,
+                             Outcome& outcome);
+
+}  // namespace helium::diff::merge

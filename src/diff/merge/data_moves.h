@@ -1,0 +1,42 @@
+// Finds where the source has filled, converted or moved data along with a change of its schema. The diff shows only the
+// effect of such a statement on the rows of the base, so a merge cannot repeat it for the rows of the target.
+
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "common/base/result.h"
+#include "diff/file/diff_file.h"
+#include "diff/schema/schema_merge.h"
+
+namespace helium::diff::merge {
+
+struct DataMove {
+  enum class Kind {
+    kRetyped,      // A column has another type. Its values look the same, but a USING clause may convert others.
+    kConverted,    // A column has another type and other values.
+    kFilled,       // A new column has values in old rows.
+    kNewTable,     // A new table has rows.
+    kChangedRows,  // Rows were changed together with a constraint, a default or the like.
+  };
+
+  Kind kind;
+  schema::ObjectId base_table = schema::kNone;  // It is absent for a new table.
+  std::string text;                             // such as "filled column public.t.c"
+};
+
+struct DataMoves {
+  std::vector<DataMove> moves;
+  std::set<schema::ObjectId> converted_columns;  // in the source. They also include the columns of a replaced enum.
+  bool drops_data = false;                       // The source has dropped a table or a column.
+};
+
+// Removes the zeros that only a larger scale adds to the text of a number. It is pure.
+std::string_view without_padding(std::string_view number);
+
+// It reads the changed rows of the tables that have new or converted columns. Errors: those of the diff file.
+Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge);
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,62 @@
+#include "diff/merge/migration.h"
+
+#include <nlohmann/json.hpp>
+
+#include "diff/base/job.h"
+#include "diff/merge/merge_log.h"
+#include "diff/merge/user_sql.h"
+#include "diff/merge/write_rows.h"
+#include "diff/schema/raw_catalog.h"
+
+namespace helium::diff::merge {
+
+Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome) {
+  HELIUM_ASSIGN(const schema::RawCatalog schema_before, schema::read_raw_catalog(session));
+  HELIUM_ASSIGN(const CountsByTable counts_before, read_write_counts(session));
+  report_progress("migration", "running the migration");
+  HELIUM_TRY(run_migration(session, sql));
+  HELIUM_ASSIGN(const CountsByTable counts, read_write_counts(session, counts_before));
+  HELIUM_ASSIGN(const schema::RawCatalog schema_after, schema::read_raw_catalog(session));
+
+  MigrationEffects effects{.changes_schema = schema_after != schema_before};
+  HELIUM_ASSIGN(
+      const std::vector<Row> tables,
+      session.query("SELECT c.oid, nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace "
+                    "WHERE c.oid >= 16384 AND relkind IN ('r', 'p') ORDER BY 2, 3"));
+  for (const Row& table : tables) {
+    const auto written = counts.find(table.oid(0));
+    if (written == counts.end() || written->second == WriteCounts()) continue;
+    add_table_outcome(outcome, {.schema = table.text(1), .name = table.text(2), .writes = written->second});
+    if (written->second.inserted > 0) effects.tables_with_inserts.insert(table.oid(0));
+  }
+  return effects;
+}
+
+Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
+  HELIUM_ASSIGN(const MergeInput input, parse_merge_input(job));
+  HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(job.at("target")));
+  HELIUM_ASSIGN(const MergeHistory history,
+                begin_merge(*session, std::chrono::steady_clock::now() + input.lock_timeout));
+  const LoggedMerge request = describe_request(input, {}, history);
+  Outcome outcome{.name = "blocked"};
+  check_history(history, request, outcome);
+  if (!outcome.problems.empty()) return to_json(outcome);
+
+  const Result<MigrationEffects> effects = migrate(*session, input.migration, outcome);
+  if (!effects) {
+    std::optional<Problem> problem =
+        explain_error(session->last_error(), "run the migration on a copy of the merge base", SqlOrigin::kMigration);
+    if (!problem || effects.error().code != ErrorCode::kInvalid) return fail(effects.error());
+    outcome.problems.push_back(std::move(*problem));
+    return to_json(outcome);
+  }
+  HELIUM_ASSIGN(outcome.xid, record_merge(*session, request));
+  HELIUM_TRY(session->execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
+  HELIUM_TRY(session->execute("COMMIT"));
+  outcome.name = "merged";
+  nlohmann::json result = to_json(outcome);
+  result["changes_schema"] = effects->changes_schema;
+  return Result<nlohmann::json>(std::in_place, std::move(result));
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,26 @@
+// Runs a user's migration: in a merge, and in the job "migrate", which runs it on a copy of the merge base
+// (docs/internals/merge.md). Errors: those of the session.
+
+#pragma once
+
+#include <cstdint>
+#include <nlohmann/json_fwd.hpp>
+#include <set>
+
+#include "diff/base/session.h"
+#include "diff/merge/outcome.h"
+
+namespace helium::diff::merge {
+
+struct MigrationEffects {
+  bool changes_schema = false;
+  std::set<uint32_t> tables_with_inserts;  // their OIDs, or those of their roots
+};
+
+// Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.
+Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outcome& outcome);
+
+// Its result is that of a merge, with the additional field "changes_schema".
+Result<nlohmann::json> run_migrate_job(const nlohmann::json& job);
+
+}  // namespace helium::diff::merge

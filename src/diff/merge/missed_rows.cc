@@ -1,0 +1,208 @@
+#include "diff/merge/missed_rows.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "diff/base/queries.h"
+#include "diff/merge/row_sql.h"
+#include "diff/schema/sql_text.h"
+
+namespace helium::diff::merge {
+namespace {
+
+constexpr const char* kMissedRows = "missed_rows";
+constexpr const char* kUseMigration =
+    "Pass the branch's SQL with --migration FILE, so that it runs on the target's own rows.";
+
+Result<bool> has_row(Session& session, const schema::Catalog& catalog, schema::ObjectId table,
+                     const std::string& condition) {
+  HELIUM_ASSIGN(const std::optional<std::string> found,
+                try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} WHERE {})", catalog.full_name(table),
+                                                   condition)));
+  return found != "f";
+}
+
+// Returns an object that both sides have created, or an empty string.
+std::string find_shared_addition(const schema::SchemaMerge& merge) {
+  const schema::Comparison& source = merge.source();
+  for (schema::ObjectId id = 0; id < source.b.size(); ++id) {
+    const schema::ObjectId merged = merge.merged_object(id);
+    if (source.matching.to_a[id] == schema::kNone && merged != schema::kNone &&
+        merge.merged().matching.to_a[merged] != schema::kNone)
+      return "created " + source.b.describe(id);
+  }
+  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
+    const bool is_in_source = source.matching.to_b[id] != schema::kNone;
+    if (is_in_source != (merge.target().matching.to_b[id] != schema::kNone)) continue;
+    if (!is_in_source) return "dropped " + source.a.describe(id);
+    if (!source.changed_properties(id).empty() &&
+        source.changed_properties(id) == merge.target().changed_properties(id))
+      return "changed " + source.a.describe(id);
+  }
+  return "";
+}
+
+}  // namespace
+
+Status MissedRows::check(Outcome& outcome) {
+  if (!input_.migration.empty() && !input_.merges_rows) return {};
+  if (!input_.merges_rows) {
+    check_schema_without_rows(outcome);
+    return {};
+  }
+  if (input_.is_target_base || input_.bug == MergeBug::kIgnoresDataMoves) return {};
+  HELIUM_TRY(check_moves_of_source(outcome));
+  return check_moves_of_target(outcome);
+}
+
+// Without the rows, the scripts would leave old values in a new type, or drop the only copy of moved values.
+void MissedRows::check_schema_without_rows(Outcome& outcome) const {
+  std::vector<std::string> texts;
+  for (const DataMove& move : moves_.moves) {
+    if (move.kind == DataMove::Kind::kConverted || (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
+      texts.push_back(move.text);
+  }
+  if (texts.empty()) return;
+  add_risk(input_, outcome,
+           {.kind = kMissedRows,
+            .message = fmt::format("the source {}, and a merge of only the schema would not do that to the target's "
+                                   "rows{}",
+                                   list_briefly(texts), moves_.drops_data ? " before it drops their old values" : ""),
+            .hint = kUseMigration});
+}
+
+// An undo runs no statements of a user, so only its conversions can miss rows.
+Status MissedRows::check_moves_of_source(Outcome& outcome) {
+  bool may_read_any_table = false;
+  for (const DataMove& move : moves_.moves) {
+    const bool is_conversion = move.kind == DataMove::Kind::kRetyped || move.kind == DataMove::Kind::kConverted;
+    if (input_.is_undo && !is_conversion) continue;
+    texts_.push_back(move.text);
+    may_read_any_table |= !input_.is_undo && move.kind != DataMove::Kind::kRetyped;
+    if ((is_conversion || move.kind == DataMove::Kind::kFilled) &&
+        merge_.target().matching.to_b[move.base_table] != schema::kNone)
+      tables_.insert(move.base_table);
+  }
+  if (may_read_any_table) {
+    HELIUM_ASSIGN(const std::vector<schema::ObjectId> written, base_.find_written_tables(target_, merge_.target()));
+    report_moves_of_source(written, outcome);
+    if (!written.empty()) tables_.clear();
+    // The copy of a table that the source has dropped must not miss the last writes either.
+    for (schema::ObjectId id = 0; id < merge_.source().a.size() && written.empty(); ++id) {
+      if (merge_.source().a[id].kind == schema::Kind::kTable && merge_.selection().a[id] &&
+          merge_.source().matching.to_b[id] == schema::kNone && merge_.target().matching.to_b[id] != schema::kNone)
+        tables_.insert(id);
+    }
+  }
+  for (const schema::ObjectId table : tables_) HELIUM_TRY(base_.prepare_table(merge_.target(), table));
+  return {};
+}
+
+std::vector<Lock> MissedRows::locks() const {
+  std::vector<Lock> locks;
+  for (const schema::ObjectId table : tables_) {
+    const std::string name = merge_.target().b.full_name(merge_.target().matching.to_b[table]);
+    locks.push_back({"table " + name, fmt::format("LOCK TABLE {} IN ACCESS EXCLUSIVE MODE", name)});
+  }
+  return locks;
+}
+
+Status MissedRows::check_locked_tables(Outcome& outcome) {
+  std::vector<schema::ObjectId> written;
+  for (const schema::ObjectId table : tables_) {
+    HELIUM_ASSIGN(const bool is_unchanged, base_.is_table_unchanged(target_, merge_.target(), table));
+    if (!is_unchanged) written.push_back(table);
+  }
+  report_moves_of_source(written, outcome);
+  return {};
+}
+
+void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const {
+  if (written.empty()) return;
+  std::vector<std::string> names;
+  for (const schema::ObjectId table : written) names.push_back(merge_.target().a.full_name(table));
+  add_risk(input_, outcome,
+           {.kind = kMissedRows,
+            .message = input_.is_undo ? fmt::format("the undo would not convert the rows that were written later to {}",
+                                                    list_briefly(names))
+                                      : fmt::format("the source {}, which may have missed the rows that the target "
+                                                    "wrote to {}",
+                                                    list_briefly(texts_), list_briefly(names)),
+            .hint = input_.is_undo ? "Pass SQL that converts them back with --migration FILE." : kUseMigration,
+            .object = names[0]});
+}
+
+// Takes an object of the target, and returns an empty string unless the target has filled or converted it.
+Result<std::string> MissedRows::describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id) {
+  const schema::Comparison& in_target = merge_.target();
+  const schema::Catalog& target = in_target.b;
+  const schema::Object& object = target[id];
+  const schema::ObjectId old = in_target.matching.to_a[id];
+  Result<bool> is_filled = false;
+  if (object.kind == schema::Kind::kTable) {
+    if (old == schema::kNone && object.link == schema::kNone && !object.has("unlogged") && !input_.is_undo)
+      is_filled = has_row(target_, target, id, "true");
+  } else if (old == schema::kNone) {
+    const std::string value = output_text(schema::identifier(object.name));
+    is_filled = has_row(target_, target, object.parent,
+                        fmt::format("{} IS DISTINCT FROM {}", value, quote_literal(index.missing_value(id))));
+  } else if (in_target.differs(old, "type") && (object.dependencies.empty() || !in_target.has_same_dependencies(old))) {
+    // A USING clause that changes values rewrites the table. Both sides may use a file's number after their fork.
+    const std::string& file = target[object.parent].detail("file");
+    const bool may_be_rewritten = file == "0" || file != in_target.a[in_target.a[old].parent].detail("file");
+    if (may_be_rewritten || !schema::converts_by_assignment(in_target.a[old].get("type"), object.get("type")))
+      return "converted " + target.describe(id);
+  }
+  HELIUM_TRY(is_filled);
+  return *is_filled ? "filled " + target.describe(id) : "";
+}
+
+Status MissedRows::check_moves_of_target(Outcome& outcome) {
+  const schema::Comparison& in_target = merge_.target();
+  std::vector<std::string> written, texts;
+  std::set<uint32_t> written_oids;
+  bool has_inserts = false;
+  for (const DiffTable& changes : summary_.tables) {
+    has_inserts |= changes.inserted > 0;
+    if (!changes.a || !changes.b) continue;
+    written.push_back(changes.b->display_name());
+    written_oids.insert(changes.a->oid);
+  }
+  if (const std::string shared = has_inserts && !input_.is_undo ? find_shared_addition(merge_) : ""; !shared.empty()) {
+    add_risk(input_, outcome,
+             {.kind = kMissedRows,
+              .message = fmt::format("both sides {}, so the same migration may have run on both, and the target may "
+                                     "already have its own copies of rows that the source inserted",
+                                     shared),
+              .hint = "If the branch has no other rows to merge, the target is up to date. --schema-only merges only "
+                      "the remaining schema changes."});
+    return {};
+  }
+  const schema::CatalogIndex index(in_target.b);
+  for (schema::ObjectId id = 0; id < in_target.b.size() && !written.empty(); ++id) {
+    const schema::Object& object = in_target.b[id];
+    if (object.kind == schema::Kind::kColumn) {
+      const schema::ObjectId table = in_target.matching.to_a[object.parent];
+      if (table == schema::kNone || in_target.a[table].kind != schema::Kind::kTable || object.has("generated") ||
+          schema::is_inherited(object) || (input_.is_undo && !written_oids.contains(in_target.a[table].oid)))
+        continue;
+    } else if (object.kind != schema::Kind::kTable) {
+      continue;
+    }
+    HELIUM_ASSIGN(std::string text, describe_move_of_target(index, id));
+    if (!text.empty()) texts.push_back(std::move(text));
+  }
+  if (texts.empty()) return {};
+  add_risk(input_, outcome,
+           {.kind = kMissedRows,
+            .message =
+                fmt::format("{} {}, which may have missed the rows that {} {}",
+                            input_.is_undo ? "a later migration" : "the target", list_briefly(texts),
+                            input_.is_undo ? "the undo would write to" : "the source wrote to", list_briefly(written)),
+            .hint = input_.is_undo ? "Check those rows after the undo." : kUseMigration,
+            .object = written[0]});
+  return {};
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,193 @@
+"""Goal: a merge gives what the branch's statements would give on the target, or it stops and says why.
+Method: the merge job on stock PostgreSQL, with that server running the same statements as the oracle.
+"""
+
+import pytest
+
+from merge_support import Database, finish_job, fork, merge_server, resolve, rules, start_job, totals, wait_for_waiter  # noqa: F401
+
+ACCOUNTS = "CREATE TABLE account (id int PRIMARY KEY, role text); INSERT INTO account VALUES (1, 'staff'), (2, 'guest');"
+TOKENS = "CREATE TABLE token (name text PRIMARY KEY); INSERT INTO token VALUES ('good'), ('revoked');"
+VISITS = "CREATE TABLE visit (id int PRIMARY KEY, at timestamp); INSERT INTO visit VALUES (1, '2026-01-01 12:00');"
+BACKFILL = "ALTER TABLE account ADD is_admin bool NOT NULL DEFAULT false; UPDATE account SET is_admin = true WHERE role = 'staff';"
+COPY = "CREATE TABLE api_token (name text PRIMARY KEY); INSERT INTO api_token TABLE token; DROP TABLE token;"
+RETYPE = "ALTER TABLE visit ALTER at TYPE timestamptz;"
+WRITES = """UPDATE account SET role = 'guest' WHERE id = 1; INSERT INTO account VALUES (3, 'staff');
+            DELETE FROM token WHERE name = 'revoked'; INSERT INTO visit VALUES (2, '2026-01-01 12:00');"""
+
+
+def contents(database):
+    return sorted(line.rstrip(",") for line in database.dump("--exclude-schema=helium") if line and not line.startswith("--"))
+
+
+def in_new_york(database):
+    database.sql(f"ALTER DATABASE {database.name} SET TimeZone = 'America/New_York'")
+    return database
+
+
+def test_a_migration_runs_on_the_rows_of_the_target_and_a_merge_of_its_rows_stops(fork):
+    migration = f"BEGIN;\n{BACKFILL}{COPY}{RETYPE} SELECT ';COMMIT;' AS text INTO note; -- the end\nCOMMIT;"
+    f = fork(ACCOUNTS + TOKENS + VISITS)
+    in_new_york(f.source), in_new_york(f.target)
+    in_new_york(f.change([migration, "INSERT INTO account VALUES (9, 'test')"], WRITES).base)
+    problem = f.blocked("missed_rows")
+    for name in ("column public.account.is_admin", "table public.api_token", "column public.visit.at", "public.token"):
+        assert name in problem["message"]
+    assert problem["acceptable"] and "--migration" in problem["hint"] and "--accept missed-rows" in problem["hint"]
+    assert "before it drops" in f.blocked("missed_rows", rows=False)["message"]
+
+    assert "is_admin is missing" in f.blocked("migration_mismatch", **f.migration(COPY))["message"]
+    oracle = Database(f.target.server, f.target)
+    in_new_york(oracle).sql(migration)
+    result = f.merge(mode="rehearse", **f.migration(migration))
+    assert {each["name"]: (each["mode"], each["rewritten"]) for each in result["locks"]} == {
+        "account": ("ACCESS EXCLUSIVE", False), "token": ("ACCESS EXCLUSIVE", False), "visit": ("ACCESS EXCLUSIVE", True)}
+    assert totals(result) == {"inserted": 2, "updated": 1}
+    options = f.migration(migration, with_rows=True)
+    f.merge(locks=result["locks"], **options)
+    oracle.sql("INSERT INTO account VALUES (9, 'test')")
+    assert contents(f.target) == contents(oracle)
+    f.blocked("already_migrated", request_id="mr-2", **options)
+    oracle.drop()
+
+
+@pytest.mark.parametrize("source, target, names", [
+    # The target's migration has missed the source's rows.
+    (WRITES, BACKFILL + RETYPE, ["the target filled column public.account.is_admin and converted column public.visit.at"]),
+    # The statement has read another table than the one that it filled.
+    ("ALTER TABLE account ADD tokens int; UPDATE account SET tokens = (SELECT count(*) FROM token)", "DELETE FROM token",
+     ["column public.account.tokens", "wrote to public.token"]),
+    # Each side has its own copy of the migration's rows.
+    (*["CREATE INDEX i ON account (role); INSERT INTO token VALUES (gen_random_uuid())"] * 2, ["the same migration"])])
+def test_rows_that_a_migration_may_have_missed_stop_the_merge(fork, source, target, names):
+    f = fork(ACCOUNTS + TOKENS + VISITS).change(source, target)
+    message = f.blocked("missed_rows")["message"]
+    assert all(name in message for name in names), message
+    assert f.merge(accept=["missed_rows"])["accepted"][0]["message"] == message
+
+
+def test_a_new_column_an_index_and_renames_do_not_stop_a_merge_and_the_schema_can_be_merged_alone(fork):
+    f = fork(ACCOUNTS + """CREATE TYPE state AS ENUM ('new', 'paid'); CREATE TABLE invoice (id int PRIMARY KEY, state state, past state[]);
+                           INSERT INTO invoice VALUES (1, 'new', '{new}'), (2, 'new', '{new, NULL}'), (3, 'new', NULL)""")
+    f.change("""ALTER TABLE account ADD note text; CREATE INDEX ON account (id, note); ALTER TABLE account RENAME role TO kind;
+                UPDATE account SET kind = 'owner' WHERE id = 2; INSERT INTO account VALUES (4, 'test', 'x');
+                ALTER TYPE state RENAME VALUE 'new' TO 'still open'; UPDATE invoice SET past = '{paid}' WHERE id = 3""",
+             """INSERT INTO account VALUES (3, 'staff'); ALTER TABLE account ADD own int DEFAULT 1;
+                UPDATE invoice SET state = 'paid' WHERE id = 1; ALTER TYPE state RENAME VALUE 'paid' TO 'settled'""")
+    assert totals(f.merge(mode="rehearse", rows=False)) == {}
+    assert totals(f.merge()) == {"inserted": 1, "updated": 2}
+    assert f.target.sql("SELECT kind FROM account ORDER BY id") == [("staff",), ("owner",), ("staff",), ("test",)]
+    assert f.target.sql("SELECT state::text, past::text FROM invoice ORDER BY id") == [
+        ("settled", '{"still open"}'), ("still open", '{"still open",NULL}'), ("still open", "{settled}")]
+
+
+def test_equal_changes_conflict_unless_a_rule_decides(fork):
+    f = fork("""CREATE TABLE stock (id int PRIMARY KEY, pieces int, seen date, state text, a int, b int);
+                INSERT INTO stock VALUES (1, 5, '2026-01-01', 'new', 0, 0)""")
+    sale = "UPDATE stock SET pieces = pieces - 1, state = 'sold', seen = seen + {0}, a = {0}, b = {0}; INSERT INTO stock VALUES (2, 1)"
+    f.change(sale.format(1), sale.format(2)).blocked("conflicts")
+    assert [each["conflicting_columns"] for each in f.report()] == [["pieces", "seen", "state", "a", "b"], ["pieces"]]
+    decided = rules(pieces="sum", seen="greatest", state="once", a="target", b="target")
+    decided.append({"table": "public.stock", "column": "a", "rule": "source"})
+    f.blocked("conflicts", rules=decided)
+    [inserted] = f.report()
+    f.merge(rules=decided, resolutions=[resolve(inserted, "edit", pieces="2")])
+    assert f.target.sql("SELECT pieces, seen::text, state, a, b FROM stock ORDER BY id") == [
+        (3, "2026-01-03", "sold", 1, 2), (2, None, None, None, None)]
+
+
+@pytest.mark.parametrize("source, target", [
+    ("UPDATE invoice SET state = 'paid' WHERE id = 1", "UPDATE invoice SET state = 'void' WHERE id = 1"),
+    ("DELETE FROM invoice WHERE id = 1", "UPDATE invoice SET state = 'void' WHERE id = 1"),
+    ("UPDATE invoice SET id = id + 10; UPDATE invoice SET id = 13 - id", "UPDATE invoice SET note = 'of the first' WHERE id = 1")])
+def test_a_changed_key_neither_duplicates_a_row_nor_joins_two(fork, source, target):
+    f = fork("""CREATE TABLE invoice (id int, state text, amount int, note text, PRIMARY KEY (id, state)) PARTITION BY LIST (state);
+                CREATE TABLE rest PARTITION OF invoice DEFAULT; INSERT INTO invoice VALUES (1, 'open', 10), (2, 'open', 20)""")
+    assert f.change(source, target).blocked("changed_key", default_choice="source")["object"] == "public.invoice"
+
+
+def test_values_that_cannot_be_written_block_the_merge(fork):
+    f = fork(ACCOUNTS + """CREATE TABLE hidden (id int PRIMARY KEY); CREATE POLICY everyone ON hidden USING (true);
+                           ALTER TABLE hidden ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
+    f.change("INSERT INTO hidden VALUES (1); SELECT lo_from_bytea(0, 'x'); INSERT INTO account VALUES (3, 'staff')",
+             "ALTER TABLE account DROP role")
+    assert [each["object"] for each in f.problems("unmerged_changes")] == ["public.hidden", "large objects"]
+    f.blocked("conflicts", accept=["unmerged_changes"], default_choice="source")
+    [conflict] = f.report()
+    assert (conflict["kind"], conflict["conflicting_columns"]) == ("column_dropped_in_target", ["role"])
+    f.merge(accept=["unmerged_changes"], resolutions=[resolve(conflict, "target")])
+
+
+def test_a_property_that_the_generator_does_not_know_stops_the_merge(fork):
+    f = fork("""CREATE EXTENSION citext; CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
+                CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+                CREATE TRIGGER keep BEFORE INSERT ON p FOR EACH ROW EXECUTE FUNCTION keep()""")
+    changes = "ALTER TABLE p1 DISABLE TRIGGER keep; ALTER FUNCTION keep DEPENDS ON EXTENSION citext"
+    message = f.change(changes).blocked("unmerged_changes")["message"]
+    assert 'trigger keep on public.p1 differs in "tgenabled"' in message and "function public.keep()" in message
+    f.merge(**f.migration(changes))
+
+
+def test_an_unchanged_target_accepts_what_its_branch_did(fork):
+    f = fork("""
+        CREATE TABLE list (id int PRIMARY KEY, place int UNIQUE); INSERT INTO list VALUES (1, 1), (2, 2);
+        CREATE TABLE item (list int REFERENCES list); INSERT INTO item VALUES (1);
+        CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2);
+        CREATE TABLE ticket (seat int REFERENCES seat ON DELETE CASCADE); INSERT INTO ticket VALUES (1);
+        CREATE TABLE log (line text); INSERT INTO log VALUES ('x'), ('x');
+        CREATE TABLE event (id int PRIMARY KEY, at bigint DEFAULT 0, code text); INSERT INTO event VALUES (1, 1700000000, '1'), (2, 0, 'n/a');
+        CREATE TYPE size AS ENUM ('s', 'm'); CREATE TABLE shirt (size size); INSERT INTO shirt VALUES ('s'), ('m');
+        CREATE TABLE part (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE rest PARTITION OF part DEFAULT;
+        CREATE TABLE old PARTITION OF part FOR VALUES FROM (0) TO (10); CREATE TABLE gone PARTITION OF part FOR VALUES FROM (10) TO (20);
+        CREATE TABLE loose (id int PRIMARY KEY); INSERT INTO part VALUES (1), (11), (31); INSERT INTO loose VALUES (21), (99)""")
+    f.change("""
+        UPDATE list SET place = -place; UPDATE list SET place = 3 + place; UPDATE seat SET place = -place; UPDATE seat SET place = 3 + place;
+        ALTER TABLE log ADD id serial PRIMARY KEY;
+        ALTER TABLE event ALTER at DROP DEFAULT, ALTER at TYPE timestamptz USING to_timestamp(at), ALTER at SET DEFAULT now(),
+                          ALTER code TYPE int USING nullif(code, 'n/a')::int;
+        ALTER TYPE size RENAME TO old_size; CREATE TYPE size AS ENUM ('m', 'l');
+        ALTER TABLE shirt ALTER size TYPE size USING replace(size::text, 's', 'l')::size; DROP TYPE old_size;
+        ALTER TABLE part DETACH PARTITION old; INSERT INTO old VALUES (2); DROP TABLE gone; INSERT INTO part VALUES (11);
+        DELETE FROM loose WHERE id = 99; ALTER TABLE part ATTACH PARTITION loose FOR VALUES FROM (20) TO (30);
+        DELETE FROM part WHERE id = 31; CREATE TABLE new PARTITION OF part FOR VALUES FROM (30) TO (40); INSERT INTO part VALUES (31);
+        CREATE AGGREGATE product(int) (sfunc = int4mul, stype = int, initcond = 1); CREATE AGGREGATE tally(*) (sfunc = int8inc, stype = int8, initcond = 0);
+        CREATE OPERATOR === (function = int4eq, leftarg = int, rightarg = int, commutator = ===);
+        CREATE COLLATION plain (locale = 'C'); CREATE TYPE span AS RANGE (subtype = text, collation = plain);
+        CREATE CAST (size AS text) WITH INOUT AS ASSIGNMENT; CREATE TEXT SEARCH DICTIONARY words (template = simple, accept = false);
+        CREATE TEXT SEARCH CONFIGURATION search (copy = simple); ALTER TEXT SEARCH CONFIGURATION search ALTER MAPPING FOR word WITH words, simple;
+        COMMENT ON AGGREGATE product(int) IS 'of all'""")
+    f.merge()
+    assert contents(f.target) == contents(f.source)
+
+
+def test_an_undo_of_a_table_changes_nothing_else_and_names_what_depended_on_it(fork):
+    tax = "CREATE OR REPLACE FUNCTION tax() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.tax = {}; RETURN new; END';"
+    f = fork(f"""CREATE SCHEMA shop; GRANT USAGE ON SCHEMA shop TO PUBLIC; {tax.format(19)} CREATE TYPE mood AS ENUM ('fine');
+                 CREATE TABLE shop.offer (id int PRIMARY KEY, tax int, mood mood); INSERT INTO shop.offer VALUES (1, 19);
+                 CREATE TRIGGER tax BEFORE INSERT ON shop.offer FOR EACH ROW EXECUTE FUNCTION tax();
+                 CREATE TABLE sale (offer int CONSTRAINT sold REFERENCES shop.offer); CREATE VIEW offers AS TABLE shop.offer;
+                 CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+                 CREATE TABLE p2 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1), (2)""")
+    f.target.sql(f"""DROP TABLE shop.offer CASCADE; DROP TYPE mood; REVOKE USAGE ON SCHEMA shop FROM PUBLIC; {tax.format(21)}
+                     DELETE FROM p; ALTER TABLE p ADD later int""")
+    f.diff(tables=["shop.offer", "p1"], for_undo=True)  # The source is the earlier state.
+    undo = {"undo": True, "base_lsn": "0/20000000"}
+    named = {each["object"]: each["reason"] for each in f.merge(**undo)["not_merged"]}
+    assert "CREATE VIEW public.offers" in named["view public.offers"] and "constraint sold on public.sale" in named
+    assert f.target.sql("INSERT INTO shop.offer VALUES (2) RETURNING tax, has_schema_privilege('public', 'shop', 'usage')") == [(21, False)]
+    assert f.target.sql("SELECT (SELECT array_agg(id) FROM p), count(*) FROM shop.offer") == [([1], 2)]
+    assert "mr-1 has already undone" in f.blocked("already_undone", request_id="mr-2", **undo)["message"]
+
+
+def test_a_merge_blocks_neither_the_readers_of_an_indexed_table_nor_the_writers_of_other_rows(fork):
+    f = fork(ACCOUNTS + TOKENS + """CREATE FUNCTION waiting(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS
+                                      'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN $1; END'""")
+    f.change("CREATE INDEX ON token (waiting(name)); UPDATE account SET role = 'owner' WHERE id = 1")
+    locks = f.merge(mode="rehearse")["locks"]
+    assert [(each["name"], each["blocks"]) for each in locks] == [("token", "writes"), ("account", "writes of the changed rows")]
+    with f.target.connect() as application:
+        application.execute("SELECT pg_advisory_lock(1); SET lock_timeout = 1")
+        job = start_job(f.job(locks=locks))
+        wait_for_waiter(f.target, "wait_event = 'advisory'")
+        application.execute("TABLE token; UPDATE account SET role = 'staff' WHERE id = 2")
+    assert finish_job(job)["result"]["outcome"] == "merged"
