@@ -130,6 +130,7 @@ def test_a_refused_upgrade_changes_nothing_and_a_dry_run_leaves_a_copy(api):
     main = api.project(pg_version=15)
     main.sql("CREATE TABLE t AS SELECT 1 AS x; CREATE UNLOGGED TABLE scratch ()")
     main.sql("CREATE FUNCTION one() RETURNS int LANGUAGE sql RETURN 1; CREATE EXTENSION pg_stat_statements")
+    api("POST", main.endpoint + "/slow_queries/enable")  # pg_upgrade must accept the function that this adds to pg_catalog.
     timelines = main.timelines()
     assert "already has PostgreSQL 15" in api.expect_error(422, "POST", f"{main.path}/upgrade", {"pg_version": 15})
     assert "not installed" in api.expect_error(400, "POST", f"{main.path}/upgrade", {"pg_version": 42})
@@ -155,6 +156,19 @@ def test_a_refused_upgrade_changes_nothing_and_a_dry_run_leaves_a_copy(api):
         copy.execute("ALTER EXTENSION pg_stat_statements UPDATE; SELECT pg_stat_statements_reset(); DROP EXTENSION pg_stat_statements")
     with pytest.raises(psycopg.OperationalError, match="password"):
         psycopg.connect(uri, password=main.password)
+
+
+@pytest.mark.long
+def test_a_release_whose_dump_can_run_commands_of_psql_is_refused(make_cluster_of, temp_dir):
+    require(17)
+    old_release = temp_dir / "distrib" / "v17"
+    (old_release / "bin").mkdir(parents=True)
+    for path in [*(PG_DISTRIB_DIR / "v17").iterdir(), *(PG_DISTRIB_DIR / "v17" / "bin").iterdir()]:
+        if path.name not in ("bin", "pg_dumpall"):
+            (old_release / path.relative_to(PG_DISTRIB_DIR / "v17")).symlink_to(path)
+    (old_release / "bin" / "pg_dumpall").touch(0o755)
+    api = make_cluster_of(ControlPlaneCluster, init_options=["--pg-distrib-dir", str(old_release.parent)]).api
+    assert "is too old" in api.expect_error(400, "POST", f"{api.project(pg_version=15).path}/upgrade", {"pg_version": 17})
 
 
 @pytest.mark.long

@@ -145,7 +145,14 @@ Status check_upgrade_programs(const state::Cluster& cluster, int pg_version) {
     return fail(kInvalidRequest, fmt::format("PostgreSQL {} is installed without the program {}", pg_version, name),
                 "The server's operator must install it.");
   }
-  return {};
+  // pg_upgrade runs the output of pg_dumpall in psql, where a name with a line break could start a program. The
+  // releases that prevent this have the option --restrict-key (CVE-2025-8714 and CVE-2025-8715).
+  if (pg_version >= 18) return {};
+  HELIUM_ASSIGN(const std::string pg_dumpall, read_text_file(*bin_dir / "pg_dumpall"));
+  if (pg_dumpall.contains("restrict-key")) return {};
+  return fail(kInvalidRequest,
+              fmt::format("the installed release of PostgreSQL {} is too old for a safe upgrade", pg_version),
+              "The server's operator must install at least 15.14, 16.10 or 17.6.");
 }
 
 Status begin_upgrade_step(state::Cluster& cluster, const Operation& operation) {
