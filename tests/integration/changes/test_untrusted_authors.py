@@ -134,7 +134,9 @@ def test_a_merge_trusts_nothing_that_the_server_of_its_source_returns(cluster):
         pytest.skip("only a superuser can change what its server returns")
     api, main = cluster.api, protected_project(cluster)
     member = cluster.key("member", "--project", main.project_id)
+    api("PATCH", main.path, {"branch": {"protected": False}})  # The child of a protected branch has no superusers.
     work = branch_of(member, main)
+    api("PATCH", main.path, {"branch": {"protected": True}})
     # A diff skips the objects with low OIDs.
     work.sql("""
         ALTER FUNCTION pg_catalog.format_type RENAME TO real_format_type;

@@ -13,6 +13,7 @@ import pytest
 
 from harness.cgroups import is_frozen
 from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, pid_alive, wait_until
+from harness.control_plane import Branch
 from harness.sandboxes import attack, cluster_of_superusers, isolation_options, run_inside
 
 GB = 1 << 30
@@ -248,6 +249,60 @@ def test_schema_dumps_diffs_and_copies_work(api, branch):
     helium("masking", "keep-remaining")
     with psycopg.connect(helium("branch", "create", "masked", "--anonymized").strip()) as masked:
         assert masked.execute("SELECT note FROM t").fetchall() == [("s",)]
+
+
+def protect(branch):
+    """Returns a project key."""
+    branch.api("PATCH", branch.path, {"branch": {"protected": True}})
+    return branch.api.cluster.key("member", "--project", branch.project_id)
+
+
+def child_of(key, parent, endpoint=True, **options):
+    return Branch(key, key("POST", parent.project + "/branches", parent.branch_request(endpoint, **options)))
+
+
+def test_a_member_is_no_superuser_on_the_pages_of_a_protected_branch(api):
+    main = api.project()
+    main.sql("CREATE TABLE t AS SELECT 'a' AS note")
+    member = protect(main)
+    # The first child never starts, so its own child must remove the superusers.
+    assert child_of(member, child_of(member, main, endpoint=False)).sql("SHOW is_superuser") == "off"
+    rule = {"database_name": "neondb", "schema_name": "public", "table_name": "t", "column_name": "note", "kind": "expression",
+            "masking_function": "pg_read_binary_file(pg_relation_filepath('pg_user_mapping'))::text"}
+    copy = member("POST", main.project + "/branch_copies", {"kind": "anonymized", "masking_rules": [rule]}, wait=False)
+    member.finish(copy, "failed")
+    assert "never run as a superuser" in member.operation(copy["operations"][0])["error"]
+    api("POST", main.endpoint + "/suspend")
+
+
+@pytest.mark.long
+def test_only_an_admins_protected_child_of_a_protected_branch_keeps_its_superusers(api, branch):
+    def is_superuser(each, **options):
+        password = api("GET", each.path + "/roles/neondb_owner/reveal_password")["password"]
+        uri = branch.uri.replace(branch.endpoint_id, each.id if options else each.endpoint_id)
+        with psycopg.connect(uri, password=password, **options) as connection:
+            result = connection.execute("SHOW is_superuser").fetchone() == ("on",)
+        api("POST", each.endpoint + "/suspend")
+        return result
+
+    earlier = branch.child()
+    member = protect(branch)
+    assert is_superuser(earlier)
+    member("POST", earlier.path + "/restore", {"source_branch_id": branch.id})
+    assert not is_superuser(earlier)
+
+    child = child_of(api, branch)  # Members can use the branches that an admin creates.
+    start = child.get()["parent_lsn"]
+    assert not is_superuser(child) and not is_superuser(child, options=f"neon_lsn:{start}")
+    assert not is_superuser(child_of(member, child, parent_lsn=start))
+    snapshot = member("POST", f"{child.path}/snapshot?lsn={start}")["snapshot"]["id"]
+    member("POST", f"{branch.project}/snapshots/{snapshot}/restore", {"target_branch_id": earlier.id, "finalize_restore": True})
+    assert not is_superuser(earlier)
+
+    protected = [child_of(key, branch, protected=True) for key in (member, api)]
+    assert [is_superuser(each) for each in protected] == [False, True]
+    for each in (branch, *protected):
+        api("PATCH", each.path, {"branch": {"protected": False}})
 
 
 @pytest.mark.long

@@ -1,5 +1,6 @@
 // Turns a branch whose owners are superusers into one whose owners are ordinary roles, for good. The first primary of a
-// restricted key's branch does this before it admits clients (docs/concepts/roles.md#who-never-gets-a-superuser).
+// restricted key's branch, or of a protected branch's child, does this before it admits clients
+// (docs/concepts/roles.md#who-never-gets-a-superuser).
 //
 // Errors: those of run_api_statement() in server/catalog.h. Threads: one thread per connection.
 

@@ -10,7 +10,6 @@
 #include "compute/transfer/copy/row_shuffle.h"
 #include "compute/transfer/copy/source_tables.h"
 #include "compute/transfer/source_config.h"
-#include "common/sandbox/bubblewrap.h"
 
 namespace helium::transfer {
 namespace {
@@ -18,15 +17,15 @@ namespace {
 constexpr size_t kBatchBytes = 8 << 20;
 
 // Lists the ordinary roles that may read the table $1. Row security restricts its owner least, so that one comes first.
-// $2 also allows superusers, as the last choice.
+// Where the owners are superusers, the list has pg::kReaderRole.
 constexpr const char* kListReaders = R"(
   SELECT rolname FROM pg_authid r, pg_class c
   WHERE c.oid = $1::regclass AND rolcanlogin AND has_table_privilege(r.oid, c.oid, 'SELECT')
     AND has_schema_privilege(r.oid, relnamespace, 'USAGE') AND has_database_privilege(r.oid, current_database(), 'CONNECT')
-    AND ($2::bool AND rolname <> 'cloud_admin' OR NOT EXISTS (SELECT FROM pg_authid p WHERE pg_has_role(r.oid, p.oid, 'MEMBER') AND (
+    AND NOT EXISTS (SELECT FROM pg_authid p WHERE pg_has_role(r.oid, p.oid, 'MEMBER') AND (
       p.rolsuper OR p.rolname ~ '^pg_(read|write|execute)_server_' OR
-      (p.rolcreaterole AND current_setting('server_version_num')::int < 160000))))
-  ORDER BY rolsuper, rolbypassrls DESC, pg_has_role(r.oid, relowner, 'USAGE') DESC, r.oid LIMIT 5)";
+      (p.rolcreaterole AND current_setting('server_version_num')::int < 160000)))
+  ORDER BY rolbypassrls DESC, pg_has_role(r.oid, relowner, 'USAGE') DESC, r.oid LIMIT 5)";
 
 // {0} is kIsCopiedSchema.
 constexpr const char* kListRelations = R"(
@@ -89,10 +88,7 @@ std::string RowCopy::select_sql(const SourceTable& table, const SourceTable::Par
 Result<CopySession*> RowCopy::choose_reader(const SourceTable& table, const SourceTable::Part& part,
                                             const RowMasker& masker) {
   if (!needs_query(table)) return &admin_;
-  // If this job has a sandbox, so has the source, and its owners are superusers.
-  const bool allows_superusers = ::getuid() == sandbox::kFirstUid;
-  HELIUM_ASSIGN(const std::vector<CopySession::Row> roles,
-                admin_.query(kListReaders, {part.sql_name, allows_superusers ? "t" : "f"}));
+  HELIUM_ASSIGN(const std::vector<CopySession::Row> roles, admin_.query(kListReaders, {part.sql_name}));
   const auto is_accepted = [&](const std::vector<const SourceColumn*>& columns) {
     return reader_->query(fmt::format("SELECT FROM ({}) t LIMIT 0", select_sql(table, part, columns))).has_value();
   };

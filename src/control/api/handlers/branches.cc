@@ -94,6 +94,9 @@ void submit_branch_creation(Call& call) {
   const BranchSource source = choose_source(call, parent, input["parent_lsn"], input["parent_timestamp"]);
   call.submit([&](control::Operation& operation, state::Instant now) {
     or_throw(control::plan_branch(call.project(), operation, source.spec));
+    // A protected child of a protected branch keeps its superusers, and only an admin may decide that.
+    call.project().timelines.back().branch.is_protected =
+        input["protected"].flag() && is_authorized(call, Permission::kAllProjects);
     state::TimelineConfig& timeline = initialize_new_timeline(call, source);
     read_branch_options(call.project(), timeline, input, now);
     claim_branch(call, timeline, now.at);

@@ -20,7 +20,7 @@ NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DatabaseLocale, provider, name)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Database, owner, created_at, oid, locale)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
                                                 cleared_lsn, seen_lsn, first_start_id, clears_secrets,
-                                                secrets_cleared_lsn, forbids_superusers)
+                                                secrets_cleared_lsn, forbids_superusers, is_restricted)
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id,
                                                 locale)
 
@@ -184,7 +184,8 @@ Result<Catalog> merge_catalog(Catalog known, const std::string& response, state:
     Catalog observed{.cleared_lsn = known.clears_passwords ? lsn.bytes() : known.cleared_lsn,
                      .seen_lsn = known.seen_lsn,
                      .secrets_cleared_lsn = known.clears_secrets ? lsn.bytes() : known.secrets_cleared_lsn,
-                     .forbids_superusers = known.forbids_superusers};
+                     .forbids_superusers = known.forbids_superusers,
+                     .is_restricted = known.is_restricted};
     for (const json& item : in.at("roles")) {
       const std::string name = item.at("name").get<std::string>();
       Role role = known.roles.contains(name) ? known.roles.at(name) : Role{.created_at = now, .updated_at = now};
@@ -273,16 +274,21 @@ Result<std::string> assign_new_password(const state::Cluster& cluster, const sta
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced, TimelineUser user, bool has_own_history) {
   HELIUM_ASSIGN(const Catalog in_use, replaced ? observe_replaced(cluster, {tenant.id, *replaced}) : Catalog());
-  catalog.forbids_superusers = user == TimelineUser::kRestrictedKey ||
-                               (in_use.forbids_superusers && tenant.find_timeline(*replaced)->branch.expires_at != 0);
-  const bool is_untrusted_copy = catalog.forbids_superusers || user == TimelineUser::kRehearsal;
+  catalog.is_restricted = user == TimelineUser::kRestrictedKey ||
+                          (in_use.is_restricted && tenant.find_timeline(*replaced)->branch.expires_at != 0);
+  const bool is_untrusted_copy = catalog.is_restricted || user == TimelineUser::kRehearsal;
   const bool is_copy_of_protected =
       is_untrusted_copy || (child.creation && holds_protected_data(tenant, child.ancestor_id.value()));
   const uint64_t point = child.creation ? child.creation->ancestor_lsn.bytes() : std::numeric_limits<uint64_t>::max();
   const bool is_past = child.creation && !child.creation->exact;
   catalog.clears_passwords |= is_copy_of_protected || point < catalog.cleared_lsn;
-  catalog.clears_secrets |=
-      is_untrusted_copy || (is_copy_of_protected && !child.branch.is_snapshot()) || point < catalog.secrets_cleared_lsn;
+  // A child of a state that still has the secrets must do what its ancestor's first primary does.
+  catalog.clears_secrets |= point < catalog.secrets_cleared_lsn;
+  if (is_untrusted_copy || (is_copy_of_protected && !child.branch.is_snapshot())) {
+    catalog.forbids_superusers = (catalog.clears_secrets && catalog.forbids_superusers) || catalog.is_restricted ||
+                                 (user != TimelineUser::kRehearsal && !child.branch.is_protected);
+    catalog.clears_secrets = true;
+  }
   if (has_own_history) {
     catalog.clears_secrets = false;
     catalog.secrets_cleared_lsn = std::min(catalog.secrets_cleared_lsn, point);

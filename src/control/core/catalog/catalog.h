@@ -53,8 +53,9 @@ struct Catalog {
   // True if the first primary must also remove the parent's secrets for other servers. It implies `clears_passwords`.
   bool clears_secrets = false;
   uint64_t secrets_cleared_lsn = 0;  // Before this LSN, the timeline has those secrets.
-  // True for the timelines of a restricted key's branch. Their superusers are removed together with the secrets.
+  // True if the superusers are removed together with the secrets, because they could read them in earlier pages.
   bool forbids_superusers = false;
+  bool is_restricted = false;  // True for the timelines of a restricted key's branch.
   friend bool operator==(const Catalog&, const Catalog&) = default;
 };
 
@@ -112,7 +113,8 @@ enum class TimelineUser {
 // keeps_password() allows it. Call store_current_catalog() for that timeline before taking the cluster lock. A branch
 // of a restricted key stays one as long as it has an expiry time. A child that gets new passwords also loses its
 // ancestor's secrets, unless it is a snapshot, which is a backup, or `has_own_history` says that it is already in use,
-// so that the secrets may be its own.
+// so that the secrets may be its own. It loses its superusers with them, unless it is a rehearsal or is protected
+// itself. So only an admin's request may mark `child` as protected before the call.
 Status inherit_catalog(state::Cluster& cluster, const state::TenantConfig& tenant, state::TimelineConfig& child,
                        Catalog catalog, std::optional<TimelineId> replaced = std::nullopt,
                        TimelineUser user = TimelineUser::kSameAsAncestor, bool has_own_history = false);
