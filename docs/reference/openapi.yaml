@@ -676,7 +676,8 @@ paths:
       tags: [Masking]
       summary: Get the progress or the report of a copy
       description: >-
-        A failed copy can still be read for at least a day, although its branch is deleted.
+        A failed copy can still be read for at least a day, although its branch is deleted. Viewers and read-only keys get
+        no progress, report or reason of a failure, because these name tables and columns.
       responses:
         '200':
           description: Success.
@@ -3625,7 +3626,9 @@ paths:
     post:
       tags: [Console]
       summary: Turn on statement statistics
-      description: This creates the extension `pg_stat_statements` in the database `postgres`. The endpoint keeps running.
+      description: >-
+        This creates a function that reads `pg_stat_statements` in the database `postgres`. The endpoint keeps running.
+        Send the request again after an upgrade, and in a schema-only or anonymized branch.
       x-key: owner
       responses:
         '200':

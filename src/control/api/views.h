@@ -20,6 +20,8 @@ inline json branch_view(Call& call, const state::TimelineConfig& timeline) {
 json annotation_view(const state::Branch& branch);
 json endpoint_views(Call& call, const std::vector<control::Endpoint>& endpoints);
 json operation_view(const control::Operation& operation);
+// Replaces an error that can name tables or columns, for a caller who may not see schemas.
+inline constexpr const char* kHiddenError = "the reason is hidden from viewers and read-only keys";
 json role_view(const state::TimelineConfig& timeline, const std::string& name, const control::Role& role);
 json database_view(const state::TimelineConfig& timeline, const std::string& name, const control::Database& database);
 // Returns {"roles": […], "databases": […]}.

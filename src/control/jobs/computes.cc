@@ -150,6 +150,8 @@ Result<StateCompute> StateCompute::start(Job& job, const State& state) {
   endpoint.lsn = state.lsn;
   endpoint.has_fixed_ports = false;
   endpoint.is_point_in_time = true;
+  // The state may have user mappings that the job's creator must not use, as at the very start of an untrusted copy.
+  endpoint.settings = {{"helium.outgoing_connections", "off"}};
   owned_computes.add(endpoint.name);
   StateCompute compute(job, endpoint);
   HELIUM_TRY(register_and_wake(*cluster, endpoint));

@@ -61,7 +61,7 @@ export function SlowQueries({ endpoint }: { endpoint: Endpoint }) {
             )
           }
         >
-          An admin can create the extension pg_stat_statements. The endpoint keeps running.
+          An admin can turn them on. The endpoint keeps running.
         </Empty>
       );
     if (queries.length === 0)

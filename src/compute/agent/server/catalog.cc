@@ -9,6 +9,7 @@
 #include "compute/agent/postgres/inherited_secrets.h"
 #include "compute/agent/postgres/owner_role.h"
 #include "compute/agent/postgres/superuser_removal.h"
+#include "compute/agent/server/statistics.h"
 #include "compute/agent/server/token_functions.h"
 #include "common/base/text/json.h"
 
@@ -102,8 +103,7 @@ class CatalogChange {
     if (op == "rename_database") return rename_database();
     if (op == "drop_database") return drop_database();
     if (op == "grant_tables") return grant_tables();
-    if (op == "create_pg_stat_statements")
-      return run("CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA public");
+    if (op == "put_statements_function") return run_without_event_triggers(connection_, statements_function_sql());
     return fail(ErrorCode::kInvalid, fmt::format("unknown catalog operation '{}'", op));
   }
 

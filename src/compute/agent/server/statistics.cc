@@ -32,17 +32,33 @@ constexpr const char* kSessionsQuery = R"(
       WHERE pid IS DISTINCT FROM pg_backend_pid() AND NOT (locktype = 'virtualxid' AND granted)
       ORDER BY granted, pid LIMIT 500)))";
 
-// The functions of this extension belong to a superuser, whoever created it, so they are not a tenant's code.
-constexpr const char* kStatementsSchemaQuery = R"(
-  SELECT extnamespace::regnamespace FROM pg_extension
-  WHERE extname = 'pg_stat_statements' AND current_setting('shared_preload_libraries') ~ 'pg_stat_statements')";
+// The agent does not call the extension's function, because a tenant may own its schema, and could put another function
+// in its place at any moment. Only a superuser can change pg_catalog. The library keeps the entry points of its earlier
+// versions, so these columns of version 1.8 fit PostgreSQL 14 to 19. It hides the texts of other roles' statements
+// itself. The privileges must stay the default ones, because pg_dump would list them without the function.
+constexpr const char* kStatementsFunction = R"(
+  CREATE OR REPLACE FUNCTION pg_catalog.helium_statements(showtext bool) RETURNS TABLE (
+    userid oid, dbid oid, queryid int8, query text,
+    plans int8, total_plan_time float8, min_plan_time float8, max_plan_time float8, mean_plan_time float8,
+    stddev_plan_time float8,
+    calls int8, total_exec_time float8, min_exec_time float8, max_exec_time float8, mean_exec_time float8,
+    stddev_exec_time float8,
+    rows int8, shared_blks_hit int8, shared_blks_read int8, shared_blks_dirtied int8, shared_blks_written int8,
+    local_blks_hit int8, local_blks_read int8, local_blks_dirtied int8, local_blks_written int8,
+    temp_blks_read int8, temp_blks_written int8, blk_read_time float8, blk_write_time float8,
+    wal_records int8, wal_fpi int8, wal_bytes numeric)
+  LANGUAGE c STRICT AS 'pg_stat_statements', 'pg_stat_statements_1_8')";
+
+constexpr const char* kFindStatementsFunction = R"(
+  SELECT WHERE to_regprocedure('pg_catalog.helium_statements(bool)') IS NOT NULL
+    AND current_setting('shared_preload_libraries') ~ 'pg_stat_statements')";
 
 constexpr const char* kSlowQueriesQuery = R"(
   SELECT json_build_object('queries', ARRAY(
     SELECT json_build_object('query_id', queryid::text, 'role', rolname, 'database', datname, 'query', query::varchar(4000),
              'calls', calls, 'total_ms', total_exec_time, 'mean_ms', mean_exec_time, 'max_ms', max_exec_time,
              'rows', rows, 'blocks_hit', shared_blks_hit, 'blocks_read', shared_blks_read)
-    FROM {1}.pg_stat_statements(true) JOIN pg_authid r ON r.oid = userid JOIN pg_database d ON d.oid = dbid
+    FROM pg_catalog.helium_statements(true) JOIN pg_authid r ON r.oid = userid JOIN pg_database d ON d.oid = dbid
     WHERE {0} ORDER BY total_exec_time DESC LIMIT 100)))";
 
 // Returns an SQL condition on a row of pg_authid: the role is a tenant's, so its queries may be shown.
@@ -65,9 +81,11 @@ Result<std::string> read_sessions(PgConnection& connection) {
 }
 
 Result<std::string> read_slow_queries(PgConnection& connection) {
-  HELIUM_ASSIGN(const PgConnection::Rows schema, connection.query(kStatementsSchemaQuery));
-  if (schema.empty()) return R"({"state":"disabled"})";
-  return read_json_value(connection, fmt::format(kSlowQueriesQuery, is_tenants_role(), schema[0].at(0)));
+  HELIUM_ASSIGN(const PgConnection::Rows found, connection.query(kFindStatementsFunction));
+  if (found.empty()) return R"({"state":"disabled"})";
+  return read_json_value(connection, fmt::format(kSlowQueriesQuery, is_tenants_role()));
 }
+
+std::string statements_function_sql() { return kStatementsFunction; }
 
 }  // namespace helium::agent

@@ -16,7 +16,9 @@ Result<std::string> read_counters(PgConnection& connection);
 // Returns up to 500 client sessions and up to 500 locks.
 Result<std::string> read_sessions(PgConnection& connection);
 // Returns the 100 statements with the highest total time, or {"state": "disabled"} unless pg_stat_statements is loaded
-// and installed in the connection's database.
+// and the connection's database has the function of statements_function_sql().
 Result<std::string> read_slow_queries(PgConnection& connection);
+// Returns the statement that creates the function through which the agent reads pg_stat_statements.
+std::string statements_function_sql();
 
 }  // namespace helium::agent

@@ -64,11 +64,11 @@ constexpr const char* kAlterDatabases = R"(
   SELECT statement FROM (
     SELECT 1, format('ALTER DATABASE %I CONNECTION LIMIT %s IS_TEMPLATE %s', datname, datconnlimit, datistemplate::text)
     FROM copied
-    UNION ALL SELECT 2, format('REVOKE ALL ON DATABASE %I FROM PUBLIC', datname) FROM copied WHERE datacl IS NOT NULL
-    UNION ALL SELECT 3, format('GRANT %s ON DATABASE %I TO %s%s', privilege_type, datname,
+    UNION ALL SELECT 2, format('GRANT %s ON DATABASE %I TO %s%s', privilege_type, datname,
                                CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
                                CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-    FROM copied, aclexplode(datacl) WHERE grantee <> 'cloud_admin'::regrole) s (number, statement)
+    FROM copied, aclexplode(coalesce(datacl, acldefault('d', datdba)))
+    WHERE grantee <> 'cloud_admin'::regrole) s (number, statement)
   ORDER BY number)";
 
 // Applications keep secrets in settings of their own, whose names contain a dot. Those are not copied. The others are
@@ -94,6 +94,13 @@ constexpr const char* kListOmittedSettings = R"(
 constexpr const char* kReturnDatabases = R"(
   SELECT format('ALTER DATABASE %I OWNER TO CURRENT_USER', datname) FROM pg_database
   WHERE datdba = 'cloud_admin'::regrole)";
+
+// Afterwards, kAlterDatabases grants exactly the privileges that the source has.
+constexpr const char* kRevokeDatabasePrivileges = R"(
+  SELECT DISTINCT format('REVOKE ALL ON DATABASE %I FROM %s CASCADE', datname,
+                         CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+  FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba)))
+  WHERE datname NOT IN ('template0', 'template1') AND pg_get_userbyid(grantee) <> current_user)";
 
 constexpr const char* kReturnPublicSchema = R"(
   SELECT 'ALTER SCHEMA public OWNER TO CURRENT_USER' FROM pg_namespace
@@ -146,12 +153,13 @@ Status finish_database(CopySession& target) {
 }
 
 Status finish_cluster(CopySession& source, CopySession& target, int pg_version, std::vector<std::string>& warnings) {
-  // A tenant's function may have set a password or a setting during the load.
+  // Passwords, settings and privileges on databases come only from the source, whatever has run during the load.
   HELIUM_TRY(target.run(fmt::format("DROP ROLE {}, {}; DELETE FROM pg_db_role_setting; "
                                     "UPDATE pg_authid SET rolpassword = NULL WHERE rolpassword IS NOT NULL",
                                     kLoaderRole, kCreatorsRole)));
   HELIUM_TRY(retire_ordinary_admin(target, warnings));
   HELIUM_TRY(target.run_all_from(source, fmt::format(fmt::runtime(kAlterRoles), pg_version >= 16)));
+  HELIUM_TRY(target.run_all_from(target, kRevokeDatabasePrivileges));
   HELIUM_TRY(target.run_all_from(source, kAlterDatabases));
   HELIUM_TRY(target.run_all_from(source, kCopySettingsOfRoles));
   HELIUM_ASSIGN(const std::vector<std::string> omitted, source.list(kListOmittedSettings));

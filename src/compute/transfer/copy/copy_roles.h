@@ -3,7 +3,8 @@
 // Restoring a schema and loading rows runs a tenant's functions, for example in check constraints and indexes. So that
 // work is done by the ordinary role kLoaderRole, which is a member of all copied roles. None of them is a superuser or
 // has access to the server, neither during the copy nor afterwards. That includes "cloud_admin", which is an ordinary
-// role until finish_cluster() gives its name back to the superuser.
+// role until finish_cluster() gives its name back to the superuser. The tenant's functions cannot use the loader's
+// rights for anything but rows (compute/vfs/preload/postgres/roles/copy_loader.h).
 //
 // The sessions are those of superusers, and the statements run no code of a tenant. The functions append to `warnings`.
 

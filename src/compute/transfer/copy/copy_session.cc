@@ -7,13 +7,14 @@
 namespace helium::transfer {
 namespace {
 
-constexpr const char* kCopySettings = R"(
+// The loader may call set_config() only in a string that begins like this
+// (compute/vfs/preload/postgres/roles/copy_loader.h).
+constexpr const char* kCopySettings = R"(SELECT pg_catalog.set_config(
+    'client_encoding', CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END, false);
   SET datestyle = 'ISO, MDY'; SET intervalstyle = postgres; SET timezone = 'UTC'; SET extra_float_digits = 3;
   SET bytea_output = hex; SET lc_monetary = 'C'; SET xmloption = content; SET array_nulls = on; SET row_security = off;
   SET jit = off; SET client_min_messages = error; SET quote_all_identifiers = off;
-  SET default_transaction_isolation = 'read committed';
-  SELECT set_config('client_encoding', CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END,
-                    false))";
+  SET default_transaction_isolation = 'read committed')";
 
 std::string connection_value(std::string_view text) {
   std::string quoted = "'";

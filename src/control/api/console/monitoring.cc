@@ -134,7 +134,7 @@ json list_slow_queries(Call& call) { return statistics_response(call, "queries",
 void enable_slow_queries(Call& call) {
   call.branch(call.path["branch"] = call.endpoint(call.path["endpoint"]).branch_id);
   submit_catalog_changes(
-      call, [](const control::Catalog&) { return std::vector<control::CatalogChange>{{"create_pg_stat_statements"}}; });
+      call, [](const control::Catalog&) { return std::vector<control::CatalogChange>{{"put_statements_function"}}; });
 }
 
 json enabled_slow_queries_response(Call& call) {

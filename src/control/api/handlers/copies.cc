@@ -257,7 +257,16 @@ std::string copy_status(Call& call, const control::CopyRecord& record) {
   return record.outcome.empty() ? "failed" : record.outcome;
 }
 
-json copy_view(Call& call, const control::CopyRecord& record, bool with_report = true) {
+// The progress, the error and the report name tables and columns, which a viewer must not see.
+control::CopyRecord visible_part(const Call& call, control::CopyRecord record) {
+  if (is_authorized(call, Permission::kAnyWriter)) return record;
+  record.progress = record.report = nullptr;
+  if (!record.error.empty()) record.error = kHiddenError;
+  return record;
+}
+
+json copy_view(Call& call, const control::CopyRecord& stored, bool with_report = true) {
+  const control::CopyRecord record = visible_part(call, stored);
   const state::TimelineConfig* timeline = control::find_branch_by_id(call.project(), record.branch_id);
   const std::string status = copy_status(call, record);
   json view{{"branch_id", record.branch_id},
@@ -311,7 +320,7 @@ control::CopyRecord find_anonymized_branch(Call& call) {
 }
 
 json anonymized_status(Call& call) {
-  const control::CopyRecord record = find_anonymized_branch(call);
+  const control::CopyRecord record = visible_part(call, find_anonymized_branch(call));
   const std::string status = copy_status(call, record);
   const bool is_initializing = record.awaits_rows && record.started_at == record.created_at;
   const bool has_failed = status == "failed" || status == "canceled";
@@ -328,7 +337,7 @@ json anonymized_status(Call& call) {
   if (is_initializing) return view;
   view["last_run"] = {{"started_at", rfc3339(record.started_at)}, {"triggered_by_username", record.started_by}};
   if (status != "running") view["last_run"]["completed_at"] = rfc3339(record.updated_at);
-  if (status != "finished") return view;
+  if (status != "finished" || record.report.is_null()) return view;
   view["last_run"]["masked_columns"] = record.report.at("masked_columns").size();
   view["status_message"] =
       fmt::format("{}", fmt::join(record.report.at("warnings").get<std::vector<std::string>>(), " "));

@@ -215,6 +215,20 @@ json recovered_project_response(Call& call) {
   return response;
 }
 
+// The messages of a copy, an upgrade or a change of roles can name tables and columns, which a viewer must not see.
+json visible_operation_view(const Call& call, const control::Operation& operation) {
+  const auto reads_schema = [](const control::Step& step) {
+    using enum control::StepKind;
+    return step.kind == kCopy || step.kind == kUpgrade || step.kind == kChangeCatalog;
+  };
+  json view = operation_view(operation);
+  if (std::ranges::none_of(operation.steps, reads_schema) || is_authorized(call, Permission::kAnyWriter)) return view;
+  view.erase("progress");
+  view.erase("warnings");
+  if (view.contains("error")) view["error"] = kHiddenError;
+  return view;
+}
+
 json list_operations(Call& call) {
   json response{{"operations", json::array()}};
   const int64_t limit = call.query["limit"].integer(1, 1000, 100),
@@ -223,7 +237,7 @@ json list_operations(Call& call) {
        or_throw(call.cluster.state().list(control::kOperationKind, to_string(call.project().id), limit, cursor))) {
     const control::Operation operation = or_throw(control::decode_operation(each.body));
     if (is_authorized(call, Permission::kUseBranch, {.branch_id = operation.branch_id}))
-      response["operations"].push_back(operation_view(operation));
+      response["operations"].push_back(visible_operation_view(call, operation));
     response["pagination"]["cursor"] = std::to_string(each.number);
   }
   return response;
@@ -236,7 +250,7 @@ json get_operation(Call& call) {
       !found && found.error().code == ErrorCode::kNotFound ? control::Operation() : or_throw(found);
   if (operation.tenant != tenant || !is_authorized(call, Permission::kUseBranch, {.branch_id = operation.branch_id}))
     reject_request(control::kObjectNotFound, "operation not found");
-  return {{"operation", operation_view(operation)}};
+  return {{"operation", visible_operation_view(call, operation)}};
 }
 
 }  // namespace

@@ -152,7 +152,8 @@ class CopyRun {
     const state::TimelineConfig* timeline = cluster_.config.find_timeline({tenant, point->timeline});
     Endpoint endpoint{.name = endpoint_name_,
                       .tenant = tenant,
-                      .settings = {{"max_locks_per_transaction", "512"}},  // pg_dump locks all tables at once.
+                      .settings = {{"max_locks_per_transaction", "512"},  // pg_dump locks all tables at once.
+                                   {"helium.outgoing_connections", "off"}},
                       .has_fixed_ports = false,
                       .mode = EndpointMode::kStatic,
                       .lsn = point->renewal_lsn,

@@ -119,8 +119,8 @@ void check_may_connect() {
   // raise_error() returns in the client programs that also have this library, such as pg_dump.
   if (!g_process.active()) raise_error("42501", "a copy, an upgrade or an import cannot connect to another server");
   if (g_process.active() && getenv("HELIUM_VFS_NO_CONNECTIONS") != nullptr)
-    raise_error("42501", "the rehearsal of a merge cannot connect to another server",
-                "Use dblink and foreign tables before or after the merge.");
+    raise_error("42501", "a diff, a row history, a mask or the rehearsal of a merge cannot connect to another server",
+                "Use dblink and foreign tables in a session of your own.");
 }
 
 void* connect_by_string(const char* function, const char* text, const void* caller) {

@@ -6,8 +6,9 @@
 #include <string.h>
 
 #include "compute/vfs/preload/hook.h"
+#include "compute/vfs/preload/postgres/roles/copy_loader.h"
 #include "compute/vfs/preload/postgres/forced_row_security.h"
-#include "compute/vfs/preload/postgres/former_owners.h"
+#include "compute/vfs/preload/postgres/roles/former_owners.h"
 #include "compute/vfs/preload/postgres/parallel_memory.h"
 #include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
@@ -33,6 +34,7 @@ void extend_postmaster() {
   install_row_security_hooks();
   watch_for_former_owners();
   limit_parallel_memory();
+  if (!g_process.active()) restrict_copy_loader();
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-#include "compute/vfs/preload/postgres/former_owners.h"
+#include "compute/vfs/preload/postgres/roles/former_owners.h"
 
 #include <string.h>
 
