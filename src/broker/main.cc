@@ -17,6 +17,7 @@
 #include "broker/server.h"
 #include "common/http/server.h"
 #include "common/base/text/program_options.h"
+#include "common/io/daemon_user.h"
 
 using namespace helium;
 
@@ -58,6 +59,8 @@ int report_error(const Error& error) {
 }
 
 int run(const HostPort& address, const std::optional<HostPort>& http_address) {
+  const DirWatch dir(own_cluster().dir);
+  if (const auto switched = become_storage_user({}, {}); !switched) return report_error(switched.error());
   auto server = broker::BrokerServer::start(address);
   if (!server) return report_error(server.error());
 
@@ -73,10 +76,10 @@ int run(const HostPort& address, const std::optional<HostPort>& http_address) {
     if (auto started = http.start(*http_address); !started) return report_error(started.error());
   }
   log::info("storage broker started", {{"listen", to_string(HostPort{address.host, (*server)->port()})}});
-  const DirWatch dir(own_cluster().dir);
   int signal = 0;
   while (signal == 0) {
     metrics.update((*server)->counts());
+    truncate_log_if_full();
     signal = wait_for_stop(dir, std::chrono::seconds(1));
   }
   log::info("storage broker is stopping", {{"signal", signal}});

@@ -14,6 +14,7 @@
 #include "common/base/cluster_identity.h"
 #include "common/base/daemon.h"
 #include "common/base/log.h"
+#include "common/base/pg_version.h"
 #include "common/base/quantity.h"
 #include "common/http/server.h"
 #include "common/io/durable_file.h"
@@ -29,9 +30,9 @@
 #include "pageserver/tenant/reserving_disk.h"
 #include "pageserver/server/scraped_metrics.h"
 #include "pageserver/read/verification.h"
-#include "common/object_store/directory_store.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "common/object_store/shared_store.h"
 #include "common/base/text/program_options.h"
 
 using namespace helium;
@@ -67,7 +68,7 @@ int print_error(const Error& error) {
 
 Result<std::shared_ptr<ObjectStore>> open_store_for_reading(const StoreLocation& location) {
   // Do not use open_store() for a directory-backed store, because it would create a missing directory.
-  if (location.is_directory()) return DirectoryStore::open_unavailable(location.text);
+  if (location.is_directory()) return open_unavailable_shared_directory(location.text);
   return open_store(location);
 }
 
@@ -102,11 +103,10 @@ Result<int> run_fsck(const Arguments& arguments) {
 }
 
 // Locks the data directory against other pageservers. The lock is held until the descriptor is closed.
-Result<Fd> lock_data_dir(const std::filesystem::path& data_dir) {
-  HELIUM_TRY(make_dirs(data_dir));
+Result<Fd> lock_data_dir(const std::filesystem::path& data_dir, const std::string& name) {
   HELIUM_ASSIGN(Fd lock, open_file(data_dir / "lock", O_RDWR | O_CREAT | O_CLOEXEC));
   if (flock(lock.get(), LOCK_EX | LOCK_NB) != 0)
-    return fail(ErrorCode::kExists, "another pageserver is using " + data_dir.string(), "Stop it first.");
+    return fail(ErrorCode::kExists, "another pageserver is using " + name, "Stop it first.");
   return lock;
 }
 
@@ -120,7 +120,16 @@ std::string owner_name(const Arguments& arguments) {
   return fmt::format("{}/{} {}", arguments.cluster.id, arguments.id, encode_dir(arguments.cluster.dir));
 }
 
-Status set_storage_options(const Arguments& arguments, TenantsOptions& options) {
+// Returns the paths that the pageserver needs after it has given up root.
+StorageGrants pageserver_grants(Arguments& arguments) {
+  StorageGrants grants = grants_for_store(arguments.object_store);
+  if (!arguments.cluster.dir.empty()) grants.readable.push_back(staged_imports_dir());
+  for (int version = kOldestPgVersion; version <= kNewestPgVersion && !arguments.pg_records_dir.empty(); ++version)
+    grants.readable.push_back(std::filesystem::path(arguments.pg_records_dir) / std::to_string(version));
+  return grants;
+}
+
+Status set_storage_options(const Arguments& arguments, Marker::Options marker, TenantsOptions& options) {
   HELIUM_ASSIGN(options.memory_bytes, parse_size(arguments.memory_budget));
   HELIUM_ASSIGN(const uint64_t job_bytes, parse_size(arguments.job_budget));
   if (job_bytes > 0) options.store.job_rate_limiter = std::make_shared<layer::RateLimiter>(job_bytes);
@@ -131,32 +140,37 @@ Status set_storage_options(const Arguments& arguments, TenantsOptions& options) 
     options.store.disk_budget = std::make_shared<layer::DiskBudget>(bytes);
   }
   if (arguments.object_store.text.empty()) return {};
-  options.owner = owner_name(arguments);
   HELIUM_ASSIGN(options.object_store,
                 // Ignore an unreachable store here, because the periodic maintenance logs that error.
                 open_store(arguments.object_store, [](const Error&) {}));
   if (arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
-    Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
     marker.node = arguments.marker_node;
     options.check_marker = std::bind_front(&Marker::check, std::make_shared<Marker>(options.object_store, marker));
   }
   return {};
 }
 
-Result<int> run(const Arguments& arguments) {
+Result<int> run(Arguments arguments) {
   if (arguments.data_dir.empty()) return fail(ErrorCode::kInvalid, "--datadir is required");
   block_stop_signals();
   layer::set_background_nice(arguments.background_nice);
   HELIUM_ASSIGN(const HostPort listen_pg, parse_host_port(arguments.listen_pg));
   HELIUM_ASSIGN(const HostPort listen_http, parse_host_port(arguments.listen_http));
   TenantsOptions options;
-  options.data_dir = arguments.data_dir;
+  if (!arguments.object_store.text.empty()) options.owner = owner_name(arguments);
+  const Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
+  for (std::string* path : {&arguments.data_dir, &arguments.pg_distrib_dir, &arguments.pg_records_dir}) {
+    if (!path->empty()) *path = std::filesystem::absolute(*path);  // The working directory may change.
+  }
+  HELIUM_TRY(make_dirs(arguments.data_dir));
+  const DirWatch watch(arguments.data_dir);
+  HELIUM_ASSIGN(options.data_dir, become_storage_user(arguments.data_dir, pageserver_grants(arguments)));
   options.pg_distrib_dir = arguments.pg_distrib_dir;
   options.pg_records_dir = arguments.pg_records_dir;
   if (!arguments.broker.empty()) {
     HELIUM_ASSIGN(options.broker, parse_host_port(arguments.broker));
   }
-  HELIUM_ASSIGN(const Fd lock, lock_data_dir(options.data_dir));
+  HELIUM_ASSIGN(const Fd lock, lock_data_dir(options.data_dir, arguments.data_dir));
 
   const auto metrics = std::make_shared<Metrics>();
   options.store.version_cache = std::make_shared<layer::VersionCache>(arguments.page_cache_mb << 20);
@@ -165,7 +179,7 @@ Result<int> run(const Arguments& arguments) {
   options.timeline.check_redo = arguments.check_redo;
   options.timeline.metrics = metrics;
   options.store.freeze_bytes = options.timeline.checkpoint_distance_bytes;
-  HELIUM_TRY(set_storage_options(arguments, options));
+  HELIUM_TRY(set_storage_options(arguments, marker, options));
 
   HELIUM_ASSIGN(const std::unique_ptr<Tenants> tenants, Tenants::open(options));
   metrics->set_source([&](auto& families) { append_scraped_metrics(*tenants, families); });
@@ -183,7 +197,7 @@ Result<int> run(const Arguments& arguments) {
                                    {"http", to_string(listen_http)},
                                    {"background_nice", arguments.background_nice},
                                    {"check_redo", arguments.check_redo}});
-  const int signal = wait_for_stop(DirWatch(arguments.data_dir));
+  const int signal = wait_for_stop(watch);
   log::info("pageserver is stopping", {{"signal", signal}});
   metrics->set_source(nullptr);
   if (options.object_store) options.object_store->cancel();

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
-#include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
 
@@ -15,13 +14,12 @@
 #include "common/auth/random.h"
 #include "common/base/heap.h"
 #include "common/base/log.h"
-#include "common/base/log_file.h"
 #include "common/base/readiness.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
 #include "common/io/accept_backoff.h"
+#include "common/io/daemon_user.h"
 #include "common/io/durable_file.h"
-#include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
 #include "proxy/handover.h"
 #include "proxy/session/cancel_request.h"
@@ -81,15 +79,6 @@ Fd open_stop_signal_fd() {
   return Fd(::signalfd(-1, &set, SFD_CLOEXEC));
 }
 
-// Truncates the log when it is too large. The log cannot be rotated after root privileges are dropped, and
-// unauthenticated clients can make it grow, because each refusal is logged.
-void truncate_log_if_full() {
-  struct stat status{};
-  if (std::getenv(kLogFileVariable) == nullptr || ::fstat(STDERR_FILENO, &status) != 0) return;
-  if (static_cast<uint64_t>(status.st_size) < kLogFiles * kLogFileBytes || ::ftruncate(STDERR_FILENO, 0) != 0) return;
-  log::info("truncated the log because it reached its size limit");
-}
-
 void run_on_detached_thread(asio::io_context& io) {
   std::thread([&io] {
     const auto work = asio::make_work_guard(io);
@@ -125,7 +114,7 @@ class Proxy {
               {{"listen", to_string(options_.address)}, {"domain", options_.domain}, {"pid", ::getpid()}});
     while (stop_reason_.empty()) {
       handle_events();
-      truncate_log_if_full();
+      truncate_log_if_full();  // Unauthenticated clients can make the log grow, because each refusal is logged.
       if (struct stat status{}; ::fstat(dir.get(), &status) == 0 && status.st_nlink == 0)
         stop_reason_ = "its directory was deleted";
       if (!listeners_.clients && !has_predecessor_ && shared_.metrics.connections.Value() == 0)
@@ -243,7 +232,6 @@ Status run_proxy(const ProxyOptions& options) {
   HELIUM_ASSIGN(Tls tls, reloader ? reloader->load() : tls_from_own_ca(proxy_dir, options.domain, other_hosts));
   HELIUM_ASSIGN(Bytes secret, load_or_create_secret(proxy_dir / "secret"));
   HELIUM_ASSIGN(Directory directory, Directory::open(options.cluster, options.uses_relay));
-  HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_ASSIGN(Listeners listeners, open_listeners(options, dir));
 
   Shared shared{options.limits,
@@ -261,10 +249,7 @@ Status run_proxy(const ProxyOptions& options) {
   if (options.uses_relay) {
     HELIUM_ASSIGN(listeners.cancel_keys, shared.directory.listen_for_cancel_keys());
   }
-  if (user) HELIUM_TRY(drop_privileges(*user));
-  // This prevents ptrace and core dumps. The process holds clients' SCRAM keys, and a tenant's PostgreSQL, which runs
-  // as the same user, could otherwise read them.
-  ::prctl(PR_SET_DUMPABLE, 0);
+  HELIUM_TRY(become_proxy_user());
   PeriodicTask reloading;
   if (reloader) {
     reloading = PeriodicTask(std::chrono::seconds(1), PeriodicTask::FirstRun::kAfterInterval,

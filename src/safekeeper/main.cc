@@ -14,6 +14,7 @@
 #include "common/base/log.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/io/durable_file.h"
+#include "common/object_store/shared_store.h"
 #include "safekeeper/server/http_api.h"
 #include "safekeeper/inspect/inspect.h"
 #include "safekeeper/server/pg_server.h"
@@ -98,9 +99,17 @@ Result<Arguments> parse_arguments(int argc, char** argv) {
   return arguments;
 }
 
-Status run(const Arguments& arguments) {
+Status run(Arguments arguments) {
   set_own_cluster(arguments.cluster);
   HELIUM_TRY(auth::load_credentials(arguments.credentials));
+  std::error_code error;
+  const std::filesystem::path absolute_datadir = std::filesystem::absolute(arguments.datadir, error);
+  if (error) return fail_errno("get the current directory", error.value());
+  HELIUM_TRY(make_dirs(absolute_datadir));
+  const DirWatch watch(absolute_datadir);
+  Marker::Options marker = Marker::options_for(arguments.cluster, arguments.object_store);
+  HELIUM_ASSIGN(const std::filesystem::path datadir,
+                become_storage_user(absolute_datadir, grants_for_store(arguments.object_store)));
   Environment environment;
   if (auth::is_enabled()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
@@ -111,15 +120,11 @@ Status run(const Arguments& arguments) {
   }
   WalBackup::Options backup{.interval = std::chrono::seconds(arguments.wal_upload_interval)};
   if (environment.store && arguments.cluster.is_known() && !arguments.cluster.dir.empty()) {
-    Marker::Options options = Marker::options_for(arguments.cluster, arguments.object_store);
-    options.node = arguments.marker_node;
-    options.interval = std::min(options.interval, backup.interval);
-    backup.marker = std::make_shared<Marker>(environment.store, options);
+    marker.node = arguments.marker_node;
+    marker.interval = std::min(marker.interval, backup.interval);
+    backup.marker = std::make_shared<Marker>(environment.store, marker);
     environment.store = fenced_store(environment.store, backup.marker);
   }
-  std::error_code error;
-  const std::filesystem::path datadir = std::filesystem::absolute(arguments.datadir, error);
-  if (error) return fail_errno("get the current directory", error.value());
   HELIUM_ASSIGN(const auto safekeeper,
                 Safekeeper::open({.id = arguments.id,
                                   .datadir = datadir,
@@ -152,7 +157,7 @@ Status run(const Arguments& arguments) {
                                    {"timelines", safekeeper->timeline_count()}});
   const PeriodicTask heap_task(std::chrono::minutes(1), PeriodicTask::FirstRun::kAfterInterval,
                                release_free_heap_memory);
-  const int signal = wait_for_stop(DirWatch(arguments.datadir));
+  const int signal = wait_for_stop(watch);
   log::info("safekeeper is shutting down", {{"signal", signal}});
   const bool has_observed_all = safekeeper->observe_timelines();
   if (safekeeper->backup() != nullptr && !(safekeeper->backup()->finish() && has_observed_all))

@@ -1,5 +1,5 @@
 // An import may take hours, so it does not hold the cluster lock, and it is recorded in control.db only at the end.
-// Until then, its only record is the pageserver's directory imports/TENANT-TIMELINE, which the command keeps locked.
+// Until then, its only record is the cluster's directory imports/TENANT-TIMELINE, which the command keeps locked.
 
 #include "cli/commands/transfer.h"
 
@@ -131,14 +131,11 @@ void clean_up_import(state::Cluster& cluster, const ImportDir& dir) {
 
 void clean_up_abandoned_imports(state::Cluster& cluster) {
   std::vector<ImportDir> abandoned;
-  for (const state::PageserverConfig& pageserver : cluster.config.pageservers) {
-    std::error_code error;
-    for (fs::directory_iterator it(clients::imports_at(cluster, pageserver.id), error), end; !error && it != end;
-         it.increment(error)) {
-      const Result<state::ClusterLock> lock = cluster.take_lock();
-      if (!lock) return;
-      if (Result<ImportDir> dir = clients::lock_import(it->path())) abandoned.push_back(std::move(*dir));
-    }
+  std::error_code error;
+  for (fs::directory_iterator it(clients::imports_dir(cluster), error), end; !error && it != end; it.increment(error)) {
+    const Result<state::ClusterLock> lock = cluster.take_lock();
+    if (!lock) return;
+    if (Result<ImportDir> dir = clients::lock_import(it->path())) abandoned.push_back(std::move(*dir));
   }
   for (const ImportDir& dir : abandoned) clean_up_import(cluster, dir);
 }

@@ -7,6 +7,7 @@
 #include <array>
 
 #include "common/base/threads/thread.h"
+#include "common/io/daemon_user.h"
 #include "common/io/peer_owner.h"
 #include "common/io/sandbox_port.h"
 
@@ -18,6 +19,8 @@ Status check_local_server(const Fd& socket, const ClientToken& client_token, Tim
   if (!client_token.server_uid || connect_from_sandbox != nullptr) return {};
   HELIUM_ASSIGN(const uid_t owner, peer_owner(socket.get(), timeout));
   if (owner == *client_token.server_uid || owner == 0) return {};
+  // In a cluster that belongs to root, the storage daemons have a user of their own.
+  if (*client_token.server_uid == 0 && is_storage_user(owner)) return {};
   return fail(ErrorCode::kUnavailable,
               fmt::format("the port belongs to a process of another user (uid {}), so no token was sent", owner));
 }

@@ -5,6 +5,7 @@
 
 #include <filesystem>
 
+#include "common/base/root_hooks.h"
 #include "common/base/text/percent_encoding.h"
 
 namespace helium {
@@ -32,6 +33,7 @@ std::string node_identity_in(const std::string& dir) {
 
 bool is_different_dir(const std::string& local, const std::string& peer) {
   if (local == peer || local.empty() || peer.empty()) return false;
+  if (is_cluster_copy_as_root != nullptr) return is_cluster_copy_as_root(peer);
   // Report the directories as different only if this process can access both. An inaccessible path might be another
   // name for the same directory.
   std::error_code error;

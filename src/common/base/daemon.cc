@@ -11,6 +11,7 @@
 #include <cstdlib>
 
 #include "common/base/log.h"
+#include "common/base/root_hooks.h"
 
 namespace helium {
 namespace {
@@ -53,7 +54,8 @@ bool DirWatch::was_removed() const {
   if (opened.st_nlink == 0) return true;
   // Only ENOENT and ENOTDIR mean that the directory is gone. Any other stat() error, such as missing permissions or a
   // disk error, does not count as a removal.
-  if (::stat(dir_.c_str(), &current) != 0) return errno == ENOENT || errno == ENOTDIR;
+  if ((stat_as_root != nullptr ? stat_as_root : ::stat)(dir_.c_str(), &current) != 0)
+    return errno == ENOENT || errno == ENOTDIR;
   return current.st_dev != opened.st_dev || current.st_ino != opened.st_ino;
 }
 

@@ -3,7 +3,21 @@
 #include <cerrno>
 #include <cstring>
 
+#include "common/base/root_hooks.h"
+
 namespace helium {
+namespace {
+
+std::string with_absolute_paths(std::string text) {
+  if (working_dir_in_errors == nullptr) return text;
+  for (const char* relative : {"'./", "'.'"}) {
+    for (size_t at = 0; (at = text.find(relative, at)) != text.npos; at += std::strlen(working_dir_in_errors))
+      text.replace(at + 1, 1, working_dir_in_errors);
+  }
+  return text;
+}
+
+}  // namespace
 
 std::string_view to_string(ErrorCode code) {
   switch (code) {
@@ -29,17 +43,23 @@ std::string_view to_string(ErrorCode code) {
 }
 
 Error Error::context(std::string_view what) && {
-  return Error{code, std::string(what) + ": " + std::move(message), std::move(detail), std::move(hint)};
+  return Error{code, with_absolute_paths(std::string(what)) + ": " + std::move(message), std::move(detail),
+               std::move(hint)};
 }
 
-std::string Error::description() const { return detail.empty() ? message : message + ": " + detail; }
+std::string Error::description() const {
+  return with_absolute_paths(detail.empty() ? message : message + ": " + detail);
+}
 
 std::string Error::full_text() const { return hint.empty() ? description() : description() + ". " + hint; }
 
-std::unexpected<Error> fail(ErrorCode code, std::string message) { return fail(Error{code, std::move(message)}); }
+std::unexpected<Error> fail(ErrorCode code, std::string message) {
+  return fail(Error{code, with_absolute_paths(std::move(message))});
+}
 
 std::unexpected<Error> fail(ErrorCode code, std::string message, std::string hint) {
-  return fail(Error{.code = code, .message = std::move(message), .hint = std::move(hint)});
+  return fail(Error{
+      .code = code, .message = with_absolute_paths(std::move(message)), .hint = with_absolute_paths(std::move(hint))});
 }
 
 std::unexpected<Error> fail(Error&& error) { return std::unexpected(std::move(error)); }

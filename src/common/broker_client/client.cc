@@ -23,7 +23,7 @@
 #include "common/base/threads/thread.h"
 #include "broker/broker.grpc.pb.h"
 #include "common/broker_client/message.h"
-#include "common/io/durable_file.h"
+#include "common/io/root_helper.h"
 
 namespace helium::broker {
 namespace {
@@ -205,7 +205,7 @@ void BrokerLink::stop() {
 
 // Returns an empty set if the file is missing or damaged.
 std::set<HostPort> read_broker_list() {
-  std::istringstream lines(read_text_file(std::filesystem::path(own_cluster().dir) / "brokers").value_or(""));
+  std::istringstream lines(read_granted_file(std::filesystem::path(own_cluster().dir) / "brokers").value_or(""));
   std::set<HostPort> brokers;
   for (std::string line; std::getline(lines, line);) {
     const Result<HostPort> address = parse_host_port(line);

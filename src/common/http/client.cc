@@ -135,8 +135,8 @@ Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort&
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
   auth::Channel channel(std::move(*socket));
   if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(channel, server, pass, timeout));
-  const bool is_trusted =
-      pass.server_uid == ::geteuid() || (!pass.server_uid && path != "/v1/status" && !is_socket_address(server));
+  const bool is_trusted = pass.server_uid == ::geteuid() || pass.server_uid == uid_t{0} ||
+                          (!pass.server_uid && path != "/v1/status" && !is_socket_address(server));
   return exchange_on(channel, pass, method, path, body, timeout,
                      is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
 }

@@ -10,6 +10,7 @@
 
 #include "common/base/pg_version.h"
 #include "common/io/durable_file.h"
+#include "common/io/root_helper.h"
 
 namespace helium {
 namespace {
@@ -106,7 +107,7 @@ Status check_pg_distrib_dir(const fs::path& distrib_dir) {
 
 std::optional<fs::path> recorded_pg_bin_dir(const fs::path& records_dir, int pg_version) {
   if (records_dir.empty()) return std::nullopt;
-  const Result<std::string> text = read_text_file(records_dir / std::to_string(pg_version));
+  const Result<std::string> text = read_granted_file(records_dir / std::to_string(pg_version));
   if (!text || !text->starts_with('/') || !text->ends_with('\n')) return std::nullopt;
   return fs::path(text->substr(0, text->size() - 1));
 }

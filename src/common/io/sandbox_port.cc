@@ -7,6 +7,8 @@
 
 #include <cstddef>
 
+#include "common/io/daemon_user.h"
+
 namespace helium {
 namespace {
 
@@ -20,23 +22,28 @@ Fd abstract_socket(const HostPort& address, int (*attach)(int, const sockaddr*, 
   return attach(socket.get(), reinterpret_cast<const sockaddr*>(&path), size) == 0 ? std::move(socket) : Fd();
 }
 
-// Returns the pid of the other end, or 0 unless that is a process of root in this PID namespace.
-pid_t root_peer(const Fd& socket) {
+// Returns the pid of the other end, or 0 unless that is a process in this PID namespace whose user is accepted.
+pid_t peer_pid(const Fd& socket, bool (*accepts)(uid_t)) {
   ucred peer{};
   socklen_t size = sizeof(peer);
-  return ::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.uid == 0 ? peer.pid : 0;
+  return ::getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && accepts(peer.uid) ? peer.pid : 0;
 }
+
+bool is_root_user(uid_t uid) { return uid == 0; }
+bool may_serve_sandboxes(uid_t uid) { return uid == 0 || is_storage_user(uid); }
 
 }  // namespace
 
 Fd listen_for_sandboxes(const HostPort& address) {
-  Fd listener = ::geteuid() == 0 && address.port != 0 ? abstract_socket(address, ::bind) : Fd();
+  Fd listener = may_serve_sandboxes(::geteuid()) && address.port != 0 ? abstract_socket(address, ::bind) : Fd();
   return listener && ::listen(listener.get(), SOMAXCONN) == 0 ? std::move(listener) : Fd();
 }
 
 Fd connect_for_sandbox(const HostPort& address) {
   Fd socket = abstract_socket(address, ::connect);
-  return socket && root_peer(socket) != 0 && ::fcntl(socket.get(), F_SETFL, 0) == 0 ? std::move(socket) : Fd();
+  return socket && peer_pid(socket, may_serve_sandboxes) != 0 && ::fcntl(socket.get(), F_SETFL, 0) == 0
+             ? std::move(socket)
+             : Fd();
 }
 
 Result<Fd> accept_tcp_or_sandbox(const Fd& tcp, const Fd& for_sandboxes, pid_t& supervisor) {
@@ -47,7 +54,7 @@ Result<Fd> accept_tcp_or_sandbox(const Fd& tcp, const Fd& for_sandboxes, pid_t& 
     if (listeners[0].revents != 0) break;
     Fd socket(::accept4(for_sandboxes.get(), nullptr, nullptr, SOCK_CLOEXEC));
     if (!socket && errno != EAGAIN) return fail_errno("could not accept a connection", errno);
-    if (socket && (supervisor = root_peer(socket)) != 0) return socket;
+    if (socket && (supervisor = peer_pid(socket, is_root_user)) != 0) return socket;
   }
   return tcp_accept(tcp);
 }

@@ -2,7 +2,8 @@
 //
 // A sandbox must never get a TCP socket of the machine, because it could connect that socket to any other address. So a
 // storage daemon also listens on an abstract Unix socket that is named after its TCP address. The sandbox's supervisor
-// connects there, and passes the socket in. Both ends must be root. The functions block and are thread safe.
+// connects there, and passes the socket in. The supervisor must be root, and the daemon must be root or the storage
+// user (daemon_user.h). The functions block and are thread safe.
 
 #pragma once
 
@@ -17,7 +18,7 @@ inline constexpr ptrdiff_t kConnectionsPerSandboxMax = 16;
 
 // Returns an empty Fd if that is not possible. A supervisor then forwards a TCP connection instead.
 Fd listen_for_sandboxes(const HostPort& address);
-// Returns a blocking socket, or an empty Fd if no process of root accepts connections for this address.
+// Returns a blocking socket, or an empty Fd if no such daemon accepts connections for this address.
 Fd connect_for_sandbox(const HostPort& address);
 
 // Works like tcp_accept(), but also accepts from `for_sandboxes`, which may be empty. Sets `supervisor` to the pid that

@@ -13,6 +13,7 @@
 #include "common/base/crc32c.h"
 #include "common/base/ids.h"
 #include "common/base/log.h"
+#include "common/io/daemon_user.h"
 #include "common/io/durable_file.h"
 
 namespace helium {
@@ -68,10 +69,21 @@ Result<std::vector<MarkerVersion>> list_marker_versions(ObjectStore& store, cons
 
 // Returns an empty string if the directory does not exist.
 std::string identity_of_dir(const std::filesystem::path& dir) {
+  const SharedDir shared(dir);
   struct statx status{};
-  if (::statx(AT_FDCWD, dir.c_str(), 0, STATX_INO | STATX_BTIME, &status) != 0) return "";
+  if (::statx(AT_FDCWD, shared.path().c_str(), 0, STATX_INO | STATX_BTIME, &status) != 0) return "";
   if ((status.stx_mask & STATX_BTIME) == 0) status.stx_btime = {};
   return fmt::format("{}@{}.{:09}", status.stx_ino, status.stx_btime.tv_sec, status.stx_btime.tv_nsec);
+}
+
+// It does not create the parents, because a cluster directory that was deleted must not come back.
+Status create_marker_dir(const std::filesystem::path& dir) {
+  if (::mkdir(dir.c_str(), 0700) != 0)
+    return errno == EEXIST ? Status() : fail_errno(fmt::format("create directory '{}'", dir.string()), errno);
+  // A storage daemon that is starting could miss a record that root creates under its own name.
+  if (const Result<RunAs> user = find_storage_user(); user && ::geteuid() == 0)
+    std::ignore = ::chown(dir.c_str(), user->uid, user->gid);
+  return sync_dir(dir.parent_path());
 }
 
 Timestamp marker_clock_now() { return std::chrono::floor<std::chrono::microseconds>(std::chrono::system_clock::now()); }
@@ -247,8 +259,10 @@ std::filesystem::path Marker::local_dir() const { return std::filesystem::path(o
 
 Result<std::vector<MarkerVersion>> Marker::local_versions() const {
   std::vector<MarkerVersion> versions;
+  const SharedDir dir(local_dir());
+  if (dir.error() == ENOENT) return versions;
   std::error_code error;
-  for (std::filesystem::directory_iterator entry(local_dir(), error), end; !error && entry != end;
+  for (std::filesystem::directory_iterator entry(dir.path(), error), end; !error && entry != end;
        entry.increment(error)) {
     if (const auto version = parse_marker_name(entry->path().filename().string())) versions.push_back(*version);
   }
@@ -260,7 +274,9 @@ Result<std::vector<MarkerVersion>> Marker::local_versions() const {
 
 Result<std::optional<MarkerRecord>> Marker::read_local(MarkerVersion version) const {
   const std::filesystem::path path = local_dir() / marker_name(version);
-  const Result<std::string> text = read_text_file(path);
+  const SharedDir dir(local_dir());
+  if (dir.error() == ENOENT) return std::nullopt;
+  const Result<std::string> text = read_text_file(dir.path() / path.filename());
   if (!text && text.error().code == ErrorCode::kNotFound) return std::nullopt;
   Result<MarkerRecord> record = text ? decode_marker(*text) : fail(text.error());
   if (!record) return fail(std::move(record).error().context(fmt::format("read '{}'", path.string())));
@@ -296,16 +312,13 @@ Result<std::optional<MarkerRecord>> Marker::read_if_owner() const {
 }
 
 Result<MarkerRecord> Marker::save_local(MarkerRecord record) const {
-  // Do not create the parents. A cluster directory that was deleted must not come back.
-  if (::mkdir(local_dir().c_str(), 0700) == 0)
-    HELIUM_TRY(sync_dir(options_.cluster.dir));
-  else if (errno != EEXIST)
-    return fail_errno(fmt::format("create directory '{}'", local_dir().string()), errno);
+  if (SharedDir(local_dir()).error() == ENOENT) HELIUM_TRY(create_marker_dir(local_dir()));
+  const SharedDir dir(local_dir());
   record.dir = options_.cluster.dir;
   record.dir_identity = identity_of_dir(local_dir());
   record.nonce = random_u64();
   record.time = marker_clock_now();
-  const std::filesystem::path path = local_dir() / marker_name(record.version);
+  const std::filesystem::path path = dir.path() / marker_name(record.version);
   const std::filesystem::path temporary = fmt::format("{}.{:016x}", path.string(), record.nonce);
   HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_EXCL | O_WRONLY, 0600));
   Status saved = pwrite_all(file, as_bytes(encode_marker(record)), 0);
@@ -320,7 +333,8 @@ Result<MarkerRecord> Marker::save_local(MarkerRecord record) const {
 }
 
 Status Marker::publish(const MarkerRecord& record) const {
-  HELIUM_TRY(sync_dir(local_dir()));  // The process that saved the record may not have done this yet.
+  // The process that saved the record may not have done this yet.
+  HELIUM_TRY(sync_dir(SharedDir(local_dir()).path()));
   const Status put = store_->put(marker_prefix(marker_owner(options_)) + marker_name(record.version),
                                  as_bytes(encode_marker(record)), PutMode::kIfAbsent);
   // An existing record may be the same one. The caller finds out with read_if_owner().
@@ -337,8 +351,9 @@ void Marker::remove_old_records() const {
     keys.push_back(marker_prefix(marker_owner(options_)) + marker_name(stored[i]));
   (void)store_->remove_many(keys);  // A later call removes what is left.
   // This also removes the temporary files of crashed processes, whose names begin with their version.
+  const SharedDir dir(local_dir());
   std::error_code error;
-  for (std::filesystem::directory_iterator entry(local_dir(), error), end; !error && entry != end;
+  for (std::filesystem::directory_iterator entry(dir.path(), error), end; !error && entry != end;
        entry.increment(error)) {
     if (entry->path().filename().string() < marker_name(first_retained)) ::unlink(entry->path().c_str());
   }

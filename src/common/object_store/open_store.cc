@@ -1,7 +1,7 @@
 #include "common/object_store/open_store.h"
 
-#include "common/object_store/directory_store.h"
 #include "common/object_store/s3/s3_store.h"
+#include "common/object_store/shared_store.h"
 
 namespace helium {
 
@@ -10,11 +10,11 @@ Result<std::shared_ptr<ObjectStore>> open_store(const StoreLocation& location,
   if (location.is_directory()) {
     if (location.s3 != S3Access())
       return fail(ErrorCode::kInvalid, "the --s3 options require --object-store s3://BUCKET/PREFIX");
-    auto opened = DirectoryStore::open(location.text);
+    auto opened = open_shared_directory(location.text);
     if (opened) return std::move(*opened);
     if (!on_unavailable) return fail(std::move(opened).error());
     on_unavailable(opened.error());
-    return DirectoryStore::open_unavailable(location.text);
+    return open_unavailable_shared_directory(location.text);
   }
   HELIUM_ASSIGN(std::shared_ptr<S3Store> store, S3Store::create(location));
   if (Status checked = store->check(std::chrono::seconds(on_unavailable ? 2 : 10)); !checked) {

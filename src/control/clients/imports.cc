@@ -11,6 +11,7 @@
 
 #include "common/base/quantity.h"
 #include "common/http/client.h"
+#include "common/io/daemon_user.h"
 #include "common/io/durable_file.h"
 #include "control/clients/pageserver_call.h"
 
@@ -25,35 +26,35 @@ constexpr int kImportPollsPerLine = 40, kPollsForCancel = 200;
 
 std::string import_path(const TenantTimelineId& id) { return timeline_path(id) + "/import"; }
 
-// Makes root the owner of the staged directories, and checks that they hold only regular files with one link that root
-// does not own. Code from the source has run in the copy as PostgreSQL's user and may still be running, and it must not
-// trick the pageserver into reading root's files. Each directory changes owner before it is listed, so its entries
-// cannot change after the check.
-Status secure_staged_copy(const fs::path& path) {
+// Lets the pageserver read a directory, but not change it.
+Status share_staged_dir(const fs::path& path, const RunAs& pageserver) {
+  if (::chown(path.c_str(), 0, pageserver.gid) == 0 && ::chmod(path.c_str(), 0750) == 0) return {};
+  return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
+}
+
+// Makes root the owner of the staged directories, checks that they hold only regular files with one link that root
+// does not own, and gives those to the pageserver. Code from the source has run in the copy as PostgreSQL's user and
+// may still be running, and it must not trick the pageserver into reading other files. Each directory changes owner
+// before it is listed, so its entries cannot change after the check.
+Status secure_staged_copy(const fs::path& path, const RunAs& pageserver) {
   struct stat status{};
   if (::lstat(path.c_str(), &status) != 0) return fail_errno(fmt::format("stat '{}'", path.string()), errno);
-  if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) return {};
+  if (S_ISREG(status.st_mode) && status.st_uid != 0 && status.st_nlink == 1) {
+    if (::lchown(path.c_str(), pageserver.uid, pageserver.gid) == 0) return {};
+    return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
+  }
   if (!S_ISDIR(status.st_mode)) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("the imported copy contains '{}', which is not a regular file owned only by PostgreSQL",
                             path.string()),
                 "Do not trust this source.");
   }
-  if (::chown(path.c_str(), 0, 0) != 0 || ::chmod(path.c_str(), 0700) != 0)
-    return fail_errno(fmt::format("change the owner of '{}'", path.string()), errno);
+  HELIUM_TRY(share_staged_dir(path, pageserver));
   std::error_code error;
   for (fs::directory_iterator it(path, error), end; !error && it != end; it.increment(error))
-    HELIUM_TRY(secure_staged_copy(it->path()));
+    HELIUM_TRY(secure_staged_copy(it->path(), pageserver));
   if (error) return fail_errno(fmt::format("list '{}'", path.string()), error.value());
   return {};
-}
-
-// Returns the pageserver in whose directory the tenant's imports are staged. With nodes, it does not depend on the
-// tenant's pageserver, which a failover can change at any time.
-uint64_t staging_pageserver(const state::ClusterConfig& config, const TenantId& tenant) {
-  if (config.nodes.empty()) return config.pageserver_of(tenant).id;
-  const auto local = std::ranges::find(config.pageservers, config.own_node, &state::PageserverConfig::node);
-  return local != config.pageservers.end() ? local->id : config.pageservers.front().id;
 }
 
 // Sends a directory tree to a pageserver in batches. pageserver/tenant/import_upload.h describes their format.
@@ -123,7 +124,7 @@ Result<std::string> send_staged_copy(const state::ClusterConfig& config, const I
                                      const std::function<bool()>& is_canceled,
                                      const std::function<void(const std::string&)>& on_progress) {
   const state::PageserverConfig pageserver = config.pageserver_of(dir.id.tenant);
-  if (pageserver.node == config.own_node && pageserver.id == staging_pageserver(config, dir.id.tenant)) return "";
+  if (pageserver.node == config.own_node) return "";
   auto reported_at = std::chrono::steady_clock::now();
   const auto before_batch = [&](uint64_t sent_bytes) -> Status {
     if (const auto now = std::chrono::steady_clock::now(); now - reported_at >= kImportPollsPerLine * kImportPoll) {
@@ -161,13 +162,10 @@ Status end_import_at_pageserver(state::Cluster& cluster, const TenantTimelineId&
 
 }  // namespace
 
-fs::path imports_at(const state::Cluster& cluster, uint64_t pageserver) {
-  return cluster.pageserver_files(pageserver).dir / "imports";
-}
+fs::path imports_dir(const state::Cluster& cluster) { return cluster.dir() / "imports"; }
 
 fs::path import_dir_path(const state::Cluster& cluster, const TenantTimelineId& id) {
-  return imports_at(cluster, staging_pageserver(cluster.config, id.tenant)) /
-         (to_string(id.tenant) + "-" + to_string(id.timeline));
+  return imports_dir(cluster) / (to_string(id.tenant) + "-" + to_string(id.timeline));
 }
 
 Result<ImportDir> lock_import(const fs::path& path) {
@@ -190,7 +188,11 @@ Result<ImportDir> create_import_dir(const state::Cluster& cluster, const TenantT
 
 Status store_import(const state::ClusterConfig& config, const ImportDir& dir, const std::function<bool()>& is_canceled,
                     const std::function<void(const std::string&)>& on_progress) {
-  if (::geteuid() == 0) HELIUM_TRY(secure_staged_copy(dir.path / "pgdata"));
+  if (::geteuid() == 0) {
+    HELIUM_ASSIGN(const RunAs pageserver, find_storage_user());
+    HELIUM_TRY(secure_staged_copy(dir.path / "pgdata", pageserver));
+    for (const fs::path& parent : {dir.path, dir.path.parent_path()}) HELIUM_TRY(share_staged_dir(parent, pageserver));
+  }
   HELIUM_ASSIGN(const std::string query, send_staged_copy(config, dir, is_canceled, on_progress));
   HELIUM_TRY(call_pageserver(config, "POST", import_path(dir.id) + query));
   for (int polls = 1;; ++polls) {

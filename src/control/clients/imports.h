@@ -1,12 +1,11 @@
 // The control plane's side of the pageserver's imports (pageserver/tenant/imports.h), for `helium timeline import` and
 // for major version upgrades.
 //
-// An import is staged in the pageserver's directory imports/TENANT-TIMELINE. The process that works on it keeps that
-// directory locked, so an unlocked one is abandoned. The functions block. Any thread may call them with its own
-// Cluster.
+// An import is staged in the cluster's directory imports/TENANT-TIMELINE, which the pageserver cannot change. The
+// process that works on it keeps that directory locked, so an unlocked one is abandoned. The functions block. Any
+// thread may call them with its own Cluster.
 //
-// In a cluster with nodes, every import is staged at a pageserver of this machine. If the tenant is at another one,
-// store_import() sends the files there.
+// If the tenant's pageserver is on another node, store_import() sends the files there.
 #pragma once
 
 #include <filesystem>
@@ -23,7 +22,7 @@ struct ImportDir {
   Fd lock;
 };
 
-std::filesystem::path imports_at(const state::Cluster& cluster, uint64_t pageserver);
+std::filesystem::path imports_dir(const state::Cluster& cluster);
 std::filesystem::path import_dir_path(const state::Cluster& cluster, const TenantTimelineId& id);
 
 // Locks an import directory. Fails if its process is still working on it. The caller must hold the cluster lock.

@@ -19,6 +19,7 @@
 #include "common/process/ports.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
+#include "common/io/untrusted_file.h"
 #include "control/state/postgres_builds.h"
 
 namespace helium::node {
@@ -404,7 +405,7 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
     // If the file cannot be created, helium_node only starts the daemon again.
-    if (auth::has_nodes()) (void)open_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
+    if (auth::has_nodes()) (void)open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
     find_daemon(daemon);  // Recreates the pid file if it was lost.
     signalled.push_back(process::signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
   }

@@ -1,8 +1,8 @@
 // Runs the stock initdb as an unprivileged user, and caches the new cluster for later timelines of the same kind.
 //
-// PostgreSQL refuses to run as root. A root pageserver therefore runs initdb as the same user as the endpoints
-// (common/io/privileges.h). initdb runs in a temporary directory under /tmp, because that user may
-// have no access to the pageserver's data directory.
+// PostgreSQL refuses to run as root. The daemon has already given up root, and other callers, such as tests, run initdb
+// as PostgreSQL's user (common/io/privileges.h). initdb runs in a temporary directory under /tmp, because it needs an
+// absolute path, and the parents of the pageserver's data directory may be inaccessible.
 //
 // The result is copied to <cache_dir>/<key>/, synced, and published by a rename, so a crash never leaves a partial
 // cluster there. The key consists of initdb's full version, the superuser, the encoding, the locale, the checksum

@@ -38,7 +38,8 @@ void PartialDir::remove(Disk& disk, const std::filesystem::path& dir) {
 }
 
 std::string missing_file_message(const std::filesystem::path& file) {
-  return "'" + file.string() + "' is missing (restore it, or move its directory away; the directory was not modified)";
+  const std::string advice = "restore it, or move its directory away; the directory was not modified";
+  return Error{ErrorCode::kCorrupt, "'" + file.string() + "' is missing (" + advice + ")"}.description();
 }
 
 }  // namespace helium::layer

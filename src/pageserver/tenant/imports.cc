@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <charconv>
 
+#include "common/base/cluster_identity.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
+#include "common/io/root_helper.h"
 #include "pageserver/server/api_support.h"
 #include "pageserver/ingest/cluster_image.h"
 
@@ -40,7 +42,10 @@ json describe_import(const Imports::State& state) {
 
 }  // namespace
 
+std::filesystem::path staged_imports_dir() { return std::filesystem::path(own_cluster().dir) / "imports"; }
+
 struct Imports::Import {
+  Fd staged_dir;  // The path of a staged source may lead through this descriptor.
   ImageProgress progress;
   std::shared_ptr<ImportUpload> upload;  // The import thread releases it when it ends.
   Status outcome;                        // Only the import thread may access this until has_ended is set.
@@ -93,8 +98,9 @@ Status Imports::start(const TenantTimelineId& id, std::optional<uint64_t> upload
   auto added = std::make_shared<Import>();
   NewTimeline request;
   request.id = id.timeline;
-  request.import_from =
-      tenants_.options().data_dir / "imports" / fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
+  if (!upload && has_root_helper()) added->staged_dir = open_granted(staged_imports_dir());
+  request.import_from = (added->staged_dir ? path_of_descriptor(added->staged_dir) : staged_imports_dir()) /
+                        fmt::format("{}-{}", id.tenant, id.timeline) / "pgdata";
   if (upload) request.import_from = upload->dir();
   request.progress = &added->progress;
   added->upload = upload;

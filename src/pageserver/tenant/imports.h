@@ -2,7 +2,7 @@
 //
 // The source is a cleanly stopped cluster (cluster_image.h) in a fixed directory, which the client fills and removes:
 //
-//   <datadir>/imports/<tenant>-<timeline>/pgdata
+//   <cluster directory>/imports/<tenant>-<timeline>/pgdata
 //
 // A client on another machine uploads the files instead (import_upload.h), to <datadir>/uploaded_imports.
 //
@@ -21,6 +21,9 @@
 #include "pageserver/tenant/tenants.h"
 
 namespace helium::pageserver {
+
+// Returns the directory in which clients on this machine stage their imports.
+std::filesystem::path staged_imports_dir();
 
 class Imports {
  public:

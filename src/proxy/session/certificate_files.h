@@ -1,15 +1,13 @@
 // CertificateFiles reads the operator's certificate and key, so that the proxy can load renewed ones while it runs.
 //
 // A proxy that root starts gives up its privileges, and could then not read a key that only root may read, such as
-// certbot's. In that case a child process keeps the privileges. It reads only these two files, takes no input but the
-// request to do so, and exits when the proxy does.
+// certbot's. In that case the root helper (common/io/root_helper.h) opens the two files.
 
 #pragma once
 
 #include <string>
 
 #include "common/base/result.h"
-#include "common/io/fd.h"
 
 namespace helium::proxy {
 
@@ -32,7 +30,6 @@ class CertificateFiles {
   CertificateFiles() = default;
 
   std::string certificate_path_, key_path_;
-  Fd reader_;  // The socket to the child process. Invalid if there is none.
 };
 
 }  // namespace helium::proxy

@@ -186,7 +186,7 @@ def test_no_file_of_the_copy_has_the_marker(api, shop, copy, temp_dir):
     for name, paths in places.items():
         found = find_markers(paths, [SECRET, SECRET.lower(), *expected.get(name, [])])
         assert paths and [marker for marker, files in found.items() if files] == expected.get(name, []), (name, found)
-    assert not list((cluster.repo / "pageserver_1" / "imports").glob("*")) and not list(cluster.repo.glob("endpoints/copy-*"))
+    assert not list((cluster.repo / "imports").glob("*")) and not list(cluster.repo.glob("endpoints/copy-*"))
 
 
 def test_a_copy_and_other_branches_cannot_replace_each_other(api, outside, copy):
@@ -216,7 +216,7 @@ def test_the_columns_show_where_their_rules_come_from(api, shop):
 def assert_no_copy_remains(branch, timelines):
     api, cluster = branch.api, branch.api.cluster
     assert [each["name"] for each in api("GET", f"{branch.project}/branches")["branches"]] == ["main"]
-    assert not list((cluster.repo / "pageserver_1" / "imports").glob("*")) and not list(cluster.repo.glob("endpoints/copy-*"))
+    assert not list((cluster.repo / "imports").glob("*")) and not list(cluster.repo.glob("endpoints/copy-*"))
     listing = ("timeline", "list", "--json", "--tenant-id", branch.project_id)
     wait_until(lambda: len(json.loads(cluster.helium(*listing))) == len(timelines), 60, "the purge of the copy", 0.3)
     assert branch.timelines() == timelines

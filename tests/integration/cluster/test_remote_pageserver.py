@@ -57,7 +57,7 @@ def test_imports_copies_and_checks_work_with_a_remote_pageserver(two_nodes):
     assert "problems: 0" in cluster.helium("fsck", *tenant)
 
     assert remote_tenants(cluster) == [main.project_id]
-    assert not list(b.disk.glob(".helium/pageserver_2/uploaded_imports/*")) and not list(a.disk.glob(".helium/*/imports/*"))
+    assert not list(b.disk.glob(".helium/pageserver_2/uploaded_imports/*")) and not list(a.disk.glob(".helium/imports/*"))
 
 
 def test_a_project_on_a_remote_pageserver_is_upgraded(two_nodes):

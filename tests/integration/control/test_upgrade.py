@@ -59,7 +59,7 @@ def assert_unchanged(main, timelines):
     main.sql("UPDATE t SET x = x + 1")
     assert list(branches(main)) == ["main"] and len(main.api("GET", f"{main.project}/endpoints")["endpoints"]) == 1
     cluster = main.api.cluster
-    imports = cluster.repo / "pageserver_1" / "imports"
+    imports = cluster.repo / "imports"
     wait_until(lambda: not list(imports.glob("*")) and not processes_in(imports), 60, "the upgrade's files and processes to go")
     listing = ("timeline", "list", "--json", "--tenant-id", main.project_id)
     wait_until(lambda: len(json.loads(cluster.helium(*listing))) == len(timelines), 60, "the purge of the copy", 0.3)
@@ -258,7 +258,7 @@ def test_killing_the_control_plane_at_each_step_leaves_the_old_version_serving(a
 def test_killing_pg_upgrade_and_its_parent_leaves_no_server_behind(api):
     main = api.project(pg_version=15)
     main.sql("CREATE TABLE t AS SELECT 0 AS x")
-    timelines, imports = main.timelines(), api.cluster.repo / "pageserver_1" / "imports"
+    timelines, imports = main.timelines(), api.cluster.repo / "imports"
     response = api("POST", f"{main.path}/upgrade", {"pg_version": 18}, wait=False)
     wait_until(lambda: list(imports.glob("*/work/.s.PGSQL.*")), 120, "pg_upgrade to start a server", 0.01)
     for pid in processes_in(imports):

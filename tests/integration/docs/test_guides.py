@@ -17,7 +17,7 @@ import subprocess
 import pytest
 
 from harness.agent_clients import agent_modules
-from harness.cluster import BIN, INITDB_IMAGES, PG_BIN, PG_DISTRIB_DIR, ROOT, cache_initdb_images
+from harness.cluster import BIN, PG_BIN, PG_DISTRIB_DIR, ROOT, cache_initdb_images, initdb_images_are_reachable, readable_initdb_images
 from harness.control_plane import node_modules
 from harness.expected_logs import STORAGE_UNAVAILABLE, TAKE_OVER
 from harness.sandboxes import isolation_options
@@ -126,7 +126,7 @@ def localize(script, cluster):
 def write_helium_wrapper(path, cluster):
     """Writes a `helium` whose `init` takes the cluster's ports and reuses the cached results of initdb."""
     helium, cache = shlex.quote(str(BIN / "helium")), cluster.repo / "pageserver_1" / "initdb_cache"
-    images = shlex.join(map(str, INITDB_IMAGES.glob("initdb_*")))
+    images = shlex.join(str(image) for image in readable_initdb_images() if initdb_images_are_reachable())
     path.write_text(f"""#!/bin/sh -e
 [ "$1" = init ] || exec {helium} "$@"
 {helium} "$@" {shlex.join(cluster.port_options())}

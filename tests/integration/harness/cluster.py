@@ -181,12 +181,41 @@ def pid_alive(pid):
     return state not in "ZX" or threads > 1  # the first thread can be a zombie before the last one has exited
 
 
+def readable_initdb_images():
+    """Returns the cached initdb images, after letting the pageserver's user read them."""
+    images = list(INITDB_IMAGES.glob("initdb_*"))
+    for image in images:
+        if not image.stat().st_mode & 0o004 and image.stat().st_uid == os.geteuid():
+            for path in (*image.rglob("*"), image):  # The image is last, because its mode shows that the rest is done.
+                path.chmod(0o755 if path.is_dir() else 0o644)
+    return images
+
+
+def initdb_images_are_reachable():
+    """Returns whether a pageserver can follow a link to an image. One that root starts cannot enter /root, for example."""
+    return os.geteuid() != 0 or all(each.stat().st_mode & 0o001 for each in (INITDB_IMAGES, *INITDB_IMAGES.resolve().parents))
+
+
+def give_to_owner_of_parent(path):
+    """Lets a running storage daemon use a file or a directory tree that the test has put into the daemon's directory."""
+    parent = path.parent.stat()
+    for each in (path, *path.rglob("*")):
+        os.chown(each, parent.st_uid, parent.st_gid, follow_symlinks=False)
+
+
 def link_cached_initdb_images(cache):
     """Puts the cached initdb images into a pageserver's cache directory. The pageserver only reads them."""
-    cache.mkdir(mode=0o700, exist_ok=True)
-    for image in INITDB_IMAGES.glob("initdb_*"):
+    if not cache.exists():
+        cache.mkdir(mode=0o700, exist_ok=True)
+        give_to_owner_of_parent(cache)
+    for image in readable_initdb_images():
         with contextlib.suppress(FileExistsError):
-            (cache / image.name).symlink_to(image)
+            if initdb_images_are_reachable():
+                (cache / image.name).symlink_to(image)
+            else:
+                shutil.copytree(image, cache / image.name)
+                subprocess.run(["chmod", "-R", "go=", cache / image.name], check=True)
+                give_to_owner_of_parent(cache / image.name)
 
 
 def cache_initdb_images(cache):

@@ -20,8 +20,9 @@ PROGRAMS = ["helium", "helium_control", "helium_node", "helium_proxy", "helium_d
 SYSTEM_PROGRAMS = ["sh", "env", "timeout", "cat", "rm", "sleep", "sync", "touch", "locale", "curl", "jq", "etcd"]
 SYSTEM_DIRS = [PG_BIN.parent, f"/usr/share/postgresql/{PG_VERSION}", "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"]
 TEXT_FILES = {
-    "etc/passwd": "root:x:0:0::/root:/bin/sh\npostgres:x:100:100::/nonexistent:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/sh\n",
-    "etc/group": "root:x:0:\npostgres:x:100:\nnogroup:x:65534:\n",
+    "etc/passwd": "root:x:0:0::/root:/bin/sh\ndaemon:x:1:1::/nonexistent:/bin/sh\nbin:x:2:2::/nonexistent:/bin/sh\n"
+                  "postgres:x:100:100::/nonexistent:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/sh\n",
+    "etc/group": "root:x:0:\ndaemon:x:1:\nbin:x:2:\npostgres:x:100:\nnogroup:x:65534:\n",
     "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
 }
 

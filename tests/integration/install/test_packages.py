@@ -146,6 +146,7 @@ def test_the_deb_on_debian_12(make_machine):
     machine.run("helium stop && rm -r /var/lib/helium/cluster && helium init --isolation none && helium start && "
                 'psql "$(helium project create shop)" -c SELECT')
     assert machine.run("ps -o user:20= -p $(pgrep -P $(pgrep -x compute_ctl) postgres)").strip() == "helium-pg"
+    assert set(machine.run("ps -o ruser:20= -C pageserver,safekeeper,storage_broker,helium_proxy").split()) == {"helium-storage", "helium-proxy"}
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the emulator is for x86-64")

@@ -13,7 +13,7 @@ import urllib.error
 import pytest
 
 from harness import failpoints
-from harness.cluster import freeze, parse_lsn, wait_until
+from harness.cluster import freeze, link_cached_initdb_images, parse_lsn, wait_until
 from harness.pageservers import PAGES, TwoPageservers, cold_endpoint, load
 
 pytestmark = pytest.mark.cold
@@ -154,7 +154,7 @@ def test_a_deletion_ends_although_its_pageserver_has_died(two):
 
 def test_a_dead_pageserver_is_replaced_and_does_not_reclaim_its_tenants(two):
     main = cold_endpoint(two)
-    (two.repo / "pageserver_2" / "initdb_cache").symlink_to(two.repo / "pageserver_1" / "initdb_cache")
+    link_cached_initdb_images(two.repo / "pageserver_2" / "initdb_cache")
     assert "created on pageserver 2" in two.helium("tenant", "create")
     two.helium("tenant", "create", "--pageserver", "1")
     assert "has 1 and 2" in two.expect_error("tenant", "create", "--pageserver", "7")

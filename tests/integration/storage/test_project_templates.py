@@ -6,7 +6,7 @@ import shutil
 import psycopg
 import pytest
 
-from harness.cluster import PG_DISTRIB_DIR, parse_lsn, wait_until
+from harness.cluster import PG_DISTRIB_DIR, link_cached_initdb_images, parse_lsn, wait_until
 from harness.control_plane import ControlPlaneCluster
 from harness.expected_logs import STORAGE_UNAVAILABLE
 from harness.machine_loss import lose_machine, restore_command
@@ -103,7 +103,7 @@ def test_projects_are_deleted_moved_and_restored_independently(s3_server, make_c
     store = s3_options(s3_server, temp_dir) if kind == "s3" else ["--object-store", str(temp_dir / "store")]
     cluster = make_cluster_of(TwoPageserverCluster, init_options=store)
     cluster.expect_log(*STORAGE_UNAVAILABLE, "no longer belongs to this pageserver")
-    (cluster.repo / "pageserver_2" / "initdb_cache").symlink_to(cluster.repo / "pageserver_1" / "initdb_cache")
+    link_cached_initdb_images(cluster.repo / "pageserver_2" / "initdb_cache")
     restore = restore_command(cluster, store)
     deleted, moved, *others = [cluster.api.project() for _ in range(4)]
     placed = {each["tenant_id"]: each["pageserver"] for each in json.loads(cluster.helium("tenant", "list", "--json"))}

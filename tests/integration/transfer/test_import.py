@@ -58,7 +58,7 @@ def check_nothing_is_left(cluster):
     named = json.loads(cluster.helium("timeline", "list", "--json"))
     stored = cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline")
     assert {each["timeline_id"] for each in named} == {each["timeline_id"] for each in stored}
-    assert not list(cluster.repo.glob("pageserver_1/imports/*"))
+    assert not list(cluster.repo.glob("imports/*"))
     assert not list(cluster.repo.glob("pageserver_1/tenants/*/timelines/*.partial"))
 
 
@@ -157,7 +157,7 @@ def test_an_interrupted_import_completes_or_is_removed(cluster, size):
         assert result.returncode == -signal.SIGKILL
         if step == 2:
             cluster.kill("pageserver")
-        wait_until(lambda: cluster.start() and not list(cluster.repo.glob("pageserver_1/imports/*")))
+        wait_until(lambda: cluster.start() and not list(cluster.repo.glob("imports/*")))
         check_nothing_is_left(cluster)
         assert (f"step{step}" in cluster.helium("timeline", "list")) == (step >= 4)
 
@@ -166,7 +166,7 @@ def test_an_interrupted_import_completes_or_is_removed(cluster, size):
                                env=os.environ | {"HELIUM_REPO_DIR": str(cluster.repo)})
     with open(source.parent / "pipe", "wb"):
         cluster.start()
-        assert list(cluster.repo.glob("pageserver_1/imports/*")), "a running import must not be removed"
+        assert list(cluster.repo.glob("imports/*")), "a running import must not be removed"
         process.terminate()
         assert process.wait(60) == 1
     check_nothing_is_left(cluster)
@@ -292,7 +292,7 @@ def test_export_and_import_as_an_ordinary_user(ordinary_user):  # noqa: F811
 
 @pytest.mark.long
 def test_import_and_export_do_not_fill_the_disk(cluster):
-    source, small = export(cluster, "source").data, cluster.repo / "pageserver_1" / "imports"
+    source, small = export(cluster, "source").data, cluster.repo / "imports"
     small.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=135m", "tmpfs", small], capture_output=True).returncode != 0:
         pytest.skip("needs the right to mount")

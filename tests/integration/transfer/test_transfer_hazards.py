@@ -109,7 +109,8 @@ def begin_stuck_import(cluster):
     cluster.expect_log("layer upload failed", "import could not upload")
     timeline = "ab" * 16
     path = cluster.timeline_path(timeline) + "/import"
-    shutil.copytree(export(cluster, "source").data, cluster.repo / f"pageserver_1/imports/{cluster.tenant_id}-{timeline}/pgdata")
+    shutil.copytree(export(cluster, "source").data, cluster.repo / f"imports/{cluster.tenant_id}-{timeline}/pgdata")
+    subprocess.run(["chmod", "-R", "a+rX", cluster.repo / "imports"], check=True)  # The pageserver may run as another user.
     obstacle = cluster.repo / f"object_store/tenants/{cluster.tenant_id}/layers/{timeline}"
     obstacle.touch()
 

@@ -10,7 +10,7 @@
 #include <cstring>
 #include <optional>
 
-#include "common/io/durable_file.h"
+#include "common/io/root_helper.h"
 #include "common/object_store/object_store.h"
 
 namespace helium::s3 {
@@ -52,14 +52,14 @@ std::string trimmed(std::string_view text) {
 
 Result<Variables> read_variables(const std::string& file) {
   struct stat status{};
-  if (::stat(file.c_str(), &status) != 0)
+  if (const Fd opened = open_granted(file); !opened || ::fstat(opened.get(), &status) != 0)
     return invalid(fmt::format("could not read the S3 keys file '{}': {}", file, std::strerror(errno)));
   if (!S_ISREG(status.st_mode)) return invalid(fmt::format("the S3 keys file '{}' is not a regular file", file));
   if ((status.st_mode & 0077) != 0) {
     return invalid(fmt::format("the S3 keys file '{}' is accessible to other users", file),
                    fmt::format("Run chmod 600 '{}'.", file));
   }
-  const Result<std::string> text = read_text_file(file);
+  const Result<std::string> text = read_granted_file(file);
   if (!text) return invalid("could not read the S3 keys file: " + text.error().message);
   Variables variables;
   for (std::string_view remaining = *text; !remaining.empty();) {

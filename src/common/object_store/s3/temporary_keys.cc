@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "common/base/text/percent_encoding.h"
-#include "common/io/durable_file.h"
+#include "common/io/root_helper.h"
 #include "common/object_store/s3/http_connection.h"
 #include "common/object_store/s3/s3_responses.h"
 #include "common/object_store/s3/s3_signature.h"
@@ -71,7 +71,7 @@ Result<IssuedKeys> fetch_instance_keys(KeyService& service) {
 
 Result<IssuedKeys> fetch_web_identity_keys(KeyService& service, const Role& role) {
   // Kubernetes replaces the token before it expires, so it is read for each fetch.
-  const Result<std::string> token = read_text_file(role.token_file);
+  const Result<std::string> token = read_granted_file(role.token_file);
   if (!token) {
     return fail(ErrorCode::kIo, "could not read the web identity token: " + token.error().message,
                 "Check AWS_WEB_IDENTITY_TOKEN_FILE.");

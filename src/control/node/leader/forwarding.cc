@@ -8,6 +8,7 @@
 #include <thread>
 #include <utility>
 
+#include "common/auth/identity.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
@@ -55,6 +56,9 @@ std::string encode_forwarded(const std::string& name, const http::Request& reque
 }
 
 http::Response serve_forwarded(const http::Request& outer) {
+  // The storage daemons see the control plane's token, and must not be able to act as the operator with it.
+  if (!auth::has_nodes())
+    return http::error_response({ErrorCode::kInvalid, "this cluster has no nodes that could forward"});
   if (!is_leader()) return http::error_response({ErrorCode::kUnavailable, "this control node is not the leader"});
   const nlohmann::json in = nlohmann::json::from_cbor(outer.body);  // The server turns an exception into an error.
   http::Request request;
