@@ -11,6 +11,7 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/threads/periodic_task.h"
+#include "control/api/access/derived_access.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/housekeeper.h"
@@ -138,6 +139,9 @@ std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, Contro
   });
   tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] {
     if (const auto cluster = engine.borrow_cluster()) (void)nodes::maintain_nodes(**cluster);  // It is retried.
+  });
+  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
+    if (const auto cluster = engine.borrow_cluster()) (void)end_grants_without_source(**cluster);  // It is retried.
   });
   // Remove what jobs have left behind. A failure is retried next time.
   tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {

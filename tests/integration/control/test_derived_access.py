@@ -92,3 +92,32 @@ def test_what_came_from_a_key_or_a_role_ends_with_it(api, main, review):
         with pytest.raises(psycopg.OperationalError):
             session.execute("SELECT pg_sleep(120)")
     kept.get()
+
+
+def test_webhooks_and_jwks_end_with_the_access_of_their_creator(api):
+    project, operator = api.project(), operator_console(api.cluster)
+    api.cluster.configure(jwks_networks=["127.0.0.1"], webhook_networks=["127.0.0.1"])
+    url = "http://127.0.0.1:1/"
+
+    def add_with(source):
+        hook = project.project + "/webhooks/" + source("POST", project.project + "/webhooks", {"webhook": {"url": url}})["webhook"]["id"]
+        return hook, source("POST", project.project + "/jwks", {"jwks_url": url, "provider_name": "x"})["jwks"]["id"]
+
+    def holding(hook, jwks):
+        entry = next(each for each in api("GET", project.project + "/jwks")["jwks"] if each["id"] == jwks)
+        return [api("GET", hook)["webhook"]["enabled"], "role_names" in entry]
+
+    def issuers():
+        return (api.cluster.repo / f"run/routes/{project.endpoint_id}.json").read_text().count('"anonymous"]')
+
+    key, admin = create_key(api), operator.invite("leaver@example.com", "admin")
+    kept, of_key, of_admin = add_with(api), add_with(key), add_with(admin)
+    assert issuers() == 3
+    api("DELETE", f"/api_keys/{key.id}")
+    operator("PATCH", f"{ORG}/members/{admin.user['id']}", {"role": "member"})  # A member may still add this JWKS.
+    wait_until(lambda: holding(*of_key) == [False, False] and holding(*of_admin) == [False, True], what="the end of the grants")
+    api("PATCH", of_key[0], {"webhook": {"enabled": True}})
+    operator("PATCH", f"{ORG}/members/{admin.user['id']}", {"role": "viewer"})
+    wait_until(lambda: issuers() == 1, what="the route without the two JWKS")
+    assert (holding(*kept), holding(*of_key), holding(*of_admin)) == ([True, True], [True, False], [False, False])
+    assert "disable jwks" in str(api("GET", f"/audit_log?project_id={project.project_id}"))

@@ -1,4 +1,5 @@
 // Handlers for the JWKS that a project trusts. The proxy accepts tokens that are signed with their keys.
+#include "control/api/access/derived_access.h"
 #include "control/api/handlers/jwks.h"
 
 #include <regex>
@@ -130,7 +131,14 @@ void stage_jwks(Call& call, const control::Operation& operation, const std::stri
   if (const Input audience = call.body["jwt_audience"]) view["jwt_audience"] = read_short_text(audience);
   check_jwks_permissions(call, view);
   for (const std::string& role : role_names) check_token_role(call, branch_id, role);
-  call.cluster.stage({kJwksKind, jwks_id(operation), to_string(operation.tenant), control::json_text(view)});
+  const bool needs_admin = std::ranges::any_of(call.project().timelines, [&](const state::TimelineConfig& each) {
+    return each.branch.is_protected && (branch_id.empty() || each.branch.id == branch_id);
+  });
+  state::Document document{kJwksKind, jwks_id(operation), to_string(operation.tenant), control::json_text(view)};
+  if (const std::string source = grant_source(call, needs_admin ? people::Role::kAdmin : people::Role::kMember);
+      !source.empty())
+    document.labels.push_back(source);
+  call.cluster.stage(std::move(document));
 }
 
 void activate_jwks(Call& call) {

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <regex>
 
+#include "control/api/access/derived_access.h"
 #include "control/api/call.h"
 #include "control/core/webhooks/delivery_rules.h"
 #include "control/core/webhooks/dispatcher.h"
@@ -48,6 +49,7 @@ void read_webhook_fields(Call& call, control::Webhook& webhook) {
   if (webhook.description.size() > 256 || std::ranges::any_of(webhook.description, is_control))
     input["description"].reject("must have at most 256 bytes and no control characters");
   webhook.is_enabled = input["enabled"].flag(webhook.is_enabled);
+  if (input["url"] || input["enabled"]) webhook.source = grant_source(call, people::Role::kAdmin);
   webhook.updated_at = state::unix_millis();
 }
 

@@ -21,6 +21,8 @@ struct Webhook {
   // The signing secrets, encrypted like passwords. The previous one also signs until `previous_secret_until`.
   std::string sealed_secret{}, sealed_previous_secret{};
   state::UnixMillis previous_secret_until = 0, created_at = 0, updated_at = 0;
+  // Who has last set the URL or enabled the webhook (control/api/access/derived_access.h). It labels an enabled one.
+  std::string source{};
 };
 
 struct Delivery {
