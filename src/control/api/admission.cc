@@ -1,6 +1,7 @@
 #include "control/api/admission.h"
 #include "control/api/access/authorize.h"
 
+#include "control/core/quotas.h"
 #include "control/people/attempt_limiter.h"
 
 namespace helium::api {
@@ -30,6 +31,23 @@ control::RequestShares::Slot admit_request(Call& call, const Route& route) {
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
   return or_throw(shares.acquire(to_string(tenant_to_wake(cluster, id))));
+}
+
+void check_project_share(const state::Cluster& cluster, const state::TenantConfig& added) {
+  if (or_throw(people::list_organizations(cluster)).size() == 1) return;
+  const std::string organization = people::organization_of(added.project);
+  control::ObjectCounts own, others;
+  for (const state::TenantConfig& each : cluster.config.tenants) {
+    control::ObjectCounts& counts = people::organization_of(each.project) == organization ? own : others;
+    ++counts.stored_projects;
+    if (!each.project.deleted) ++counts.projects;
+  }
+  const size_t limit = cluster.config.control.projects_max;
+  if (2 * own.projects + others.projects > limit + 1 ||
+      2 * own.stored_projects + others.stored_projects > control::kLimitFactorWithDeleted * limit + 1)
+    reject_request(
+        control::kNotAllowed, "the organization has used up its share of the server's projects",
+        "Delete one first, wait until deleted ones are purged, or ask the server's operator to raise the limit.");
 }
 
 }  // namespace helium::api

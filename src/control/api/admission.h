@@ -19,4 +19,8 @@ std::string share_owner(Call& call);
 // `id` is the id of an endpoint or, for a point in time, of a branch.
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id);
 
+// Throws kNotAllowed if the organization of a project that has just been added or recovered now exceeds its share of
+// the server's projects. If there are several organizations, each may have half of what the others leave.
+void check_project_share(const state::Cluster& cluster, const state::TenantConfig& added);
+
 }  // namespace helium::api

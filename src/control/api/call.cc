@@ -2,6 +2,7 @@
 
 #include "control/api/access/audit.h"
 #include "control/api/access/authorize.h"
+#include "control/api/admission.h"
 #include "control/core/hidden_snapshots.h"
 
 namespace helium::api {
@@ -57,7 +58,13 @@ void Call::submit(const std::function<void(control::Operation&, state::Instant)>
   const auto checked_plan = [&](control::Operation& new_operation, state::Instant now) {
     if (check_permissions) check_permissions();
     planned_operation = &new_operation;
+    const auto live_project = [&] {
+      const state::TenantConfig* const tenant = cluster.config.find_tenant(new_operation.tenant);
+      return tenant != nullptr && !tenant->project.deleted ? tenant : nullptr;
+    };
+    const bool was_live = live_project() != nullptr;
     plan(new_operation, now);
+    if (!was_live && live_project() != nullptr) check_project_share(cluster, *live_project());
     stage_audit_entry(*this, new_operation);
     return Status();
   };

@@ -6,6 +6,7 @@ import contextlib
 import datetime
 import json
 import os
+import re
 import socket
 import sqlite3
 import urllib.parse
@@ -415,6 +416,18 @@ def test_hostile_requests_are_refused_and_slow_ones_delay_nobody(api, main):
         api.expect_error(400, "PATCH", main.project, {"project": {"settings": settings}})
     assert "does not exist" in api.expect_error(404, "GET", f"{main.path}/buckets")
     assert api("GET", f"{main.project}/branches/count") == count
+
+
+def test_an_organization_cannot_take_all_projects(make_cluster_of):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    cluster.configure(projects_max=2)
+    first, second = (re.search(r"with id (\S+)", cluster.helium("org", "create", name))[1] for name in ("first", "second"))
+    deleted = cluster.api.project(org_id=first)
+    assert "its share" in cluster.api.expect_error(422, "POST", "/projects", {"project": {"org_id": first}})
+    cluster.api("DELETE", deleted.project)
+    cluster.api.project(org_id=first)
+    assert "its share" in cluster.api.expect_error(422, "POST", deleted.project + "/recover")
+    cluster.api.project(org_id=second)
 
 
 def test_quotas_expiry_and_purges(make_cluster_of):
