@@ -3,6 +3,7 @@
 
 #include "control/core/quotas.h"
 #include "control/people/attempt_limiter.h"
+#include "control/people/audit_log.h"
 
 namespace helium::api {
 namespace {
@@ -25,7 +26,11 @@ control::RequestShares::Slot admit_request(Call& call, const Route& route) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
   if (route.permission == Permission::kPublic)
     return or_throw(shares.acquire("address " + people::client_network(call.request.peer)));
-  return or_throw(shares.acquire(share_owner(call)));
+  control::RequestShares::Slot slot = or_throw(shares.acquire(share_owner(call)));
+  static people::ChangeAllowance changes(kChangesPerHour);
+  if (route.method != "GET" && route.pattern != "B/logs/query" && !is_operator(call.key, call.caller))
+    or_throw(changes.take(call.caller.user ? call.caller.user->id : std::to_string(call.key.id), state::unix_millis()));
+  return slot;
 }
 
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id) {

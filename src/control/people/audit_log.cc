@@ -76,7 +76,8 @@ Result<AuditPage> read_audit_log(const state::Cluster& cluster, int64_t below, s
 }
 
 Status archive_audit_log(const state::Cluster& cluster,
-                         const std::function<Result<std::shared_ptr<ObjectStore>>()>& open_store) {
+                         const std::function<Result<std::shared_ptr<ObjectStore>>()>& open_store,
+                         int64_t retained_max) {
   HELIUM_ASSIGN(const int64_t uploaded, control::load_document<int64_t>(cluster, kAuditUploadKind, kAuditUploadKind));
   std::vector<AuditEntry> entries;
   HELIUM_TRY(visit_entries(cluster, std::numeric_limits<int64_t>::max(), [&](AuditEntry entry) {
@@ -97,7 +98,24 @@ Status archive_audit_log(const state::Cluster& cluster,
     HELIUM_TRY(store->put(name, as_bytes(lines), PutMode::kReplace));
   }
   HELIUM_TRY(cluster.state().put({{kAuditUploadKind, kAuditUploadKind, "", std::to_string(entries.back().id)}}));
-  return cluster.state().remove_below(kAuditKind, "time", state::unix_millis() - 90 * kDayMs);
+  state::UnixMillis retained_from = state::unix_millis() - 90 * kDayMs;
+  HELIUM_ASSIGN(const std::vector<state::Document> oldest_retained,
+                cluster.state().records().select(
+                    {.kind = kAuditKind, .below = entries.back().id + 1, .skip = retained_max - 1, .limit = 1}));
+  if (!oldest_retained.empty()) {
+    HELIUM_ASSIGN(const AuditEntry entry, decode_audit_entry(oldest_retained.front().body));
+    retained_from = std::max(retained_from, entry.time);
+  }
+  return cluster.state().remove_below(kAuditKind, "time", retained_from);
+}
+
+Status ChangeAllowance::take(const std::string& caller, state::UnixMillis now) {
+  const MutexLock lock(mutex_);
+  if (std::exchange(hour_, now / 3'600'000) != now / 3'600'000) changes_.clear();
+  if (++changes_[caller] <= per_hour_) return {};
+  return fail(control::kTooManyRequests,
+              fmt::format("this key or user has reached its limit of {} changes in an hour", per_hour_),
+              "Try again after the next full hour.");
 }
 
 }  // namespace helium::people

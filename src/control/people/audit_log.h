@@ -1,11 +1,13 @@
 // The audit log. Entries are documents in control.db, which nothing changes after they are written. They are copied to
-// the object store, and removed from control.db after 90 days. docs/operations/audit-log.md describes the format.
+// the object store, and removed from control.db after 90 days, or earlier if there are too many.
+// docs/operations/audit-log.md describes the format.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <set>
 
+#include "common/base/threads/mutex.h"
 #include "common/object_store/object_store.h"
 #include "control/state/cluster.h"
 
@@ -44,8 +46,25 @@ Result<AuditPage> read_audit_log(const state::Cluster& cluster, int64_t below, s
                                  const std::function<bool(const AuditEntry&)>& matches);
 
 // Uploads the entries that are not in the object store yet, and then removes old ones from control.db. `open_store` is
-// called only if there is something to upload, and returns null if the cluster has no object store.
+// called only if there is something to upload, and returns null if the cluster has no object store. At most about
+// `retained_max` entries remain in control.db.
 Status archive_audit_log(const state::Cluster& cluster,
-                         const std::function<Result<std::shared_ptr<ObjectStore>>()>& open_store);
+                         const std::function<Result<std::shared_ptr<ObjectStore>>()>& open_store,
+                         int64_t retained_max = 200'000);
+
+// Limits how many changes each caller may request in an hour. Every change must have an entry, so only a limit on the
+// changes keeps one caller from pushing the entries of others out of control.db. Thread safe.
+class ChangeAllowance {
+ public:
+  explicit ChangeAllowance(uint64_t per_hour) : per_hour_(per_hour) {}
+  // Counts a change. Returns kTooManyRequests if the caller has used up the allowance of the current hour.
+  Status take(const std::string& caller, state::UnixMillis now);
+
+ private:
+  const uint64_t per_hour_;
+  Mutex mutex_;
+  int64_t hour_ GUARDED_BY(mutex_) = 0;
+  std::map<std::string, uint64_t> changes_ GUARDED_BY(mutex_);
+};
 
 }  // namespace helium::people

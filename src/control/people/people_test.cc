@@ -3,6 +3,7 @@
 
 #include "common/base/testing/source_dir.h"
 #include "common/io/durable_file.h"
+#include "common/object_store/memory_store.h"
 #include "control/people/attempt_limiter.h"
 #include "control/people/audit_log.h"
 #include "control/people/passwords.h"
@@ -112,6 +113,32 @@ TEST(AuditLog, TheGoldenFileIsReadAndWrittenUnchanged) {
   EXPECT_EQ(entry.details.at("name"), "two\nlines");
   EXPECT_EQ(encode_audit_entry(entry) + "\n", line);
   EXPECT_EQ(decode_audit_entry(R"({"time": "now"})").error().code, ErrorCode::kCorrupt);
+}
+
+TEST(AuditLog, EachCallerHasAnAllowanceOfChangesForEachHour) {
+  ChangeAllowance allowance(2);
+  EXPECT_TRUE(allowance.take("a", 0) && allowance.take("a", 1000));
+  EXPECT_EQ(allowance.take("a", 3'599'999).error().code, control::kTooManyRequests);
+  EXPECT_TRUE(allowance.take("b", 3'599'999));
+  EXPECT_TRUE(allowance.take("a", 3'600'000));
+}
+
+TEST(AuditLog, OnlyTheNewestEntriesStayAfterAllWereUploaded) {
+  std::string dir = std::filesystem::temp_directory_path() / "helium-audit-XXXXXX";
+  ::setenv("HELIUM_REPO_DIR", ::mkdtemp(dir.data()), 1);
+  state::Cluster cluster = *state::Cluster::locate();
+  ::unsetenv("HELIUM_REPO_DIR");
+  cluster.config.cluster_id = std::string(32, 'a');
+  ASSERT_TRUE(cluster.store());
+  const state::UnixMillis now = state::unix_millis();
+  for (int age = 5; age > 0; --age) ASSERT_TRUE(append_audit_entry(cluster, {.time = now - age, .kind = "change"}));
+  const auto store = std::make_shared<MemoryStore>();
+  ASSERT_TRUE(archive_audit_log(cluster, [&]() -> Result<std::shared_ptr<ObjectStore>> { return store; }, 2));
+  const AuditPage page = *read_audit_log(cluster, INT64_MAX, 10, [](const AuditEntry&) { return true; });
+  ASSERT_EQ(page.entries.size(), 2u);
+  EXPECT_EQ(page.entries.back().time, now - 2);
+  EXPECT_EQ(std::ranges::count(*store->get(store->list("audit/")->at(0).key), std::byte{'\n'}), 5);
+  std::filesystem::remove_all(dir);
 }
 
 TEST(Sessions, TheConsoleUrlIsTheOriginThatABrowserSends) {
