@@ -17,7 +17,11 @@ bool Lending::Group::must_yield_to(const Group& other) const {
   return other.connections == 0 && other.waiters.front().arrival < waiters.front().arrival;
 }
 
-void Lending::on_request(Id group, Id client) { groups_[group].waiters.push_back({client, ++last_number_}); }
+void Lending::on_request(Id id, Id client, bool is_anonymous) {
+  Group& group = groups_[id];
+  group.is_anonymous = is_anonymous;
+  group.waiters.push_back({client, ++last_number_});
+}
 
 void Lending::on_request_withdrawn(Id group, Id client) {
   std::deque<Waiter>& waiters = groups_[group].waiters;
@@ -88,8 +92,11 @@ std::optional<Lending::Action> Lending::resize() {
   const auto rank = [](const Group& group) { return std::pair(group.connections, group.waiters.front().arrival); };
   Group* neediest = nullptr;
   Id neediest_id = 0;
+  size_t anonymous_connections = 0;
+  for (const auto& [id, group] : groups_) anonymous_connections += group.is_anonymous ? group.connections : 0;
   for (auto& [id, group] : groups_) {
     if (connection_count_ > limit_ && !group.idle.empty()) return close_one(id);
+    if (group.is_anonymous && group.connections > 0 && anonymous_connections >= limit_ / 2) continue;
     if (!group.needs_connection() || (neediest != nullptr && rank(*neediest) < rank(group))) continue;
     neediest = &group;
     neediest_id = id;

@@ -3,6 +3,7 @@
 // A group is the set of clients that can use the same connections. The clients of a group are served in order of
 // arrival. A client gets the connection that it used last if that is idle, because it then needs no reset. At the
 // limit, connections move from group to group until the groups that have waiting clients have equal shares.
+// Anybody can send anonymous requests, so their groups together get only half of the limit, but at least one each.
 //
 // The caller reports events, and then carries out next_action() until there is none. There is no I/O and no clock.
 // lending_test.cc checks the rules on seeded schedules.
@@ -35,7 +36,7 @@ class Lending {
   explicit Lending(size_t limit) : limit_(limit) {}
   void set_limit(size_t limit) { limit_ = limit; }
 
-  void on_request(Id group, Id client);
+  void on_request(Id group, Id client, bool is_anonymous = false);
   void on_request_withdrawn(Id group, Id client);
   // `user` is the client whose session state the connection has, or 0 if it has none.
   void on_returned(Id group, Id connection, Id user);
@@ -64,7 +65,7 @@ class Lending {
     std::deque<Waiter> waiters;
     std::vector<Idle> idle;  // the one that was returned first is at the front
     size_t connections = 0, opening = 0;
-    bool is_paused = false;
+    bool is_paused = false, is_anonymous = false;
 
     bool needs_connection() const;
     bool must_yield_to(const Group& other) const;

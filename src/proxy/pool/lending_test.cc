@@ -26,7 +26,7 @@ struct PoolModel {
 
   void request(Id client) {
     queues[client / 100].push_back(client);
-    lending.on_request(client / 100, client);
+    lending.on_request(client / 100, client, /*is_anonymous=*/client >= 800);
     dispatch();
   }
   // Completes the login of a connection, or the transaction of its holder. Returns that holder.
@@ -127,6 +127,22 @@ TEST(Lending, BusyGroupsGetEqualSharesWithoutReopeningConnections) {
   const PoolModel pool = run_saturated(8, clients);
   EXPECT_EQ(std::ranges::count_if(pool.servers, [](const auto& each) { return each.second.group == 1; }), 4);
   EXPECT_LE(pool.opened, 12u);
+}
+
+TEST(Lending, AnonymousClientsThatNeverFinishLeaveHalfOfTheConnections) {
+  PoolModel pool(10);
+  const auto open_all = [&pool] {
+    for (const auto& [id, server] : pool.servers) {  // Opening one may add others, which have higher ids.
+      if (!server.is_open) pool.advance(id);
+    }
+  };
+  for (Id client = 800; client < 830; ++client) pool.request(client);
+  open_all();
+  EXPECT_EQ(pool.servers.size(), 5u);
+  for (const Id client : {900, 901, 100, 101, 102, 103}) pool.request(client);
+  open_all();
+  EXPECT_EQ(pool.queues[9].size(), 1u) << "another anonymous group gets one connection";
+  EXPECT_TRUE(pool.queues[1].empty());
 }
 
 TEST(Lending, NoGroupStarvesIfThereAreFewerConnectionsThanGroups) {

@@ -36,8 +36,8 @@ bool is_usable(const ServerConnection& server) {
 std::string pool_key(const Target& target) { return target.id + target.lsn + target.timestamp; }
 
 std::string group_key(const Client& client) {
-  std::string key = fmt::format("{} {} {} {}", client.route.timeline, client.role_oid, client.has_token,
-                                auth::format_verifier(client.verifier));
+  std::string key = fmt::format("{} {} {} {} {}", client.route.timeline, client.role_oid, client.has_token,
+                                client.is_anonymous, auth::format_verifier(client.verifier));
   for (const auto& [name, value] : client.greeting.parameters)
     key.append(kZeroByte).append(name).append(kZeroByte).append(value);
   return key;
@@ -302,7 +302,7 @@ Task<ClientResult<void>> PoolMember::wait_for_connection(Clock::time_point deadl
 Task<ClientResult<void>> PoolMember::borrow(const Settings& overrides, Clock::time_point deadline) {
   refusal_.reset();
   while (true) {
-    pool_->lending.on_request(group_->id, id_);
+    pool_->lending.on_request(group_->id, id_, group_->client.is_anonymous);
     pool_->dispatch();
     if (!server_) {
       HELIUM_CO_TRY(co_await wait_for_connection(deadline));

@@ -98,6 +98,7 @@ class RestCall {
   }
 
   Task<ClientResult<void>> authenticate() {
+    client_.is_anonymous = !has_token_;
     client_.greeting.role = has_token_ ? "" : settings_.anonymous_role;
     if (has_token_) {
       HELIUM_CO_TRY(co_await login_.verify());

@@ -34,6 +34,7 @@ struct Client {
   std::string grant{};  // For a login with a ticket: the text with which the control plane checks the open session.
   bool has_token =
       false;  // True if the proxy logs in for a request with a token, or an anonymous one (sql/token_login.h).
+  bool is_anonymous = false;  // True for a request to the Data API without a token.
 };
 
 // Authenticates the connection and fills in `client`, partially if it fails. On success it does not send

@@ -119,7 +119,7 @@ ClientResult<void> Connection::begin_session(const Client& client) {
   usage_ = shared_.metrics.usage(client.greeting.target.id, client.route);
   usage_->sessions.Increment();
   // Anybody may be able to send a request with a token or an anonymous one, so these have shares of their own.
-  const char* const kind = client.has_token ? " tokens" : "";
+  const char* const kind = client.is_anonymous ? " anonymous" : client.has_token ? " tokens" : "";
   if (endpoint_slot_.emplace(shared_.sessions_by_endpoint, client.greeting.target.id + kind).exceeds_limit()) {
     return refuse(kTooManyConnections, fmt::format("too many connections to this endpoint: the proxy allows at most {}",
                                                    shared_.limits.sessions_per_endpoint));
