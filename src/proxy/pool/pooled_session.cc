@@ -14,8 +14,8 @@ namespace {
 
 constexpr const char* kAdminShutdown = "57P01";
 
-std::unexpected<Refusal> no_memory_for_messages() {
-  return refuse("53200", "the pool has no memory left for the large messages of this project");
+std::unexpected<Refusal> no_memory_for_messages(const char* owner) {
+  return refuse("53200", std::string("the pool has no memory left for the large messages of this ") + owner);
 }
 
 // Returns an empty buffer that is valid until the caller suspends. Stream::write() copies what it cannot send at once.
@@ -67,7 +67,7 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   Task<> on_data(std::string_view bytes) override {
     std::string& to_client = scratch_buffer();
     ClientResult<void> translated = conversation_->from_server(bytes, to_client);
-    if (translated && !reserve_buffers()) translated = no_memory_for_messages();
+    if (translated) translated = reserve_buffers();
     connection_->usage().egress_bytes.Increment(static_cast<double>(to_client.size()));
     is_responding_ = true;
     const bool is_connected = co_await client_.write(to_client);
@@ -92,9 +92,11 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
   }
 
  private:
-  bool reserve_buffers() {
+  ClientResult<void> reserve_buffers() {
     const size_t bytes = conversation_->buffer_bytes();
-    return endpoint_memory_.resize(bytes) && memory_.resize(bytes);
+    if (!endpoint_memory_.resize(bytes)) return no_memory_for_messages("endpoint");
+    if (!memory_.resize(bytes)) return no_memory_for_messages("project");
+    return {};
   }
 
   Clock::time_point queue_deadline() const {
@@ -151,7 +153,8 @@ class PooledSession : public ServerReceiver, public std::enable_shared_from_this
       std::string& out = scratch_buffer();
       const uint64_t responses_seen = response_count_;
       ClientResult<Conversation::Needs> needs = conversation_->advance(out);
-      if (needs && !reserve_buffers()) needs = no_memory_for_messages();
+      if (const ClientResult<void> reserved = reserve_buffers(); needs && !reserved)
+        needs = std::unexpected(reserved.error());
       if (!out.empty() && member_.is_paused()) {
         const ClientResult<void> sent = co_await resume_and_send(out);
         if (!sent) needs = std::unexpected(sent.error());

@@ -229,6 +229,16 @@ def test_a_project_has_a_share_of_the_sessions_and_of_the_memory_for_messages(ap
         assert second.query("TABLE t").value() == "1" and wait_until(lambda: try_to_connect(main))
 
 
+def test_an_endpoint_gets_half_of_its_projects_memory_for_messages(api, main):
+    """The project may use 2 MB. The message needs more than 1 MB, and less than 2 MB."""
+    with proxy_with(api.cluster, statement_megabytes=8):
+        client = raw_pooled(main)
+        with contextlib.suppress(ConnectionError):  # The proxy may refuse the message before all of it is sent.
+            client.send(b"P" + struct.pack("!I", 4_000_000) + bytes(1_500_000))
+        with pytest.raises(Refused, match="large messages of this endpoint"):
+            client.value()
+
+
 def try_to_connect(branch):
     with contextlib.suppress(psycopg.OperationalError):
         return pooled(branch)
