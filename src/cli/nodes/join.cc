@@ -27,7 +27,7 @@
 namespace helium::cli {
 namespace {
 
-constexpr Timeout kJoinTimeout = std::chrono::seconds(60);
+constexpr Timeout kJoinTimeout = std::chrono::seconds(60), kFirstContactTimeout = std::chrono::seconds(15);
 
 HostPort control_address_of(const std::string& text) {
   const bool is_bare_ipv6 = std::ranges::count(text, ':') > 1 && !text.starts_with('[');
@@ -40,6 +40,8 @@ struct JoinClient {
   HostPort control;
   std::string token;
   auth::SecretKey key;
+  bool has_responded = false;
+  std::optional<std::chrono::steady_clock::time_point> failing_since{};
 
   std::string hint() const {
     return fmt::format("Check that 'helium cluster enable' has run on {}, that Helium is running there, and that no "
@@ -47,25 +49,42 @@ struct JoinClient {
                        control.host, control.port);
   }
 
-  Result<Fd> connect() const {
-    Result<Fd> socket = tcp_connect(control, std::chrono::seconds(10));
-    if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message, hint());
+  // The control plane restarts when another control node joins, and during an upgrade. Returns false once it has been
+  // unavailable for too long. Until it has responded, the cause is more likely a wrong address, so that time is short.
+  bool wait_for_retry() {
+    const auto now = std::chrono::steady_clock::now();
+    if (!failing_since) print_progress("Waiting for the control plane at {} ...", to_string(control));
+    failing_since = failing_since.value_or(now);
+    if (now - *failing_since >= (has_responded ? kJoinTimeout : kFirstContactTimeout)) return false;
+    std::this_thread::sleep_for(std::chrono::milliseconds(500));
+    return true;
+  }
+
+  Result<Fd> connect() {
+    Result<Fd> socket;
+    while (!(socket = tcp_connect(control, std::chrono::seconds(10)))) {
+      if (!wait_for_retry()) return fail(ErrorCode::kUnavailable, socket.error().message, hint());
+    }
     return socket;
   }
 
-  Result<node::JoinResponse> send(const node::JoinRequest& request, int retries = 20) const {
+  // A request can be repeated even if it has taken effect, because the control plane recognizes the node's key.
+  Result<node::JoinResponse> send(const node::JoinRequest& request) {
     HELIUM_ASSIGN(Fd socket, connect());
     auth::Channel channel(std::move(socket));
-    if (!channel.start_tls(auth::make_node_tls(key), auth::Channel::Side::kClient, kJoinTimeout) || !channel.peer().key)
+    if (!channel.start_tls(auth::make_node_tls(key), auth::Channel::Side::kClient, kJoinTimeout) ||
+        !channel.peer().key) {
+      if (has_responded && wait_for_retry()) return send(request);
       return fail(ErrorCode::kUnavailable, fmt::format("{} does not accept nodes", to_string(control)), hint());
+    }
+    has_responded = true;
     const node::JoinKeys keys{key.public_key(), *channel.peer().key};
     const std::string body =
         node::encode_message(node::prove(token, keys, node::JoinDirection::kRequest, node::encode_message(request)));
     Result<http::Response> received = http::request_on(channel, "POST", "/v1/node/join", body, kJoinTimeout);
-    if (received && received->status == 503 && retries > 0) {  // Many machines are joining at once.
-      std::this_thread::sleep_for(std::chrono::milliseconds(500));
-      return send(request, retries - 1);
-    }
+    // Status 503 means that there is no leader, or that many machines are joining at once.
+    if ((!received || received->status == 503) && wait_for_retry()) return send(request);
+    failing_since.reset();
     HELIUM_ASSIGN(const std::string text, http::expect_ok(std::move(received)));
     HELIUM_ASSIGN(const auto response, node::decode_message<node::ProvenMessage>(text));
     if (!node::is_proven(response, token, keys, node::JoinDirection::kResponse))
@@ -193,7 +212,7 @@ Status join_cluster(const JoinOptions& options) {
   const std::filesystem::path keys_dir = state::keys_dir(cluster);
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> existing, auth::read_node_identity(keys_dir));
   auth::NodeIdentity identity = existing.value_or(auth::new_node_identity());
-  const JoinClient client{control_address_of(options.control), token, identity.key};
+  JoinClient client{control_address_of(options.control), token, identity.key};
 
   // An interrupted join may have left an etcd member that already counts. The leader may need it for its majority.
   if (node::has_etcd_member(cluster) && cluster.exists() && cluster.load()) {

@@ -35,6 +35,21 @@ def test_one_machine_grows_into_three_and_commits_without_one_of_them(one_machin
 
 
 @pytest.mark.long
+def test_a_join_waits_for_a_control_plane_that_restarts(one_machine):
+    cluster = one_machine
+    cluster.expect_log(*STORAGE_UNAVAILABLE)
+    cluster.enable()
+    b = cluster.add_host("b")
+    cluster.give_token(b)
+    cluster.helium("control", "stop")
+    command = b.command("helium", "node", "join", "a", "--token-file", "token", "--address", "b")
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as join:
+        assert "Waiting for the control plane" in join.stdout.readline()
+        cluster.helium("control", "start")
+        assert "This machine is now node 'b'" in join.communicate(timeout=180)[0]
+
+
+@pytest.mark.long
 def test_an_interrupted_enable_can_be_repeated(one_machine):
     cluster = one_machine
     cluster.expect_log(*STORAGE_UNAVAILABLE)
