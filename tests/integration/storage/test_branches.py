@@ -2,7 +2,6 @@
 depth."""
 
 import threading
-import time
 import urllib.error
 import uuid
 
@@ -178,21 +177,16 @@ def test_branching_when_the_compute_is_gone(cluster):
 
 @pytest.mark.long
 @pytest.mark.sanitized
-def test_branching_time_does_not_depend_on_size(cluster):
-    """Compares the time to branch two databases whose sizes differ a thousandfold. bench/ has the absolute figures."""
-    main = cluster.endpoint()
-    cluster.branch("small")
-    cluster.endpoint("small").sql("CREATE TABLE t ()")
-    main.pgbench_init(10)
-
-    def seconds(parent, number):
-        begin = time.monotonic()
-        cluster.branch(f"{parent}{number}", parent)
-        return time.monotonic() - begin
-
-    # alternating, so that both see the same load
-    ratios = sorted(seconds("main", n) / seconds("small", n) for n in range(7))
-    assert ratios[3] < 5, ratios
+def test_a_new_branch_copies_no_data(cluster):
+    """The time to branch therefore does not depend on the size of the parent. bench/ measures that time."""
+    cluster.endpoint().pgbench_init(10)
+    child = cluster.branch("child")[0]
+    sizes = []
+    for timeline in (cluster.main_id, child):
+        cluster.checkpoint(timeline)
+        sizes.append(cluster.pageserver("GET", cluster.timeline_path(timeline) + "/size"))
+    assert sizes[0]["physical_bytes"] > 1 << 20 and sizes[1]["logical_bytes"] > 100 << 20 and sizes[1]["physical_bytes"] == 0, sizes
+    assert not list(cluster.repo.glob(f"pageserver_1/tenants/*/timelines/{child}/layers/*"))
 
 
 @pytest.mark.long
