@@ -144,19 +144,23 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
     run.files_[kReviewedReportFileName] = *report;
     input["reviewed_report_file"] = kReviewedReportFileName;
   }
-  if (plan.has_schema_changes && choices.migration.empty()) HELIUM_TRY(run.connect_to_base(request));
+  if (choices.migration.empty() && (plan.has_schema_changes || request.kind == RequestKind::kMerge))
+    HELIUM_TRY(run.describe_base(request));
   return run;
 }
 
 // The job compares the target's rows with those of the base, to find out whether a migration has missed any.
-Status MergeRun::connect_to_base(const MergeRequest& request) {
+Status MergeRun::describe_base(const MergeRequest& request) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
   HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(*cluster, request.plan->base));
-  HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
-  HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect({request.database, request.role}));
+  if (request.plan->has_schema_changes) {
+    HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
+    HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect({request.database, request.role}));
+    input_["base"] = base_->parameters();
+  }
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(*cluster, request.tenant, request.target_branch_id));
   HELIUM_ASSIGN(const json blocks, jobs::find_changed_blocks(*job_, base, now));
-  input_.update({{"base", base_->parameters()}, {"changed_blocks", jobs::kChangedBlocksFileName}});
+  input_["changed_blocks"] = jobs::kChangedBlocksFileName;
   return jobs::write_input(*job_, jobs::kChangedBlocksFileName, control::json_text(blocks));
 }
 

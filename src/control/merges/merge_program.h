@@ -49,7 +49,7 @@ class MergeRun {
 
  private:
   MergeRun(jobs::Job& job, const jobs::Connection& target) : job_(&job), target_(&target) {}
-  Status connect_to_base(const MergeRequest& request);
+  Status describe_base(const MergeRequest& request);
 
   jobs::Job* job_;
   const jobs::Connection* target_;

@@ -76,8 +76,8 @@ Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& que
   return checksums_[query] = std::move(checksum);
 }
 
-Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& target,
-                                                                    const schema::Comparison& in_target) {
+Result<std::multimap<int64_t, schema::ObjectId>> BaseRows::find_tables_with_changed_blocks(
+    Session& target, const schema::Comparison& in_target) const {
   HELIUM_ASSIGN(const std::vector<Row> size_rows, target.query(kTableSizes));
   std::map<uint32_t, int64_t> sizes;
   for (const Row& row : size_rows) sizes[row.oid(0)] = row.number(1);
@@ -99,6 +99,12 @@ Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& tar
     if (!std::ranges::all_of(tree, has_same_blocks) || tree.size() != target_index.partition_tree(other).size())
       candidates.emplace(other == schema::kNone ? 0 : sizes[in_target.b[other].oid], id);
   }
+  return candidates;
+}
+
+Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& target,
+                                                                    const schema::Comparison& in_target) {
+  HELIUM_ASSIGN(const auto candidates, find_tables_with_changed_blocks(target, in_target));
   std::vector<schema::ObjectId> written;
   for (const auto& [bytes, table] : candidates) {
     if (!written.empty() && bytes > kLargeTableBytes) break;

@@ -25,8 +25,11 @@ class BaseRows {
   // Takes the job's fields "base" and "changed_blocks". Errors: those of rows::read_changed_files().
   static Result<BaseRows> create(const nlohmann::json& job);
 
-  // Returns tables to which the target has written. It skips those without changed blocks, and begins with the
-  // smallest. Once it has found one, it reads no large table. The blocks are those from before the job started.
+  // Returns them by their size in bytes, and reads no rows. The blocks are those from before the job started.
+  Result<std::multimap<int64_t, schema::ObjectId>> find_tables_with_changed_blocks(
+      Session& target, const schema::Comparison& in_target) const;
+  // Returns those of these tables to which the target has written. It begins with the smallest. Once it has found one,
+  // it reads no large table.
   Result<std::vector<schema::ObjectId>> find_written_tables(Session& target, const schema::Comparison& in_target);
 
   // These read the base's side of the next two functions, so that the caller need not hold its locks meanwhile.

@@ -53,7 +53,44 @@ Status MissedRows::check(Outcome& outcome) {
   }
   if (input_.is_target_base || input_.bug == MergeBug::kIgnoresDataMoves) return {};
   HELIUM_TRY(check_moves_of_source(outcome));
-  return check_moves_of_target(outcome);
+  HELIUM_TRY(check_moves_of_target(outcome));
+  const bool has_risk = !outcome.problems.empty() || !outcome.accepted.empty();
+  return has_risk || input_.is_undo || !input_.migration.empty() ? Status() : warn_of_statements(outcome);
+}
+
+// An UPDATE of a migration looks like one of the application, and leaves no trace at all if no row of the source has
+// matched. That is no reason to stop, but the review names the tables for which it would matter.
+Status MissedRows::warn_of_statements(Outcome& outcome) {
+  const schema::Comparison& source = merge_.source();
+  std::set<schema::ObjectId> changed;  // tables of the base
+  const auto add_table_of = [&](const schema::Catalog& catalog, schema::ObjectId id) {
+    while (schema::is_part(catalog[id].kind)) id = catalog[id].parent;
+    id = catalog.root_of(id);
+    changed.insert(&catalog == &source.a ? id : source.matching.to_a[id]);
+  };
+  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
+    if (merge_.selection().a[id] &&
+        (source.matching.to_b[id] == schema::kNone || source.is_renamed(id) || !source.changed_properties(id).empty()))
+      add_table_of(source.a, id);
+  }
+  for (schema::ObjectId id = 0; id < source.b.size(); ++id)
+    if (merge_.selection().b[id] && source.matching.to_a[id] == schema::kNone) add_table_of(source.b, id);
+  for (const DiffTable& changes : summary_.tables) {
+    const schema::ObjectId id = changes.a ? source.a.find_relation(changes.a->oid) : schema::kNone;
+    if (id != schema::kNone && changes.updated + changes.deleted > 0) add_table_of(source.a, id);
+  }
+  if (changed.empty()) return {};
+  HELIUM_ASSIGN(const auto written, base_.find_tables_with_changed_blocks(target_, merge_.target()));
+  std::vector<std::string> names;
+  for (const auto& [bytes, table] : written)
+    if (changed.contains(table) && source.matching.to_b[table] != schema::kNone)
+      names.push_back(source.a.full_name(table));
+  if (names.empty()) return {};
+  outcome.not_merged.push_back(
+      {"statements", fmt::format("The target may also have written to {}. If an UPDATE or DELETE of the source should "
+                                 "apply to those rows too, pass it with --migration FILE.",
+                                 list_briefly(names))});
+  return {};
 }
 
 // Without the rows, the scripts would leave old values in a new type, or drop the only copy of moved values.

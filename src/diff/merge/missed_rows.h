@@ -34,6 +34,7 @@ class MissedRows {
  private:
   Status check_moves_of_source(Outcome& outcome);
   Status check_moves_of_target(Outcome& outcome);
+  Status warn_of_statements(Outcome& outcome);
   void check_schema_without_rows(Outcome& outcome) const;
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);
   void report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const;

@@ -76,6 +76,50 @@ def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
     wait_until(lambda: len(api.cluster.pageserver("GET", f"/v1/tenant/{shop.project_id}/timeline")) == 2, 60, "the purge of dev")
 
 
+@pytest.mark.long
+def test_changes_that_arrive_by_two_ways_count_once_and_renames_are_followed(shop):
+    feature, staging = shop.child(), shop.child()
+    feature.sql("""CREATE TABLE ledger (amount int); INSERT INTO ledger VALUES (100); UPDATE product SET price = 11 WHERE id = 1;
+                   CREATE TABLE person (id int PRIMARY KEY, phone text)""")
+    merge(feature, staging)
+    merge(feature, shop)
+    shop.sql("UPDATE product SET price = 10 WHERE id = 1; ALTER TABLE person RENAME phone TO mobile")
+    staging.sql("INSERT INTO person VALUES (1, '111')")
+    assert merge(staging, shop)["base"]["kind"] == "merge"
+    assert rows(shop, "SELECT mobile, (SELECT sum(amount) FROM ledger), (SELECT min(price) FROM product) FROM person") == [("111", 100, 10)]
+
+    # Each of two merges that cross takes a state that lacks the other one.
+    set_price(staging, 2, 21)
+    set_price(shop, 3, 31)
+    for request in (open_merge(staging, shop), open_merge(shop, staging)):
+        request.post("merge").expect("merged")
+    assert "several merge bases" in run(shop, "merge", staging.id, "--yes", check=False).stderr
+
+
+@pytest.mark.long
+def test_a_part_of_a_branch_is_merged_once_and_the_next_merge_takes_the_rest(shop, tmp_path):
+    shop.sql("""CREATE TABLE token (id uuid PRIMARY KEY); CREATE TABLE hidden (id int PRIMARY KEY);
+                ALTER TABLE hidden ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON hidden FOR INSERT WITH CHECK (true)""")
+    dev, file = shop.child(), tmp_path / "migration.sql"
+    file.write_text("ALTER TABLE product ADD cents int; UPDATE product SET cents = price * 100")
+    dev.sql(file.read_text() + "; INSERT INTO hidden VALUES (1)")
+    shop.sql("INSERT INTO product VALUES (4, 'd', 40)")
+    merge(dev, shop, "--migration", str(file))
+    assert "already run this migration" in run(shop, "merge", dev.id, "--yes", "--migration", str(file), check=False).stderr
+    dev.sql("ALTER TABLE product RENAME cents TO amount; UPDATE product SET name = 'A' WHERE id = 1")
+    assert merge(dev, shop, "--schema-only")["result"]["totals"]["updated"] == 0
+    totals = merge(dev, shop)["result"]["totals"]
+    assert (totals["inserted"], totals["updated"]) == (1, 1)
+    assert rows(shop, "SELECT name, amount FROM product ORDER BY id") == [("A", 1000), ("b", 2000), ("c", 3000), ("d", 4000)]
+
+    # The source, the copy of the base and the target each get another key, and the target must keep only its own.
+    file.write_text("INSERT INTO token VALUES (gen_random_uuid())")
+    dev.sql(file.read_text())
+    merge(dev, shop, "--migration", str(file))
+    assert "--accept changed-key" in run(shop, "merge", dev.id, "--yes", check=False).stderr
+    assert shop.sql("SELECT count(*) FROM token") == 1
+
+
 def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
     dev = shop.child()
     protect(shop)

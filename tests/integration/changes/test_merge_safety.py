@@ -75,7 +75,9 @@ def test_a_new_column_an_index_and_renames_do_not_stop_a_merge_and_the_schema_ca
              """INSERT INTO account VALUES (3, 'staff'); ALTER TABLE account ADD own int DEFAULT 1;
                 UPDATE invoice SET state = 'paid' WHERE id = 1; ALTER TYPE state RENAME VALUE 'paid' TO 'settled'""")
     assert totals(f.merge(mode="rehearse", rows=False)) == {}
-    assert totals(f.merge()) == {"inserted": 1, "updated": 2}
+    result = f.merge()
+    assert totals(result) == {"inserted": 1, "updated": 2}
+    assert "written to public.account and public.invoice" in {each["object"]: each["reason"] for each in result["not_merged"]}["statements"]
     assert f.target.sql("SELECT kind FROM account ORDER BY id") == [("staff",), ("owner",), ("staff",), ("test",)]
     assert f.target.sql("SELECT state::text, past::text FROM invoice ORDER BY id") == [
         ("settled", '{"still open"}'), ("still open", '{"still open",NULL}'), ("still open", "{settled}")]
