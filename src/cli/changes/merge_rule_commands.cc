@@ -55,7 +55,9 @@ void add_merge_rule_commands(CommandLine& line) {
   CLI::App& group =
       *add_group(line.app, "merge-rule", "Say how merges decide a column that both branches have changed.");
   const auto add_column = [](CLI::App* command) {
-    command->add_option("column", merge_rule_arguments.column, "TABLE.COLUMN, or '*.COLUMN' for all tables.")
+    command
+        ->add_option("column", merge_rule_arguments.column,
+                     "TABLE.COLUMN, SCHEMA.TABLE.COLUMN, or '*.COLUMN' for all tables.")
         ->required();
   };
   add_project_command(line, group, "list", "List the merge rules of a project.", list_merge_rules);

@@ -52,6 +52,9 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
   compute.remove();
   for (const MergeRecord& each : records)
     if (log.xids.contains(each.request_id)) head.contained.insert(each.request_id);
+  HELIUM_TRY(cluster->refresh());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(*cluster, job.tenant()));
+  remove_forged_rows(*tenant, records, head);
   return head;
 }
 

@@ -102,6 +102,9 @@ Result<jobs::State> create_snapshot_of_copy(jobs::Job& job, const MergeRequest& 
                                             const control::Endpoint& copy) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
   HELIUM_ASSIGN(const clients::BranchPoint end, end_of_timeline(*cluster, {job.tenant(), copy.timeline}));
+  // The end comes from the safekeepers, and a snapshot can start only where the pageserver has ingested the WAL.
+  const state::TimelineConfig& timeline = *cluster->config.find_timeline({job.tenant(), copy.timeline});
+  HELIUM_TRY(clients::wait_until_current(cluster->config, job.tenant(), timeline));
   return create_merge_snapshot(job, request, {job.tenant(), end.ancestor_id, end.lsn});
 }
 

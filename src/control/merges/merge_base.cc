@@ -28,6 +28,11 @@ const state::TimelineConfig* find_snapshot(const state::TenantConfig& tenant, co
   return snapshot != nullptr && !snapshot->branch.is_purging ? snapshot : nullptr;
 }
 
+bool lineage_has(const Lineage& lineage, const jobs::State& state) {
+  return std::ranges::any_of(
+      lineage, [&](const jobs::State& each) { return each.timeline == state.timeline && each.lsn >= state.lsn; });
+}
+
 using RecordsById = std::map<std::string, MergeRecord>;
 
 // All ancestors of one state.
@@ -87,11 +92,6 @@ class Ancestry {
   std::map<TimelineId, Reach> reach_;
 };
 
-bool lineage_has(const Lineage& lineage, const jobs::State& state) {
-  return std::ranges::any_of(
-      lineage, [&](const jobs::State& each) { return each.timeline == state.timeline && each.lsn >= state.lsn; });
-}
-
 // Returns the last state of a timeline that both sides descend from.
 MergeBase common_state(const TimelineId& timeline, const Ancestry::Reach& a, const Ancestry::Reach& b) {
   const Ancestry::Tip& earlier = a.lsn < b.lsn || (a.lsn == b.lsn && a.tip->record) ? *a.tip : *b.tip;
@@ -123,13 +123,15 @@ std::string find_overlapping_merge(const RecordsById& records, const Ancestry& o
   std::map<TimelineId, Lsn> seen;  // by `other`, completely or in part
   for (const auto& [timeline, reach] : other.reach()) seen[timeline] = reach.lsn;
   for (const auto& [id, record] : records) {
-    for (const jobs::State& each : record.origin)
-      if (other.has(record) && !own.has(record)) seen[each.timeline] = std::max(seen[each.timeline], each.lsn);
+    if (record.origin.empty() || !other.has(record) || own.has(record)) continue;
+    const Ancestry origin(records, record.origin, record.in_origin);
+    for (const auto& [timeline, reach] : origin.reach()) seen[timeline] = std::max(seen[timeline], reach.lsn);
   }
   for (const auto& [id, record] : records) {
-    for (const jobs::State& each : record.origin) {
-      if (own.has(record) && !other.has(record) && seen.contains(each.timeline) &&
-          !own.has({each.tenant, each.timeline, std::min(each.lsn, seen[each.timeline])}))
+    if (record.origin.empty() || !own.has(record) || other.has(record)) continue;
+    const Ancestry origin(records, record.origin, record.in_origin);
+    for (const auto& [timeline, reach] : origin.reach()) {
+      if (seen.contains(timeline) && !own.has({record.origin[0].tenant, timeline, std::min(reach.lsn, seen[timeline])}))
         return id;
     }
   }
@@ -154,6 +156,15 @@ bool shares_merged_history(const state::TenantConfig& tenant, const std::vector<
 
 }  // namespace
 
+void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head) {
+  const Lineage lineage = lineage_of(tenant, head.state);
+  for (const MergeRecord& each : records) {
+    const jobs::State before_commit{tenant.id, each.target_timeline, Lsn(each.target_lsn.bytes() + 1)};
+    if (head.contained.contains(each.request_id) && !lineage_has(lineage, lineage_of(tenant, before_commit)[0]))
+      head.contained.erase(each.request_id);
+  }
+}
+
 Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
   Lineage lineage;
   for (const state::TimelineConfig* timeline = tenant.find_timeline(state.timeline); timeline != nullptr;
@@ -166,8 +177,9 @@ Lineage lineage_of(const state::TenantConfig& tenant, jobs::State state) {
   return lineage;
 }
 
-MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored,
-                            const Head& source, const Head& target) {
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& stored, Head source,
+                            Head target) {
+  for (Head* head : {&source, &target}) remove_forged_rows(tenant, stored, *head);
   RecordsById records;
   for (MergeRecord record : stored) {
     const state::TimelineConfig* snapshot = find_snapshot(tenant, record);
@@ -206,6 +218,8 @@ MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector
     MergeBase& base = added.base;
     base.state =
         retained_name(tenant, state, base.request_id.empty() ? TimelineId() : records[base.request_id].snapshot);
+    for (const auto& [id, record] : records)
+      if (!record.origin.empty() && record.merged[0] == state) base.partial_effects = record.partial_effects;
     base.is_in_source = lineage_has(source_lineage, state);
     base.is_in_target = lineage_has(target_lineage, state);
     if (!base.is_in_source) base.to_source = in_source.tip->identities_to_head();
@@ -234,7 +248,7 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
       return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id;
     };
     if (!is_branch_gone(tenant, each.source_branch_id) || shares_merged_history(tenant, records, each) ||
-        std::ranges::any_of(each.contained, is_passed_on))
+        std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))
       matters[each.request_id] = &each;
   }
   std::map<std::tuple<std::string, std::string, std::string>, size_t> counts;
@@ -250,6 +264,7 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
       continue;
     }
     passed_on.insert(each.contained.begin(), each.contained.end());
+    passed_on.insert(each.in_origin.begin(), each.in_origin.end());
     if (position < kSnapshotsPerPair && !is_branch_gone(tenant, each.source_branch_id))
       retention.snapshots.insert(each.snapshot);
   }

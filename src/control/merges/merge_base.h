@@ -7,9 +7,11 @@
 //
 // Each merge leaves a MergeRecord in control.db, and a row in the target's table helium.merges. The record says which
 // state was merged. The row says that a state contains the merge, so a restore of a branch also restores its base.
-// Tenants can write rows, but a row without a record has no effect.
+// Tenants can write rows, but a row has no effect unless it has a record, and its state descends from the merge's
+// target.
 #pragma once
 
+#include <nlohmann/json.hpp>
 #include <set>
 #include <string>
 #include <vector>
@@ -32,6 +34,8 @@ struct MergeRecord {
   std::string request_id{};
   std::string source_branch_id{}, target_branch_id{}, database{};
   TimelineId target_timeline{};
+  Lsn target_lsn{};  // The merge committed after this. A state that has parted from the target earlier cannot contain
+                     // it.
   state::UnixMillis merged_at = 0;
 
   Lineage merged{};                   // It is stored, because the timelines may be deleted.
@@ -40,13 +44,18 @@ struct MergeRecord {
   Identities to_target{};
   // These are set if the merge took only a part of its source, which is `origin`.
   Lineage origin{};
+  std::set<std::string> in_origin{};  // as `contained`
   Identities to_origin{};
+  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/partial_effects.h)
 };
 
 struct Head {
   jobs::State state;
   std::set<std::string> contained;  // The request ids in its helium.merges.
 };
+
+// Removes the merges that the head's state cannot contain.
+void remove_forged_rows(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head& head);
 
 struct MergeBase {
   jobs::State state{};  // Its timeline may no longer exist.
@@ -55,6 +64,7 @@ struct MergeBase {
   std::string request_id{};                         // The merge that has taken this state. It is empty for the fork.
   bool is_in_source = false, is_in_target = false;  // The state is an earlier one of that side's own timelines.
   Identities to_source{}, to_target{};
+  nlohmann::json partial_effects = nlohmann::json::array();
 };
 
 struct MergeBases {
@@ -66,8 +76,8 @@ struct MergeBases {
 };
 
 // `records` are those of one database. The two states must have a fork.
-MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records,
-                            const Head& source, const Head& target);
+MergeBases find_merge_bases(const state::TenantConfig& tenant, const std::vector<MergeRecord>& records, Head source,
+                            Head target);
 
 // Returns true if the branch no longer exists, or can no longer be recovered.
 bool is_branch_gone(const state::TenantConfig& tenant, const std::string& branch_id);

@@ -19,8 +19,9 @@ class MergeGraph : public testing::Test {
   // `contained` are the merges that the source has at that LSN.
   MergeRecord& merge(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target, Ids contained = {}) {
     const TimelineId snapshot = add(source, lsn);
-    return records_.emplace_back(id, to_string(source), to_string(target), "db", target, std::ssize(records_) + 1,
-                                 lineage_of(tenant_, at(source, lsn)), snapshot, std::move(contained));
+    return records_.emplace_back(id, to_string(source), to_string(target), "db", target, Lsn(120),
+                                 std::ssize(records_) + 1, lineage_of(tenant_, at(source, lsn)), snapshot,
+                                 std::move(contained));
   }
   // The merged state is a copy of main at LSN 100, on which a part of the source's changes ends at LSN 110.
   void merge_part(const std::string& id, TimelineId source, uint64_t lsn, TimelineId target) {
@@ -79,6 +80,14 @@ TEST_F(MergeGraph, APartOfABranchIsAStateOfItsOwn) {
   EXPECT_EQ(bases(staging, {"b"}, main_, {"a"}).overlapping_request_id, "a");
 }
 
+TEST_F(MergeGraph, APartOfABranchOverlapsWithWhatWasMergedIntoThatBranch) {
+  const TimelineId staging = add(main_, 100);
+  merge("a", dev_, 200, staging);
+  merge_part("b", staging, 300, main_);
+  records_.back().in_origin = {"a"};
+  EXPECT_EQ(bases(dev_, {}, main_, {"b"}).overlapping_request_id, "b");
+}
+
 TEST_F(MergeGraph, ARestoreOfTheTargetRestoresTheBase) {
   merge("a", dev_, 200, main_);
   merge("b", dev_, 300, main_);
@@ -97,6 +106,13 @@ TEST_F(MergeGraph, MergesFromBeforeAResetDoNotCount) {
 }
 
 TEST_F(MergeGraph, ARowWithoutARecordHasNoEffect) { EXPECT_EQ(base(dev_, {"unknown"}, main_, {"unknown"}), "@100"); }
+
+TEST_F(MergeGraph, ARowHasNoEffectInAStateThatDoesNotDescendFromTheTargetOfItsMerge) {
+  merge("a", add(main_, 100), 200, main_);
+  merge("b", records_[0].merged[0].timeline, 300, main_);
+  EXPECT_EQ(base(add(dev_, 500), {"a"}, dev_, {"b"}), "@500");
+  EXPECT_EQ(base(add(main_, 120), {"a"}, main_, {"b"}), "@120");
+}
 
 TEST_F(MergeGraph, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   for (uint64_t i = 0; i <= kSnapshotsPerPair; ++i) merge(std::to_string(i), dev_, 200 + i, main_);

@@ -122,6 +122,8 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
                 {"fork", plan.fork},
                 {"identities", plan.to_target},
                 {"migration_changes_schema", plan.copy.has_other_schema},
+                {"target_branch_id", request.target_branch_id},
+                {"partial_effects", choices.migration.empty() ? plan.partial_effects : plan.copy.partial_effects},
                 {"rules", plan.rules},
                 {"planted_bug", choices.planted_bug},
                 {"resolutions", resolutions_input(choices)},
@@ -153,7 +155,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
 Status MergeRun::describe_base(const MergeRequest& request) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
   HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(*cluster, request.plan->base));
-  if (request.plan->has_schema_changes) {
+  if (request.plan->has_schema_changes || !request.plan->partial_effects.empty()) {
     HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
     HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect({request.database, request.role}));
     input_["base"] = base_->parameters();

@@ -139,6 +139,7 @@ MergeRecord record_of(const MergeRequest& request) {
                      .target_branch_id = request.target_branch_id,
                      .database = request.database,
                      .target_timeline = plan.target_timeline,
+                     .target_lsn = plan.target_lsn,
                      .merged_at = request.merged.at,
                      .merged = plan.source_lineage,
                      .snapshot = plan.snapshot,
@@ -147,7 +148,8 @@ MergeRecord record_of(const MergeRequest& request) {
   if (!request.is_partial_merge()) return record;
   record.origin = std::exchange(record.merged, plan.copy.lineage);
   record.snapshot = plan.copy.state.timeline;
-  record.contained = plan.in_base;
+  record.in_origin = std::exchange(record.contained, plan.in_base);
+  record.partial_effects = plan.copy.partial_effects;
   record.to_origin = request.choices.migration.empty() ? plan.copy.to_source : request.base_identities;
   record.to_target = compose(record.to_origin, request.identities);
   return record;

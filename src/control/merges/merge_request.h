@@ -36,14 +36,16 @@ std::string_view status_name(RequestStatus status);
 struct BaseCopy {
   jobs::State state{};  // It is the start of a hidden snapshot. Its timeline is unset if there is no copy.
   Lineage lineage{};
-  Identities to_source{};         // It is unset for a migration, whose merge reports it.
-  bool has_other_schema = false;  // The migration has changed the schema.
+  Identities to_source{};                // It is unset for a migration, whose merge reports it.
+  json partial_effects = json::array();  // as in MergeRecord, including those of the base
+  bool has_other_schema = false;         // The migration has changed the schema.
 };
 
 // The states that a request merges.
 struct Plan {
   jobs::State source{}, base{};
   TimelineId target_timeline{};  // A reset or restore moves the target to another timeline.
+  Lsn target_lsn{};              // The target's end when the base was chosen.
   TimelineId snapshot{};         // The hidden snapshot that retains `source`. Unset for an undo.
   Lineage source_lineage{};
   std::set<std::string> in_source{}, in_base{};  // as Head::contained
@@ -55,7 +57,8 @@ struct Plan {
   bool is_base_in_target = true;
   json fork{};
   Identities to_source{}, to_target{};
-  json rules = json::array();  // The project's rules for columns, as they were at the latest rehearsal.
+  json partial_effects = json::array();  // of the base
+  json rules = json::array();            // The project's rules for columns, as they were at the latest rehearsal.
 
   // These depend on the choices too.
   BaseCopy copy{};

@@ -39,6 +39,7 @@ void visit_fields(BaseCopy& copy, auto& field) {
   field("state", copy.state);
   field("lineage", copy.lineage);
   field("to_source", copy.to_source);
+  field("partial_effects", copy.partial_effects);
   field("has_other_schema", copy.has_other_schema);
 }
 
@@ -47,6 +48,7 @@ void visit_fields(Plan& plan, auto& field) {
   field("base", plan.base);
   field("target_timeline_id", plan.target_timeline);
   field("snapshot_timeline_id", plan.snapshot);
+  field("target_lsn", plan.target_lsn);
   field("source_lineage", plan.source_lineage);
   field("in_source", plan.in_source);
   field("in_base", plan.in_base);
@@ -57,6 +59,7 @@ void visit_fields(Plan& plan, auto& field) {
   field("fork", plan.fork);
   field("to_source", plan.to_source);
   field("to_target", plan.to_target);
+  field("partial_effects", plan.partial_effects);
   field("rules", plan.rules);
   field("copy", plan.copy);
   field("diff_id", plan.diff_id);
@@ -70,11 +73,14 @@ void visit_fields(MergeRecord& record, auto& field) {
   field("database", record.database);
   field("target_timeline_id", record.target_timeline);
   field("merged_at", record.merged_at);
+  field("target_lsn", record.target_lsn);
   field("merged", record.merged);
   field("snapshot_timeline_id", record.snapshot);
   field("contained", record.contained);
   field("to_target", record.to_target);
   field("origin", record.origin);
+  field("in_origin", record.in_origin);
+  field("partial_effects", record.partial_effects);
   field("to_origin", record.to_origin);
 }
 
@@ -242,6 +248,7 @@ Status stage_request(state::Cluster& cluster, MergeRequest& request) {
   // Only the record of a merge needs these lists, which can be long.
   if (Plan* plan = request.plan && !request.is_open() ? &*request.plan : nullptr) {
     plan->in_source = plan->in_base = {};
+    plan->partial_effects = plan->copy.partial_effects = json::array();
     plan->to_source = plan->to_target = plan->copy.to_source = {};
   }
   // A client could otherwise fill the state by opening and closing large requests. Nothing of a closed one has run.

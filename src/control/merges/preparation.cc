@@ -43,11 +43,13 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   HELIUM_ASSIGN(MergeBase base,
                 choose_merge_base(job, source, {now, log.request_ids()}, target.login, request.choices));
   plan.base = base.state;
+  plan.target_lsn = now.lsn;
   plan.in_source = source.contained;
   plan.in_base = std::move(base.contained);
   plan.base_request_id = base.request_id;
   plan.base_branch_id = base.is_in_target && !base.is_in_source ? request.target_branch_id : request.source_branch_id;
   plan.is_base_in_target = base.is_in_target;
+  plan.partial_effects = std::move(base.partial_effects);
   plan.to_source = std::move(base.to_source);
   plan.to_target = std::move(base.to_target);
 
@@ -144,6 +146,21 @@ Result<json> merge_into(jobs::Job& job, const MergeRequest& request, const jobs:
   return run.run();
 }
 
+// Takes the result of the job that has changed the copy. A migration is taken to complete the moves that were left out.
+json list_partial_effects(const MergeRequest& request, const json& result) {
+  const bool has_migration = !request.choices.migration.empty();
+  json effects = json::array();
+  for (const json& each : request.plan->partial_effects)
+    if (!has_migration || !each.contains("move")) effects.push_back(each);
+  for (json table : has_migration ? result.at("tables") : json::array()) {
+    table["branch_id"] = request.source_branch_id;
+    effects.push_back(std::move(table));
+  }
+  for (const json& move : result.value("moves_left_out", json::array()))
+    effects.push_back({{"branch_id", request.source_branch_id}, {"move", move}});
+  return effects;
+}
+
 // Applies the request's migration, or else the part of the source that it merges, to a copy of the base. Sets
 // Plan::copy and returns null, or returns the result that blocks the request.
 Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeRequest& request) {
@@ -158,6 +175,7 @@ Result<json> change_copy_of_base(jobs::Job& job, state::Cluster& cluster, MergeR
   HELIUM_ASSIGN(changed.state, create_snapshot_of_copy(job, request, copy.endpoint));
   HELIUM_ASSIGN(changed.lineage, read_lineage(cluster, changed.state));
   changed.to_source = invert(result.value("identities", Identities()));
+  changed.partial_effects = list_partial_effects(request, result);
   changed.has_other_schema = result.value("changes_schema", false);
   hit_failpoint(Failpoint::kMergeDiesAt, "after copy of base");
   return json();
@@ -187,8 +205,16 @@ Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, MergeRequest& req
   hit_failpoint(Failpoint::kMergeDiesAt, "after rehearsal");
   if (lacks_copy && request.choices.migration.empty() && request.is_partial_merge() &&
       result.at("outcome") == "ready") {
-    HELIUM_ASSIGN(const json blocked, change_copy_of_base(job, cluster, request));
-    if (!blocked.is_null()) result.update({{"outcome", "blocked"}, {"problems", blocked.at("problems")}});
+    HELIUM_ASSIGN(json blocked, change_copy_of_base(job, cluster, request));
+    if (!blocked.is_null()) {
+      for (json& problem : blocked.at("problems")) {
+        problem["message"] =
+            "this part of the source cannot be applied to the merge base by itself: " + problem.value("message", "");
+        problem["hint"] =
+            "Merge the other changes with it, or pass statements that also prepare the rows with --migration FILE.";
+      }
+      result.update({{"outcome", "blocked"}, {"problems", blocked.at("problems")}});
+    }
     HELIUM_TRY(store_plan(cluster, request));
   }
   return result;

@@ -119,6 +119,12 @@ Status BaseRows::prepare_table(const schema::Comparison& in_target, schema::Obje
   return {};
 }
 
+Result<uint64_t> BaseRows::count_rows(const schema::Comparison& in_target, schema::ObjectId table) {
+  HELIUM_ASSIGN(const std::optional<std::string> checksum,
+                read_in_base(checksum_query(in_target.a, table, shared_columns(in_target, table))));
+  return checksum ? std::strtoull(checksum->c_str(), nullptr, 10) : 0;
+}
+
 Status BaseRows::prepare_column(const schema::Comparison& in_target, schema::ObjectId column) {
   HELIUM_TRY(
       read_in_base(checksum_query(in_target.a, in_target.a[column].parent, with_primary_key(in_target, column), true)));

@@ -36,6 +36,9 @@ class BaseRows {
   Status prepare_table(const schema::Comparison& in_target, schema::ObjectId table);
   Status prepare_column(const schema::Comparison& in_target, schema::ObjectId column);
 
+  // Returns 0 if the table cannot be read.
+  Result<uint64_t> count_rows(const schema::Comparison& in_target, schema::ObjectId table);
+
   // Compares the columns that both have, in the table and its partitions.
   Result<bool> is_table_unchanged(Session& target, const schema::Comparison& in_target, schema::ObjectId table);
 

@@ -4,16 +4,57 @@
 
 #include <algorithm>
 
+#include "diff/base/queries.h"
+
 namespace helium::diff::merge {
 namespace {
 
 void add_changed_key(const MergeInput& input, const std::string& table, std::string message, Outcome& outcome) {
-  add_risk(input, outcome,
-           {.kind = "changed_key",
-            .message = std::move(message),
-            .hint = input.is_undo ? "Compare the rows with 'helium diff'."
-                                  : "Compare the rows with 'helium diff', and make the two branches agree.",
-            .object = table});
+  const char* const hint =
+      input.is_undo ? "Compare the rows with 'helium diff'."
+      : !input.migration.empty()
+          ? "Merge without --with-rows, and write the other rows in the target yourself."
+          : "Find the row with 'helium diff', and make the same change of its key on the other branch.";
+  add_risk(input, outcome, {.kind = "changed_key", .message = std::move(message), .hint = hint, .object = table});
+}
+
+void add_moved_row(const MergeInput& input, const TableLayout& table, const char* side, Outcome& outcome) {
+  add_changed_key(
+      input, table.display_name(),
+      fmt::format("the {} may have given a row of table {} another key, and the other side has changed that "
+                  "row, so the merge could duplicate it or lose the change",
+                  side, table.display_name()),
+      outcome);
+}
+
+// The target lacks rows that the source has updated. This looks for their old values among the target's newer rows.
+Status check_rows_moved_in_target(Session& session, const MergeInput& input, const StagedTable& table,
+                                  Outcome& outcome) {
+  constexpr size_t kRowsMax = 100'000;  // With more, it assumes that it would find one.
+  const TableLayout& layout = table.layout();
+  const auto hash_of = [&](const auto& value_at) {
+    Values values;
+    for (size_t i = 0; i < layout.columns.size(); ++i)
+      if (layout.columns[i].role == ColumnRole::kValue && layout.columns[i].converted_from.empty())
+        values.push_back(value_at(i));
+    return std::hash<std::string>()(encode_copy_line(values));
+  };
+  std::set<size_t> missing;
+  HELIUM_TRY(session.for_each_row(table.sql().select_updates_of_missing_rows(), {}, [&](Row& update) -> Status {
+    if (missing.size() == kRowsMax) return {};
+    HELIUM_ASSIGN(const RowVersions row, table.read_change(update.number(0)));
+    if (row.base) missing.insert(hash_of([&](size_t i) { return (*row.base)[i]; }));
+    return {};
+  }));
+  if (missing.empty()) return {};
+  bool is_found = missing.size() == kRowsMax;
+  HELIUM_TRY(
+      session.for_each_row(table.sql().select_rows_since(input.fork ? input.fork->next_xid : 0), {}, [&](Row& row) {
+        is_found |= missing.contains(hash_of([&](size_t i) { return row.value(1 + i); }));
+        return Status();
+      }));
+  if (is_found) add_moved_row(input, layout, "target", outcome);
+  return {};
 }
 
 Status check_rows_deleted_by_both(Session& session, const MergeInput& input, const StagedTable& table,
@@ -32,6 +73,31 @@ Status check_rows_deleted_by_both(Session& session, const MergeInput& input, con
                   "key, so the merge could duplicate the row or keep a deleted one",
                   name, source_has_inserted ? "source" : "target"),
       outcome);
+  return {};
+}
+
+constexpr const char* kCascadingKeys = R"(
+  SELECT conrelid::regclass FROM pg_constraint WHERE confrelid = $1 AND confupdtype = 'c' AND conparentid = 0)";
+
+// The target's new rows would have followed a changed key. Instead they would refer to the row that has reused it.
+Status check_references_to_reused_keys(Session& session, const MergeInput& input, const StagedTable& table,
+                                       Outcome& outcome) {
+  HELIUM_ASSIGN(const std::vector<Row> referring,
+                session.query(kCascadingKeys, {std::to_string(table.layout().root_oid)}));
+  if (referring.empty()) return {};
+  HELIUM_ASSIGN(const std::vector<Row> reused, session.query(table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
+  for (size_t i = 0; i < referring.size() && !reused.empty(); ++i) {
+    HELIUM_ASSIGN(const std::optional<std::string> has_new_rows,
+                  try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", referring[i].text(0),
+                                                     is_written_since(input.fork ? input.fork->next_xid : 0))));
+    if (has_new_rows == "f") continue;
+    add_changed_key(
+        input, table.layout().display_name(),
+        fmt::format("the source may have given a row of table {} another key and used the old key again, so "
+                    "the target's rows in {} could refer to an unrelated one",
+                    table.layout().display_name(), referring[i].text(0)),
+        outcome);
+  }
   return {};
 }
 
@@ -71,6 +137,13 @@ Status check_changed_keys(Session& session, const MergeInput& input, const std::
     if (writes.deleted > 0)
       HELIUM_TRY(
           check_rows_deleted_by_both(session, input, table, roots_with_inserts.contains(layout.root_oid), outcome));
+    if (writes.deleted > 0 && writes.inserted > 0) {
+      HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_change_of_moved_row()));
+      if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
+    }
+    if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, input, table, outcome));
+    if (writes.updated > 0 && writes.updated + writes.inserted > 1)
+      HELIUM_TRY(check_references_to_reused_keys(session, input, table, outcome));
     if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
         std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)
       HELIUM_TRY(check_reused_keys(session, input, table, outcome));

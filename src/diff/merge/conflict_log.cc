@@ -138,7 +138,7 @@ std::optional<Problem> ConflictLog::problem() const {
       .hint = "Choose the source's or the target's version for each conflict."};
   if (has_serial_keys_) {
     problem.hint =
-        "Both branches inserted rows with the same key from a sequence. To keep both, use UPDATE on the source branch "
+        "Both branches inserted rows with the same key from a sequence. To keep both, use UPDATE on either branch "
         "to give its row an unused key, and merge again. To discard one, resolve that conflict by its id. To avoid "
         "this, create branches with --reserve-ids.";
   }

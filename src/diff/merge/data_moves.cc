@@ -70,6 +70,9 @@ class MoveFinder {
 
   void note_new_object(ObjectId id) {
     const schema::Object& object = source_[id];
+    // The position of a new sequence may have been computed from the old values of its column.
+    if (object.kind == Kind::kSequence && object.link != kNone && in_base(object.link) != kNone)
+      add(DataMove::Kind::kConverted, in_base(source_[object.link].parent), "gave a new sequence to", object.link);
     if (!schema::is_part(object.kind) || in_base(object.parent) == kNone) return;
     if (object.kind == Kind::kEnumValue) change_of_any_table_ = "added " + source_.describe(id);
     if (object.kind == Kind::kDefault || object.kind == Kind::kConstraint || object.kind == Kind::kTrigger ||
@@ -88,6 +91,7 @@ class MoveFinder {
       if (in_base(source_.root_of(table)) == kNone) add(DataMove::Kind::kNewTable, kNone, "filled", table);
       return {};
     }
+    HELIUM_TRY(examine_renamed_columns(changes, table));
     const size_t earlier_moves = result_.moves.size();
     std::map<size_t, ObjectId> watched;  // by the position in the diff
     for (size_t i = 0; i < changes.columns.size(); ++i) {
@@ -107,6 +111,26 @@ class MoveFinder {
     if (!change.empty() && result_.moves.size() == earlier_moves && !is_converted &&
         (changes.updated + changes.deleted > 0 || result_.drops_data))
       add(DataMove::Kind::kChangedRows, in_base(table), change + " and rows of", table);
+    return {};
+  }
+
+  Status examine_renamed_columns(const DiffTable& changes, ObjectId table) {
+    for (size_t i = 0; i < changes.columns.size() && changes.updated > 0; ++i) {
+      const DiffColumn& column = changes.columns[i];
+      if (column.old_name.empty() || column.old_name == column.name) continue;
+      uint64_t rows = 0;
+      HELIUM_TRY(diff_.read_rows(changes.id, {}, [&](const RowChange& row) -> Result<bool> {
+        if (row.change != Change::kUpdate) return true;
+        const auto old = split_copy_line(row.old_line, changes.columns.size()),
+                   now = split_copy_line(row.new_line, changes.columns.size());
+        rows += old && now && (*old)[i] != (*now)[i];
+        return true;
+      }));
+      const ObjectId id = index_.find_part(table, Kind::kColumn, column.name);
+      if (rows == 0 || id == kNone) continue;
+      add(DataMove::Kind::kRenamed, in_base(table), "renamed and rewrote", id);
+      result_.moves.back().rows = rows;
+    }
     return {};
   }
 

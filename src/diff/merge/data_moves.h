@@ -17,6 +17,7 @@ struct DataMove {
   enum class Kind {
     kRetyped,      // A column has another type. Its values look the same, but a USING clause may convert others.
     kConverted,    // A column has another type and other values.
+    kRenamed,      // A renamed column has other values in `rows` rows.
     kFilled,       // A new column has values in old rows.
     kNewTable,     // A new table has rows.
     kChangedRows,  // Rows were changed together with a constraint, a default or the like.
@@ -25,6 +26,7 @@ struct DataMove {
   Kind kind;
   schema::ObjectId base_table = schema::kNone;  // It is absent for a new table.
   std::string text;                             // such as "filled column public.t.c"
+  uint64_t rows = 0;
 };
 
 struct DataMoves {

@@ -25,14 +25,24 @@ std::set<std::string> find_reverted(const MergeHistory& history, const LoggedMer
   return ids;
 }
 
+// An undo of an undo of an undo puts the first one into effect again, so this looks at all that will be in effect.
 const LoggedMerge* find_earlier_undo(const MergeHistory& history, const LoggedMerge& undo) {
-  for (const LoggedMerge& row : history) {
-    if (row.source_timeline_id != undo.source_timeline_id || undo.reverted.contains(row.request_id) ||
-        std::max(row.source_lsn, undo.source_lsn) >= std::min(row.base_lsn, undo.base_lsn))
-      continue;
-    for (const std::string& table : undo.tables) {
-      const auto has_table = [&](const LoggedMerge& each) { return each.tables.contains(table); };
-      if (has_table(row) && !without_effect(history, has_table).contains(row.request_id)) return &row;
+  MergeHistory with_undo = history;
+  with_undo.push_back(undo);
+  for (const std::string& table : undo.tables) {
+    const auto has_table = [&](const LoggedMerge& each) { return each.tables.contains(table); };
+    const std::set<std::string> before = without_effect(history, has_table),
+                                after = without_effect(with_undo, has_table);
+    for (const LoggedMerge& added : with_undo) {
+      if (!has_table(added) || after.contains(added.request_id) ||
+          (&added != &with_undo.back() && !before.contains(added.request_id)))
+        continue;
+      for (const LoggedMerge& row : history) {
+        if (has_table(row) && !before.contains(row.request_id) && !after.contains(row.request_id) &&
+            row.source_timeline_id == added.source_timeline_id &&
+            std::max(row.source_lsn, added.source_lsn) < std::min(row.base_lsn, added.base_lsn))
+          return &row;
+      }
     }
   }
   return nullptr;

@@ -26,6 +26,8 @@ TEST(MergeHistory, TheSameCommitsCannotBeUndoneTwiceUnlessTheUndoWasUndone) {
   EXPECT_EQ(find_earlier_undo(history, undo_of(history, 5, 45, 50)), nullptr) << "It reverts the first undo too.";
   history.push_back(undo_of(history, 29, 31, 40));
   EXPECT_EQ(find_earlier_undo(history, undo_of(history, 10, 20, 50)), nullptr);
+  history.push_back(undo_of(history, 10, 20, 50));
+  EXPECT_EQ(find_earlier_undo(history, undo_of(history, 39, 41, 60)), &history[2]) << "It brings the first undo back.";
 }
 
 TEST(MergeHistory, AMergeIsInEffectAgainAfterItsUndoWasUndone) {

@@ -84,6 +84,15 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   if (job.value("base_is_ancestor", true)) (input.fork ? *input.fork : input.fork.emplace()).is_linear = true;
   input.identities = job.value("identities", schema::Identities());
   input.is_target_base = job.value("target_is_base", false);
+  input.target_branch_id = optional_text(job, "target_branch_id");
+  for (const nlohmann::json& entry : job.value("partial_effects", nlohmann::json::array())) {
+    const auto count = [&](const char* name) { return entry.value(name, int64_t{0}); };
+    input.partial_effects.push_back({optional_text(entry, "branch_id"),
+                                     optional_text(entry, "schema"),
+                                     optional_text(entry, "name"),
+                                     {count("inserted"), count("updated"), count("deleted")},
+                                     optional_text(entry, "move")});
+  }
   input.migration = optional_text(job, "migration");
   input.migration_changes_schema = job.value("migration_changes_schema", false);
   input.merges_rows = job.value("rows", true);

@@ -42,12 +42,27 @@ struct RelationLock {
   bool is_rewritten = false;
 };
 
+struct WriteCounts {
+  int64_t inserted = 0, updated = 0, deleted = 0;
+
+  bool operator==(const WriteCounts&) const = default;
+};
+
+// What a partial merge of a branch has done to its copy of the base, or has left out of it (partial_effects.h).
+struct PartialEffect {
+  std::string branch_id;
+  std::string schema, table;  // A migration has written these rows.
+  WriteCounts writes;
+  std::string move;  // Or the schema was merged without the rows of this DataMove.
+};
+
 struct MergeInput {
   std::string report_file;
   std::string reviewed_report_file;  // If this is set, the default choice covers only the conflicts in that report.
   bool is_rehearsal = true;
   std::string request_id;
   SourceState source;
+  std::string target_branch_id;
 
   bool is_undo = false;
   std::string base_lsn = "0/0";  // An undo reverts the commits from source.lsn to this LSN.
@@ -60,9 +75,10 @@ struct MergeInput {
   std::optional<std::string> expected_diff_digest, expected_code_digest;
   std::vector<RelationLock> locks;  // The rehearsal took these, so the job takes them first.
 
-  std::optional<schema::Fork> fork;  // of the base and the target
-  schema::Identities identities;     // from the base to the target
-  bool is_target_base = false;       // The target is a copy of the base, so it has no changes of its own.
+  std::optional<schema::Fork> fork;            // of the base and the target
+  schema::Identities identities;               // from the base to the target
+  bool is_target_base = false;                 // The target is a copy of the base, so it has no changes of its own.
+  std::vector<PartialEffect> partial_effects;  // if the base is a copy
 
   std::string migration;                  // The user's SQL. The diff then starts at the base after this SQL.
   bool migration_changes_schema = false;  // as it did in the base

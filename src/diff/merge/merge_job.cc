@@ -20,6 +20,7 @@
 #include "diff/merge/merge_log.h"
 #include "diff/merge/migration.h"
 #include "diff/merge/missed_rows.h"
+#include "diff/merge/partial_effects.h"
 #include "diff/merge/sequences.h"
 #include "diff/merge/serial_keys.h"
 #include "diff/merge/stored_code.h"
@@ -36,6 +37,18 @@ namespace {
 constexpr int kMaxAttempts = 5;
 
 void hit_merge_failpoint() { hit_failpoint(Failpoint::kMergeDiesAtStep); }
+
+// An undo of a partition and an undo of its root can revert the same rows.
+void add_partitions(const schema::Comparison& comparison, const Summary& summary, LoggedMerge& undo) {
+  const schema::CatalogIndex index(comparison.b);
+  for (const DiffTable& table : summary.tables) {
+    const schema::ObjectId root =
+        table.b && table.is_partitioned ? comparison.b.find_relation(table.b->oid) : schema::kNone;
+    if (root == schema::kNone) continue;
+    for (const schema::ObjectId id : index.partition_tree(root))
+      undo.tables.insert(std::to_string(comparison.b[id].oid));
+  }
+}
 
 // What all attempts share.
 struct MergeJob {
@@ -149,7 +162,10 @@ Status MergeAttempt::run_steps() {
     HELIUM_TRY((this->*step)());
     hit_merge_failpoint();
     const bool has_conflicts = step == &MergeAttempt::decide && log_.problem();
-    if (committed_xid_ || !outcome_.problems.empty() || has_conflicts) break;
+    // One --accept covers all changed keys, so the user must see all of them.
+    const bool seeks_more_keys = (step == &MergeAttempt::stage_tables || step == &MergeAttempt::lock_rows) &&
+                                 std::ranges::all_of(outcome_.problems, &Problem::is_acceptable);
+    if (committed_xid_ || (!outcome_.problems.empty() && !seeks_more_keys) || has_conflicts) break;
   }
   return {};
 }
@@ -174,6 +190,7 @@ Status MergeAttempt::begin() {
          .hint = "Update the merge request, and review it again."});
   }
   request_ = describe_request(input_, summary_, history);
+  if (input_.is_undo) add_partitions(job_.comparison, summary_, request_);
   if (outcome_.enum_values.empty() && input_.bug != MergeBug::kUndoesTwice) check_history(history, request_, outcome_);
   HELIUM_ASSIGN(relations_, RelationsBefore::read(session_));
   return {};
@@ -203,7 +220,7 @@ Status MergeAttempt::run_own_migration() {
   origin_ = SqlOrigin::kMigration;
   HELIUM_ASSIGN(migrated_, migrate(session_, input_.migration, outcome_));
   origin_ = SqlOrigin::kMerge;
-  if (input_.migration_changes_schema && !migrated_.changes_schema) {
+  if (input_.migration_changes_schema && migrated_.changed_objects.empty()) {
     outcome_.problems.push_back({.kind = "already_migrated",
                                  .message = "the target already has all schema changes of the migration",
                                  .hint =
@@ -251,6 +268,7 @@ Status MergeAttempt::check_changes() {
   if (input_.is_undo && !summary_.table_filters.empty()) name_dependents(summary_, *schema_, outcome_);
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
+  HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
   return missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_).check(outcome_);
 }
 
@@ -300,6 +318,7 @@ Status MergeAttempt::stage_tables() {
     const std::optional<schema::TargetRelation> names = target_names(*changes.b, changes.columns);
     HELIUM_TRY(names ? stage_table(changes, *names) : check_table_dropped_in_target(changes, log_, outcome_));
   }
+  migrated_.tables_with_inserts.merge(find_tables_with_migrated_keys(input_, schema_->target()));
   check_keys_of_migration(input_, schema_->target().b, migrated_.tables_with_inserts, tables_, outcome_);
   return {};
 }
@@ -445,10 +464,13 @@ Status MergeAttempt::check_stored_code() {
   HELIUM_ASSIGN(const StoredCodeList code, read_stored_code(session_));
   outcome_.stored_code = changed_code(*code_before_scripts_, code);
   outcome_.code_digest = digest_of(outcome_.stored_code);
+  if (const std::vector<std::string>& objects = migrated_.changed_objects; !objects.empty())
+    outcome_.code_digest += hash_values(Values(objects.begin(), objects.end()), 32);
   if (input_.expected_code_digest.value_or(outcome_.code_digest) == outcome_.code_digest) return {};
-  outcome_.problems.push_back({.kind = "code_changed",
-                               .message = "the merge would store other code in the target than its rehearsal did",
-                               .hint = "Update the merge request, and review it again."});
+  outcome_.problems.push_back(
+      {.kind = "code_changed",
+       .message = "the merge would store other code, or change other objects, than its rehearsal did",
+       .hint = "Update the merge request, and review it again."});
   return {};
 }
 

@@ -152,8 +152,8 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
     outcome.problems.push_back(
         {.kind = "already_undone",
          .message = fmt::format("{} has already undone these changes", undo->request_id),
-         .hint = "If that undo left out some tables, name the remaining ones with --table. For 'helium undo table', "
-                 "update the request or run the command again."});
+         .hint =
+             "To reverse that, run 'helium undo merge' with its id. If it left out some tables, name the remaining ones with --table."});
   }
   const LoggedMerge* previous = nullptr;
   for (const LoggedMerge& row : history) {
@@ -163,9 +163,8 @@ void check_history(const MergeHistory& history, const LoggedMerge& request, Outc
     outcome.problems.push_back(
         {.kind = "already_migrated",
          .message = fmt::format("{} has already run this migration of the branch", row.request_id),
-         .hint = is_undone(history, row)
-                     ? "That merge was undone. To get its changes back, undo the undo."
-                     : "To run the same statements again, change their text, for example with a comment."});
+         .hint =
+             "To run the same statements again, change their text, for example with a comment. If that merge was undone, undo the undo, or run the corrected migration on a new branch and merge that."});
   }
   if (previous != nullptr && is_undone(history, *previous)) {
     outcome.not_merged.push_back(

@@ -18,7 +18,13 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
   HELIUM_ASSIGN(const CountsByTable counts, read_write_counts(session, counts_before));
   HELIUM_ASSIGN(const schema::RawCatalog schema_after, schema::read_raw_catalog(session));
 
-  MigrationEffects effects{.changes_schema = schema_after != schema_before};
+  MigrationEffects effects;
+  for (const auto& [key, fields] : schema_before)
+    if (!schema_after.contains(key)) effects.changed_objects.push_back("dropped " + key.first + " " + key.second);
+  for (const auto& [key, fields] : schema_after) {
+    if (!schema_before.contains(key) || schema_before.at(key) != fields)
+      effects.changed_objects.push_back(key.first + " " + key.second);
+  }
   HELIUM_ASSIGN(
       const std::vector<Row> tables,
       session.query("SELECT c.oid, nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace "
@@ -55,7 +61,7 @@ Result<nlohmann::json> run_migrate_job(const nlohmann::json& job) {
   HELIUM_TRY(session->execute("COMMIT"));
   outcome.name = "merged";
   nlohmann::json result = to_json(outcome);
-  result["changes_schema"] = effects->changes_schema;
+  result["changes_schema"] = !effects->changed_objects.empty();
   return Result<nlohmann::json>(std::in_place, std::move(result));
 }
 

@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <nlohmann/json_fwd.hpp>
 #include <set>
+#include <string>
+#include <vector>
 
 #include "diff/base/session.h"
 #include "diff/merge/outcome.h"
@@ -13,8 +15,8 @@
 namespace helium::diff::merge {
 
 struct MigrationEffects {
-  bool changes_schema = false;
-  std::set<uint32_t> tables_with_inserts;  // their OIDs, or those of their roots
+  std::vector<std::string> changed_objects;  // each with its type, and whether it exists afterwards
+  std::set<uint32_t> tables_with_inserts;    // their OIDs, or those of their roots
 };
 
 // Runs the SQL in the session's transaction, and adds the numbers of rows that it has written to `outcome`.

@@ -23,6 +23,21 @@ Result<bool> has_row(Session& session, const schema::Catalog& catalog, schema::O
   return found != "f";
 }
 
+// Merged rows do not fire a trigger or a rule, because they have fired it in the source. This takes one of the target,
+// and returns true if the base did not have it in this form.
+bool is_new_code(const schema::SchemaMerge& merge, schema::ObjectId id) {
+  const schema::Comparison& in_target = merge.target();
+  const auto is_new = [&](schema::ObjectId each) {
+    const schema::ObjectId old = in_target.matching.to_a[each];
+    if (old == schema::kNone) return true;
+    const std::vector<std::string> changed = in_target.changed_properties(old);
+    return std::ranges::count(changed, "definition") + std::ranges::count(changed, "enabled") > 0;
+  };
+  return is_new(id) || std::ranges::any_of(in_target.b[id].dependencies, [&](schema::ObjectId each) {
+           return schema::is_routine(in_target.b[each].kind) && is_new(each);
+         });
+}
+
 // Returns an object that both sides have created, or an empty string.
 std::string find_shared_addition(const schema::SchemaMerge& merge) {
   const schema::Comparison& source = merge.source();
@@ -79,6 +94,16 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
     const schema::ObjectId id = changes.a ? source.a.find_relation(changes.a->oid) : schema::kNone;
     if (id != schema::kNone && changes.updated + changes.deleted > 0) add_table_of(source.a, id);
   }
+  // The target may have converted a column that it has renamed.
+  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
+    const schema::Object& column = source.a[id];
+    const auto has_inserts = [&](const DiffTable& table) {
+      return table.a && table.a->oid == column.oid && table.inserted > 0;
+    };
+    if (column.kind == schema::Kind::kColumn && merge_.target().matching.to_b[id] != schema::kNone &&
+        merge_.target().is_renamed(id) && std::ranges::any_of(summary_.tables, has_inserts))
+      add_table_of(source.a, id);
+  }
   if (changed.empty()) return {};
   HELIUM_ASSIGN(const auto written, base_.find_tables_with_changed_blocks(target_, merge_.target()));
   std::vector<std::string> names;
@@ -87,9 +112,10 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
       names.push_back(source.a.full_name(table));
   if (names.empty()) return {};
   outcome.not_merged.push_back(
-      {"statements", fmt::format("The target may also have written to {}. If an UPDATE or DELETE of the source should "
-                                 "apply to those rows too, pass it with --migration FILE.",
-                                 list_briefly(names))});
+      {"statements",
+       fmt::format(
+           "Both sides may have changed {}. An UPDATE or DELETE of one side is not applied to the rows of the other. If it should be, pass it with --migration FILE.",
+           list_briefly(names))});
   return {};
 }
 
@@ -97,6 +123,8 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
 void MissedRows::check_schema_without_rows(Outcome& outcome) const {
   std::vector<std::string> texts;
   for (const DataMove& move : moves_.moves) {
+    if (move.kind != DataMove::Kind::kRetyped && outcome.moves_left_out.size() < kMaxListEntries)
+      outcome.moves_left_out.push_back(move.text);
     if (move.kind == DataMove::Kind::kConverted || (moves_.drops_data && move.kind != DataMove::Kind::kRetyped))
       texts.push_back(move.text);
   }
@@ -111,10 +139,16 @@ void MissedRows::check_schema_without_rows(Outcome& outcome) const {
 
 // An undo runs no statements of a user, so only its conversions can miss rows.
 Status MissedRows::check_moves_of_source(Outcome& outcome) {
-  bool may_read_any_table = false;
+  for (const PartialEffect& effect : input_.partial_effects)
+    if (!effect.move.empty() && effect.branch_id != input_.target_branch_id) texts_.push_back(effect.move);
+  bool may_read_any_table = !texts_.empty();
   for (const DataMove& move : moves_.moves) {
     const bool is_conversion = move.kind == DataMove::Kind::kRetyped || move.kind == DataMove::Kind::kConverted;
     if (input_.is_undo && !is_conversion) continue;
+    if (move.kind == DataMove::Kind::kRenamed) {  // An application changes a few rows, and a conversion most of them.
+      HELIUM_ASSIGN(const uint64_t rows, base_.count_rows(merge_.target(), move.base_table));
+      if (2 * move.rows <= rows) continue;
+    }
     texts_.push_back(move.text);
     may_read_any_table |= !input_.is_undo && move.kind != DataMove::Kind::kRetyped;
     if ((is_conversion || move.kind == DataMove::Kind::kFilled) &&
@@ -224,21 +258,34 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
       if (table == schema::kNone || in_target.a[table].kind != schema::Kind::kTable || object.has("generated") ||
           schema::is_inherited(object) || (input_.is_undo && !written_oids.contains(in_target.a[table].oid)))
         continue;
+    } else if (object.kind == schema::Kind::kTrigger || object.kind == schema::Kind::kRule) {
+      const schema::ObjectId table = in_target.matching.to_a[in_target.b.root_of(object.parent)];
+      if (!input_.is_undo && table != schema::kNone && written_oids.contains(in_target.a[table].oid) &&
+          is_new_code(merge_, id))
+        texts.push_back("created or changed " + in_target.b.describe(id));
+      continue;
     } else if (object.kind != schema::Kind::kTable) {
       continue;
     }
     HELIUM_ASSIGN(std::string text, describe_move_of_target(index, id));
     if (!text.empty()) texts.push_back(std::move(text));
   }
+  for (const PartialEffect& effect : input_.partial_effects)
+    if (!effect.move.empty() && effect.branch_id == input_.target_branch_id && !written.empty())
+      texts.push_back(effect.move);
   if (texts.empty()) return {};
-  add_risk(input_, outcome,
-           {.kind = kMissedRows,
-            .message =
-                fmt::format("{} {}, which may have missed the rows that {} {}",
-                            input_.is_undo ? "a later migration" : "the target", list_briefly(texts),
-                            input_.is_undo ? "the undo would write to" : "the source wrote to", list_briefly(written)),
-            .hint = input_.is_undo ? "Check those rows after the undo." : kUseMigration,
-            .object = written[0]});
+  add_risk(
+      input_, outcome,
+      {.kind = kMissedRows,
+       .message =
+           fmt::format("{} {}, which may have missed the rows that {} {}",
+                       input_.is_undo ? "a later migration" : "the target", list_briefly(texts),
+                       input_.is_undo ? "the undo would write to" : "the source wrote to", list_briefly(written)),
+       .hint =
+           input_.is_undo
+               ? "Check those rows after the undo."
+               : "Run the target's migration on the source first, by merging in the other direction with --migration FILE. If that is a branch whose migration is not finished, start a new branch and run the migration there.",
+       .object = written[0]});
   return {};
 }
 

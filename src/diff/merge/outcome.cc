@@ -86,6 +86,7 @@ nlohmann::json to_json(const Outcome& outcome) {
                           {"blocks", kLockModes[lock.mode].blocks},
                           {"rewritten", lock.is_rewritten}};
   });
+  if (!outcome.moves_left_out.empty()) json["moves_left_out"] = outcome.moves_left_out;
   json["locked_ms"] = outcome.locked_ms;
   json["identities"] = outcome.identities;
   json["base_identities"] = outcome.base_identities;
@@ -162,8 +163,8 @@ std::optional<Problem> explain_error(const SqlError& error, std::string_view act
                    "A merge is never a superuser, so make a change that needs one in the target yourself first.";
   } else if (origin == SqlOrigin::kMigration) {
     problem.kind = "migration";
-    problem.hint = "Correct the migration. It runs in one transaction, so it cannot use CONCURRENTLY, or an enum value "
-                   "that it has added.";
+    problem.hint =
+        "Correct the migration, and leave out what earlier merges have brought. It runs in one transaction, so it cannot use an enum value that it has added. Run CREATE INDEX CONCURRENTLY on the target yourself, and write IF NOT EXISTS in the file instead.";
   } else if (origin == SqlOrigin::kScript) {
     problem.kind = "script";
     problem.hint = "Helium generated that script. Pass the statements that changed the schema with --migration FILE.";

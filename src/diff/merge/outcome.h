@@ -22,12 +22,6 @@ struct Problem {
 };
 
 // Numbers of rows that the merge writes to the target.
-struct WriteCounts {
-  int64_t inserted = 0, updated = 0, deleted = 0;
-
-  bool operator==(const WriteCounts&) const = default;
-};
-
 struct TableOutcome {
   std::string schema, name;
   WriteCounts writes;
@@ -62,6 +56,7 @@ struct Outcome {
   std::vector<NotMerged> not_merged;
   std::vector<StoredCode> stored_code;
   std::vector<Problem> accepted;
+  std::vector<std::string> moves_left_out;  // by a merge of only the schema
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
   schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source

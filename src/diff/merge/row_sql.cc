@@ -42,6 +42,10 @@ std::string join_or(const std::vector<std::string>& parts, std::string_view sepa
 
 }  // namespace
 
+std::string is_written_since(uint64_t first_xid) {
+  return first_xid == 0 ? "true" : fmt::format("age(t.xmin) <= age('{}'::xid)", static_cast<uint32_t>(first_xid));
+}
+
 std::string output_text(const std::string& expression) {
   return fmt::format("(CASE WHEN {0} IS DISTINCT FROM NULL THEN pg_catalog.concat({0}) COLLATE \"C\" END)", expression);
 }
@@ -143,12 +147,31 @@ std::string RowSql::find_row_with_other_key(uint64_t first_xid) const {
     staged.push_back(fmt::format("s.old_{}", i));
     present.push_back(target_text(column));
   }
-  return fmt::format(
-      "SELECT FROM (SELECT * FROM {0} s WHERE op = 'd' AND NOT EXISTS (SELECT FROM {1} t WHERE {2})) s "
-      "JOIN {1} t ON ARRAY[{3}] = ARRAY[{4}] AND ({5}) WHERE {6} LIMIT 1",
-      stage_, target(), keys_match(), join_or(staged, ", ", "''::text"), join_or(present, ", ", "''::text"),
-      keys.size() > 1 ? join_or(keys, " OR ", "") : "true",
-      first_xid == 0 ? "true" : fmt::format("age(t.xmin) <= age('{}'::xid)", static_cast<uint32_t>(first_xid)));
+  return fmt::format("SELECT FROM (SELECT * FROM {0} s WHERE op = 'd' AND NOT EXISTS (SELECT FROM {1} t WHERE {2})) s "
+                     "JOIN {1} t ON ARRAY[{3}] = ARRAY[{4}] AND ({5}) WHERE {6} LIMIT 1",
+                     stage_, target(), keys_match(), join_or(staged, ", ", "''::text"),
+                     join_or(present, ", ", "''::text"), keys.size() > 1 ? join_or(keys, " OR ", "") : "true",
+                     is_written_since(first_xid));
+}
+
+std::string RowSql::find_change_of_moved_row() const {
+  std::vector<std::string> differences;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    if (table_.columns[i].role == ColumnRole::kValue && table_.columns[i].converted_from.empty())
+      differences.push_back(fmt::format("s.old_{} IS DISTINCT FROM {}", i, target_text(table_.columns[i])));
+  }
+  return fmt::format("SELECT FROM {0} s JOIN {1} t ON {2} WHERE s.op = 'd' AND ({3}) AND "
+                     "s.old_hash IN (SELECT new_hash FROM {0} WHERE op = 'i') LIMIT 1",
+                     stage_, target(), keys_match(), join_or(differences, " OR ", "false"));
+}
+
+std::string RowSql::select_updates_of_missing_rows() const {
+  return fmt::format("SELECT s.id FROM {} s WHERE op = 'u' AND NOT EXISTS (SELECT FROM {} t WHERE {})", stage_,
+                     target(), keys_match());
+}
+
+std::string RowSql::select_rows_since(uint64_t first_xid) const {
+  return fmt::format("SELECT 0{} FROM {} t WHERE {}", all_target_values(), target(), is_written_since(first_xid));
 }
 
 std::string RowSql::select_updates_of_reused_keys() const {

@@ -46,6 +46,15 @@ void check_compared_contents(const MergeInput& input, const Summary& summary, co
     }
   }
   const schema::Comparison& source = merge.source();
+  for (const DiffSequence& sequence : summary.sequences) {
+    const schema::ObjectId id =
+        sequence.a && !input.is_undo ? source.b.find_relation(sequence.b.relation.oid) : schema::kNone;
+    if (id != schema::kNone &&
+        (sequence.b.last_value < sequence.a->last_value) != source.b[id].get("increment").starts_with('-') &&
+        sequence.b.last_value != sequence.a->last_value)
+      outcome.not_merged.push_back(
+          {source.b.describe(id), "It is behind the base in the source, and a merge never sets a sequence back."});
+  }
   const schema::CatalogIndex index(source.a);
   const bool has_updates = std::ranges::any_of(summary.tables, &DiffTable::updated);
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
@@ -131,7 +140,7 @@ void check_migrated_base(const schema::Comparison& comparison, const schema::Raw
       {.kind = "migration_mismatch",
        .message = "the migration does not turn the base's schema into the source's: " + list_briefly(messages),
        .hint =
-           "Pass all statements that changed the branch's schema since it was created or last merged, and no others."});
+           "Pass the statements for all of the source's schema changes that no merge has brought to the target yet, and no others. 'helium diff SOURCE --base-with TARGET' shows those changes."});
 }
 
 }  // namespace helium::diff::merge

@@ -150,16 +150,18 @@ Result<Problem> describe_unplanned(Session& session, uint32_t oid, const WriteCo
                                     count == 1 || count == -1 ? "row" : "rows"));
     }
   }
-  return Problem{.kind = "cascade",
-                 .message = fmt::format("the merge would {} in table {} than planned{}", fmt::join(effects, " and "),
-                                        row.text(0), row.is_null(1) ? "" : ", through foreign key " + row.text(1)),
-                 .hint = row.is_null(1)
-                             ? "A foreign key or a constraint trigger changes this table. Pass the branch's statements "
-                               "with --migration FILE instead of merging their rows."
-                             : "The target has rows that refer to a row that the source deleted or changed. Delete or "
-                               "change them in the target, or restore the row in the source, and merge again.",
-                 .object = row.text(0),
-                 .constraint = row.text(1)};
+  return Problem{
+      .kind = "cascade",
+      .message = fmt::format("the merge would {} in table {} than planned{}", fmt::join(effects, " and "), row.text(0),
+                             row.is_null(1) ? "" : ", through foreign key " + row.text(1)),
+      .hint =
+          row.is_null(1)
+              ? "A foreign key or a constraint trigger changes this table. Pass the branch's statements "
+                "with --migration FILE instead of merging their rows."
+              : "The target has rows that refer to a row that the source deleted or changed. Delete or "
+                "change them in the target, or restore the row in the source, and merge again. If the source has changed the row's key, pass that statement with --migration FILE.",
+      .object = row.text(0),
+      .constraint = row.text(1)};
 }
 
 }  // namespace

@@ -9,6 +9,7 @@
 #include "diff/base/queries.h"
 #include "diff/rows/compare_rows.h"
 #include "diff/rows/other_contents.h"
+#include "diff/rows/table_filter.h"
 #include "diff/schema/raw_catalog.h"
 #include "diff/schema/schema_diff.h"
 #include "common/base/failpoint.h"
@@ -41,6 +42,21 @@ Status write_raw_catalogs(Session& a, Session& b, DiffWriter& writer) {
   HELIUM_ASSIGN(const schema::RawCatalog of_b, schema::read_raw_catalog(b));
   return writer.put_document("raw_catalogs",
                              {{"a", schema::raw_catalog_json(of_a)}, {"b", schema::raw_catalog_json(of_b)}});
+}
+
+// A diff may show all tables with a name, but a merge must not change one that the user did not mean.
+Status check_unambiguous(const std::vector<std::string>& names, const StateFacts& state) {
+  for (const std::string& name : names) {
+    const TableFilter filter(name);
+    std::vector<std::string> found;
+    for (const auto& [oid, relation] : state.relations)
+      if (relation.is_table() && filter.selects(relation.name)) found.push_back(relation.name.display_name());
+    if (found.size() > 1) {
+      return fail(ErrorCode::kInvalid, fmt::format("the name {} fits both {} and {}", name, found[0], found[1]),
+                  "Name the table with its schema.");
+    }
+  }
+  return {};
 }
 
 }  // namespace
@@ -81,6 +97,7 @@ Result<nlohmann::json> run_diff_job(const nlohmann::json& job) {
     input.matches.push_back({.a = pair.a_oid, .b = pair.b_oid, .columns = std::move(pair.columns)});
   }
   if (scope.is_merge) {
+    for (const StateFacts* state : {&facts_a, &facts_b}) HELIUM_TRY(check_unambiguous(scope.tables, *state));
     const schema::SeparatePartitions separate = find_separate_partitions(schemas, select_tables(schemas, scope));
     input.separate_in_a = separate.a;
     input.separate_in_b = separate.b;

@@ -203,9 +203,10 @@ std::vector<Problem> check_raw_merge(const RawMerge& merge) {
       if (field.empty() || std::ranges::any_of(merge.renamed, [&](auto& name) { return has_name(key.second, name); }))
         continue;
       const bool has_object = merge.result.contains(key);
-      problems.push_back({object, has_object == merge.source.contains(key) || field.contains("acl ")
-                                      ? fmt::format("{} differs in \"{}\"", object, field)
-                                      : fmt::format("{} {}", object, has_object ? "still exists" : "is missing")});
+      problems.push_back(
+          {object, has_object == merge.source.contains(key) || key.first == "the" || field.contains("acl ")
+                       ? fmt::format("{} differs in \"{}\"", object, field)
+                       : fmt::format("{} {}", object, has_object ? "still exists" : "is missing")});
     }
   }
   return problems;

@@ -108,7 +108,9 @@ def test_a_part_of_a_branch_is_merged_once_and_the_next_merge_takes_the_rest(sho
     assert "already run this migration" in run(shop, "merge", dev.id, "--yes", "--migration", str(file), check=False).stderr
     dev.sql("ALTER TABLE product RENAME cents TO amount; UPDATE product SET name = 'A' WHERE id = 1")
     assert merge(dev, shop, "--schema-only")["result"]["totals"]["updated"] == 0
-    totals = merge(dev, shop)["result"]["totals"]
+    # Helium cannot tell the new name from a statement of the file that the source has not run.
+    assert "other rows in public.product" in run(shop, "merge", dev.id, "--yes", check=False).stderr
+    totals = merge(dev, shop, "--accept", "missed-rows")["result"]["totals"]
     assert (totals["inserted"], totals["updated"]) == (1, 1)
     assert rows(shop, "SELECT name, amount FROM product ORDER BY id") == [("A", 1000), ("b", 2000), ("c", 3000), ("d", 4000)]
 
@@ -116,8 +118,15 @@ def test_a_part_of_a_branch_is_merged_once_and_the_next_merge_takes_the_rest(sho
     file.write_text("INSERT INTO token VALUES (gen_random_uuid())")
     dev.sql(file.read_text())
     merge(dev, shop, "--migration", str(file))
-    assert "--accept changed-key" in run(shop, "merge", dev.id, "--yes", check=False).stderr
+    assert "--accept changed-key" in run(shop, "merge", dev.id, "--yes", "--accept", "missed-rows", check=False).stderr
     assert shop.sql("SELECT count(*) FROM token") == 1
+
+    # A merge of the schema does not hide the backfill from the next merge.
+    dev = shop.child()
+    dev.sql("ALTER TABLE product ADD label text; UPDATE product SET label = upper(name)")
+    shop.sql("INSERT INTO product VALUES (5, 'e')")
+    merge(dev, shop, "--schema-only")
+    assert "filled column public.product.label" in run(shop, "merge", dev.id, "--yes", check=False).stderr
 
 
 def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
@@ -226,7 +235,7 @@ def test_commands_explain_why_they_change_nothing(api, shop):
     dev.sql("INSERT INTO ticket (x, y) VALUES (1, 1)")
     shop.sql("INSERT INTO ticket (x, y) VALUES (2, 2); INSERT INTO note VALUES (1)")
     output = refused("merge", "dev", "--yes")
-    assert output.count("has no resolution") == 1 and "UPDATE on the source" in output and "--on-conflict" not in output
+    assert output.count("has no resolution") == 1 and "UPDATE on either branch" in output and "--on-conflict" not in output
     conflict = output.split("Conflict ")[1].split()[0]
     output = refused("merge", "dev", "--yes", "--resolve", conflict + '={"x": 6}')
     assert output.count("an unrelated row") == 1 and "The edit omits y, so the target wins" in output

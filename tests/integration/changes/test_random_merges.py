@@ -7,13 +7,15 @@ import collections
 import os
 import random
 
+import psycopg
 import pytest
 
 import merge_model as model
 from harness import failpoints
-from harness.cluster import wait_until
+from harness.cluster import free_port_block, wait_until
 from harness.control_plane import ControlPlaneCluster
-from merge_support import Database, merge_server  # noqa: F401
+from harness.directories import cluster_directory
+from harness.stock_server import StockServer
 from request_support import Request, rows
 
 pytestmark = pytest.mark.long
@@ -160,9 +162,10 @@ def api(make_cluster_of, monkeypatch):
 
 
 @pytest.fixture
-def oracle(merge_server):  # noqa: F811
-    with Database(merge_server).connect() as connection:
-        yield connection
+def oracle():
+    with cluster_directory() as path, (server := StockServer(path / "data", free_port_block())).initdb():
+        with psycopg.connect(host="127.0.0.1", port=server.pg_port, user=server.user, dbname="postgres", autocommit=True) as connection:
+            yield connection
 
 
 def test_each_result_equals_running_the_statements_once_or_is_a_refusal(api, oracle, size):

@@ -39,6 +39,9 @@ void check_may_read_branches(Call& call, const MergeRequest& request) {
     if (const state::TimelineConfig* branch = control::find_branch_by_id(call.project(), id))
       authorize(call, Permission::kReadRows, {.timeline = branch});
   }
+  // After earlier merges, the base can be a state of a third branch that is not their fork.
+  if (request.plan && !request.plan->base_request_id.empty())
+    authorize_state(call, Permission::kCopyBranch, request.plan->base);
 }
 
 MergeRequest readable_request(Call& call, const std::string& id) {
