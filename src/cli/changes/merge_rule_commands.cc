@@ -21,8 +21,8 @@ Status print_merge_rules(const nlohmann::json& rules) {
 }
 
 Status list_merge_rules(const ProjectClient& project) {
-  HELIUM_ASSIGN(const nlohmann::json answer, project.api.get(project.path + "/merge_rules"));
-  return print_merge_rules(answer.at("merge_rules"));
+  HELIUM_ASSIGN(const nlohmann::json response, project.api.get(project.path + "/merge_rules"));
+  return print_merge_rules(response.at("merge_rules"));
 }
 
 // An empty `rule` deletes the column's rule.
@@ -44,9 +44,9 @@ Status change_merge_rule(const ProjectClient& project, const std::string& rule) 
     return fail(ErrorCode::kNotFound, fmt::format("there is no rule for '{}'", name),
                 "'helium merge-rule list' shows the rules.");
   }
-  HELIUM_ASSIGN(const nlohmann::json answer,
+  HELIUM_ASSIGN(const nlohmann::json response,
                 project.api.request("PUT", project.path + "/merge_rules", {{"merge_rules", rules}}));
-  return print_merge_rules(answer.at("merge_rules"));
+  return print_merge_rules(response.at("merge_rules"));
 }
 
 }  // namespace

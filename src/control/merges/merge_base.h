@@ -46,7 +46,7 @@ struct MergeRecord {
   Lineage origin{};
   std::set<std::string> in_origin{};  // as `contained`
   Identities to_origin{};
-  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/partial_effects.h)
+  nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
 };
 
 struct Head {

@@ -13,7 +13,7 @@
 
 #include "common/base/result.h"
 #include "diff/merge/planted_bugs.h"
-#include "diff/merge/row_decision.h"
+#include "diff/merge/rows/row_decision.h"
 #include "diff/schema/matching.h"
 
 namespace helium::diff::merge {

@@ -9,7 +9,7 @@
 #include "common/base/text/json.h"
 #include "diff/base/quote.h"
 #include "diff/merge/demotion.h"
-#include "diff/merge/target_table.h"
+#include "diff/merge/rows/target_table.h"
 
 namespace helium::diff::merge {
 namespace {

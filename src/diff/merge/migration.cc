@@ -5,7 +5,7 @@
 #include "diff/base/job.h"
 #include "diff/merge/merge_log.h"
 #include "diff/merge/user_sql.h"
-#include "diff/merge/write_rows.h"
+#include "diff/merge/rows/write_rows.h"
 #include "diff/schema/raw_catalog.h"
 
 namespace helium::diff::merge {

@@ -22,7 +22,7 @@
 #include <string>
 #include <vector>
 
-#include "diff/merge/table_layout.h"
+#include "diff/merge/rows/table_layout.h"
 
 namespace helium::diff::merge {
 

@@ -1,4 +1,4 @@
-#include "diff/merge/dropped_tables.h"
+#include "diff/merge/risks/dropped_tables.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -11,7 +11,7 @@
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
-#include "diff/merge/row_sql.h"
+#include "diff/merge/rows/row_sql.h"
 #include "diff/schema/schema_diff.h"
 
 namespace helium::diff::merge {

@@ -4,7 +4,7 @@
 
 #pragma once
 
-#include "diff/merge/base_rows.h"
+#include "diff/merge/risks/base_rows.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
 

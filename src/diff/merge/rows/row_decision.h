@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "common/base/result.h"
-#include "diff/merge/table_layout.h"
+#include "diff/merge/rows/table_layout.h"
 
 namespace helium::diff::merge {
 

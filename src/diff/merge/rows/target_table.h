@@ -13,7 +13,7 @@
 #include "diff/base/session.h"
 #include "diff/file/summary.h"
 #include "diff/merge/merge_input.h"
-#include "diff/merge/table_layout.h"
+#include "diff/merge/rows/table_layout.h"
 #include "diff/schema/schema_merge.h"
 
 namespace helium::diff::merge {

@@ -1,4 +1,4 @@
-#include "diff/merge/data_moves.h"
+#include "diff/merge/risks/data_moves.h"
 
 #include <algorithm>
 #include <map>

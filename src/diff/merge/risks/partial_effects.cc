@@ -1,4 +1,4 @@
-#include "diff/merge/partial_effects.h"
+#include "diff/merge/risks/partial_effects.h"
 
 #include <fmt/format.h>
 

@@ -10,7 +10,7 @@
 #include "diff/base/session.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
-#include "diff/merge/staged_table.h"
+#include "diff/merge/rows/staged_table.h"
 #include "diff/schema/catalog.h"
 
 namespace helium::diff::merge {

@@ -8,7 +8,7 @@
 
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
-#include "diff/merge/staged_table.h"
+#include "diff/merge/rows/staged_table.h"
 
 namespace helium::diff::merge {
 

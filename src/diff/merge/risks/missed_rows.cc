@@ -1,11 +1,11 @@
-#include "diff/merge/missed_rows.h"
+#include "diff/merge/risks/missed_rows.h"
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "diff/base/queries.h"
-#include "diff/merge/row_sql.h"
+#include "diff/merge/rows/row_sql.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::merge {

@@ -1,4 +1,4 @@
-#include "diff/merge/row_sql.h"
+#include "diff/merge/rows/row_sql.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

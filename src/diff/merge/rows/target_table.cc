@@ -1,4 +1,4 @@
-#include "diff/merge/target_table.h"
+#include "diff/merge/rows/target_table.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "diff/merge/write_rows.h"
+#include "diff/merge/rows/write_rows.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>

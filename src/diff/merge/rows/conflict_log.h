@@ -15,7 +15,7 @@
 #include "common/base/result.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
-#include "diff/merge/row_decision.h"
+#include "diff/merge/rows/row_decision.h"
 #include "diff/merge_report/merge_report.h"
 
 namespace helium::diff::merge {

@@ -20,11 +20,11 @@
 #include "common/base/result.h"
 #include "diff/base/session.h"
 #include "diff/file/diff_file.h"
-#include "diff/merge/conflict_log.h"
+#include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/locks.h"
 #include "diff/merge/outcome.h"
-#include "diff/merge/row_sql.h"
-#include "diff/merge/table_layout.h"
+#include "diff/merge/rows/row_sql.h"
+#include "diff/merge/rows/table_layout.h"
 
 namespace helium::diff::merge {
 

@@ -1,4 +1,4 @@
-#include "diff/merge/conflict_log.h"
+#include "diff/merge/rows/conflict_log.h"
 
 #include <fmt/format.h>
 

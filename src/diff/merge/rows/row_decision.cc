@@ -1,4 +1,4 @@
-#include "diff/merge/row_decision.h"
+#include "diff/merge/rows/row_decision.h"
 
 #include <fmt/format.h>
 

@@ -11,7 +11,7 @@
 #include "common/base/result.h"
 #include "diff/base/session.h"
 #include "diff/merge/outcome.h"
-#include "diff/merge/staged_table.h"
+#include "diff/merge/rows/staged_table.h"
 
 namespace helium::diff::merge {
 

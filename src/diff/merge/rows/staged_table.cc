@@ -1,4 +1,4 @@
-#include "diff/merge/staged_table.h"
+#include "diff/merge/rows/staged_table.h"
 
 #include <fmt/format.h>
 
@@ -8,9 +8,9 @@
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
-#include "diff/merge/data_moves.h"
-#include "diff/merge/enum_labels.h"
-#include "diff/merge/row_decision.h"
+#include "diff/merge/risks/data_moves.h"
+#include "diff/merge/rows/enum_labels.h"
+#include "diff/merge/rows/row_decision.h"
 
 namespace helium::diff::merge {
 namespace {

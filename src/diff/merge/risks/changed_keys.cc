@@ -1,4 +1,4 @@
-#include "diff/merge/changed_keys.h"
+#include "diff/merge/risks/changed_keys.h"
 
 #include <fmt/format.h>
 

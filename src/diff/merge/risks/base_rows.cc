@@ -1,4 +1,4 @@
-#include "diff/merge/base_rows.h"
+#include "diff/merge/risks/base_rows.h"
 
 #include <fmt/format.h>
 

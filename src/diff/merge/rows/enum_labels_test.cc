@@ -1,4 +1,4 @@
-#include "diff/merge/enum_labels.h"
+#include "diff/merge/rows/enum_labels.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "diff/merge/unmerged_changes.h"
+#include "diff/merge/risks/unmerged_changes.h"
 
 #include <fmt/format.h>
 

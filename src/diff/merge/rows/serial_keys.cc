@@ -1,4 +1,4 @@
-#include "diff/merge/serial_keys.h"
+#include "diff/merge/rows/serial_keys.h"
 
 #include <fmt/format.h>
 
@@ -7,8 +7,8 @@
 #include <string>
 
 #include "diff/base/quote.h"
-#include "diff/merge/row_decision.h"
-#include "diff/merge/row_sql.h"
+#include "diff/merge/rows/row_decision.h"
+#include "diff/merge/rows/row_sql.h"
 
 namespace helium::diff::merge {
 namespace {

@@ -9,8 +9,8 @@
 #include <string>
 #include <vector>
 
-#include "diff/merge/base_rows.h"
-#include "diff/merge/data_moves.h"
+#include "diff/merge/risks/base_rows.h"
+#include "diff/merge/risks/data_moves.h"
 #include "diff/merge/locks.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
