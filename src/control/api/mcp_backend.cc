@@ -20,6 +20,7 @@
 #include "control/core/endpoints/wake.h"
 #include "control/core/log_limiter.h"
 #include "control/mcp/protocol.h"
+#include "control/merges/merge_store.h"
 #include "common/base/text/json.h"
 
 namespace helium::api {
@@ -87,9 +88,46 @@ Result<mcp::SqlSession> log_in_as_ordinary_role(state::Cluster& cluster, const j
   return fail(ErrorCode::kInvalid, "the role is a superuser or a member of one, and tools run only as ordinary roles");
 }
 
+template <typename T>
+T or_tool_error(Result<T> result) {
+  if (!result) throw mcp::ToolError{control::public_text(result.error())};
+  return std::move(*result);
+}
+
+const state::TimelineConfig& timeline_of_branch(const state::Cluster& cluster, const std::string& branch_id) {
+  const state::TimelineConfig* timeline =
+      cluster.config.find_timeline(cluster.state().find_branch(branch_id).value_or(TenantTimelineId()));
+  if (timeline == nullptr) throw mcp::ToolError{"branch not found"};
+  return *timeline;
+}
+
+mcp::UnmergedRange unmerged_range(const state::TenantConfig& tenant, const state::TimelineConfig& source,
+                                  const state::TimelineConfig& target, const std::string& database,
+                                  const std::vector<merges::MergeRecord>& records) {
+  const std::optional<jobs::State> fork =
+      jobs::find_fork(tenant, {tenant.id, source.id, Lsn::max()}, {tenant.id, target.id, Lsn::max()});
+  if (!fork) return {Lsn(), true};
+  const auto lsn_in = [&](const merges::Lineage& lineage) {
+    const auto found = std::ranges::find(lineage, source.id, &jobs::State::timeline);
+    return found != lineage.end() ? found->lsn : Lsn();
+  };
+  Lsn in_target = fork->timeline == source.id ? fork->lsn : lsn_in(merges::lineage_of(tenant, *fork));
+  Lsn in_any = in_target;
+  for (const merges::MergeRecord& record : records) {
+    const bool is_undo = record.source_branch_id == record.target_branch_id;
+    if (is_undo || record.source_branch_id != source.branch.id || record.database != database) continue;
+    const Lsn lsn = lsn_in(record.origin.empty() ? record.merged : record.origin);
+    in_any = std::max(in_any, lsn);
+    if (record.target_branch_id == target.branch.id) in_target = std::max(in_target, lsn);
+  }
+  // What was merged into another branch may have reached the target too, and must not run twice.
+  return {in_any, in_any != in_target || !in_target.is_valid()};
+}
+
 class ApiBackend final : public mcp::Backend {
  public:
-  ApiBackend(control::Engine& engine, const http::Request& request) : engine_(engine), request_(request) {}
+  ApiBackend(control::Engine& engine, const http::Request& request, mcp::StatementLog& statements)
+      : engine_(engine), request_(request), statements_(statements) {}
 
   // Sends a request to the API with the caller's key and address, and none of its other headers.
   http::Response send(const std::string& method, mcp::Path path, const mcp::Query& query = {},
@@ -136,9 +174,30 @@ class ApiBackend final : public mcp::Backend {
     }
   }
 
+  mcp::BranchTimeline find_timeline(const std::string& branch_id) override {
+    const std::shared_ptr<state::Cluster> cluster = or_tool_error(engine_.borrow_cluster());
+    const state::TimelineConfig& timeline = timeline_of_branch(*cluster, branch_id);
+    return {to_string(timeline.id), std::max(timeline.branch.created_at, timeline.branch.reset_at)};
+  }
+
+  mcp::UnmergedRange find_unmerged(const std::string& branch_id, const std::string& target_id,
+                                   const std::string& database) override {
+    const std::shared_ptr<state::Cluster> cluster = or_tool_error(engine_.borrow_cluster());
+    const state::TimelineConfig& source = timeline_of_branch(*cluster, branch_id);
+    const TenantId id = or_tool_error(cluster->state().find_branch(branch_id)).tenant;
+    const state::TenantConfig& tenant = *std::as_const(cluster->config).find_tenant(id);
+    const state::TimelineConfig* target =
+        target_id.empty() ? control::parent_of(tenant, source) : &timeline_of_branch(*cluster, target_id);
+    if (target == nullptr) throw mcp::ToolError{"the branch has no parent"};
+    return unmerged_range(tenant, source, *target, database, or_tool_error(merges::load_merge_records(*cluster, id)));
+  }
+
+  mcp::StatementLog& statement_log() override { return statements_; }
+
  private:
   control::Engine& engine_;
   const http::Request& request_;
+  mcp::StatementLog& statements_;
 };
 
 http::Response mcp_refusal(int status, const std::string& message, const char* header, const char* value) {
@@ -154,7 +213,9 @@ http::Response serve_mcp(control::Engine& engine, const http::Request& request) 
   if (!request.header("origin").empty())
     return {403,
             control::json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
-  ApiBackend backend(engine, request);
+  // The log begins with the first request, because until then another control node may have served the tools.
+  static mcp::StatementLog statements(state::unix_millis());
+  ApiBackend backend(engine, request, statements);
   if (http::Response refusal = backend.send("GET", {"auth"}); refusal.status != 200) {
     if (refusal.status == 401) refusal.headers.emplace_back("WWW-Authenticate", "Bearer");
     return refusal;

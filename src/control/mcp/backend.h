@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "control/mcp/sql_session.h"
+#include "control/mcp/statement_log.h"
 
 namespace helium::mcp {
 
@@ -33,6 +34,12 @@ class Backend {
   virtual json request(const std::string& method, const Path& path, const Query& query, const json& body) = 0;
   // Redeems a ticket of the route sql_tickets. Wakes its compute, and logs in as its role, which is not a superuser.
   virtual SqlSession open_session(const std::string& ticket) = 0;
+  // These three check no permission. The caller must first have found the branch through request().
+  virtual BranchTimeline find_timeline(const std::string& branch_id) = 0;
+  // An empty `target_id` stands for the branch's parent.
+  virtual UnmergedRange find_unmerged(const std::string& branch_id, const std::string& target_id,
+                                      const std::string& database) = 0;
+  virtual StatementLog& statement_log() = 0;
 
   json get(const Path& path, const Query& query = {}) { return request("GET", path, query, nullptr); }
   json post(const Path& path, const json& body) { return request("POST", path, {}, body); }

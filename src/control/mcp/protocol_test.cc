@@ -12,6 +12,9 @@ namespace {
 class UnusedBackend : public Backend {
   json request(const std::string&, const Path&, const Query&, const json&) override { throw ToolError{"no API"}; }
   SqlSession open_session(const std::string&) override { throw ToolError{"no SQL"}; }
+  BranchTimeline find_timeline(const std::string&) override { throw ToolError{"no branches"}; }
+  UnmergedRange find_unmerged(const std::string&, const std::string&, const std::string&) override { return {}; }
+  StatementLog& statement_log() override { throw ToolError{"no log"}; }
 };
 
 std::pair<int, json> exchange(const std::string& body, std::map<std::string, std::string> headers = {}) {

@@ -67,6 +67,10 @@ constexpr const char* kSlowQueriesQuery = R"(
     AND userid NOT IN (SELECT oid FROM pg_roles WHERE rolsuper) AND queryid IS NOT NULL
   ORDER BY total_exec_time DESC LIMIT {})";
 
+// The second value changes whenever a transaction that has written anything ends, in any session.
+constexpr const char* kWritePositionQuery =
+    "SELECT pg_catalog.pg_current_wal_insert_lsn(), pg_catalog.pg_current_snapshot()";
+
 struct ToolSession {
   SqlSession session;
   bool is_read_only = false;
@@ -104,11 +108,42 @@ SqlSession::Parameters sql_parameters(const json& arguments) {
   return parameters;
 }
 
-json run_sql(Backend& backend, const json& arguments) {
-  ToolSession session = open_tool_session(backend, find_login(backend, arguments), arguments);
+// Returns the row of kWritePositionQuery, or null if the session cannot run it.
+json write_position(ToolSession& session) {
+  const Result<SqlResults> results = session.session.run(kWritePositionQuery, std::nullopt, session.timeout);
+  if (!results || results->statements.empty()) return nullptr;
+  const json rows = results->statements[0].value("rows", json::array());
+  return rows.size() == 1 && rows[0].size() == 2 && rows[0][0].is_string() ? rows[0] : json();
+}
+
+// Runs the SQL of run_sql, and adds it to the statement log.
+SqlResults run_and_log(Backend& backend, const BranchLogin& login, ToolSession& session, const json& arguments) {
+  const std::string sql = arguments.value("sql", "");
   const SqlSession::Parameters parameters = sql_parameters(arguments);
-  const SqlResults results =
-      session.run(arguments.value("sql", ""), parameters.empty() ? std::nullopt : std::optional(parameters));
+  const auto run = [&] { return session.run(sql, parameters.empty() ? std::nullopt : std::optional(parameters)); };
+  if (session.is_read_only) return run();
+
+  const BranchTimeline timeline = backend.find_timeline(login.branch_id);
+  const json before = write_position(session);
+  const Result<Lsn> lsn = parse_lsn(before.is_null() ? "" : before[0].get<std::string>());
+  if (!lsn || *lsn == Lsn::max()) throw ToolError{"could not read the position of the WAL. The SQL has not run."};
+  try {
+    SqlResults results = run();
+    const json after = write_position(session);
+    const bool may_have_written = after.is_null() || after[1] != before[1];
+    backend.statement_log().add(timeline, login.database, *lsn,
+                                repeatable_sql(sql, parameters, results, may_have_written));
+    return results;
+  } catch (const ToolError&) {  // The session was lost, perhaps after a commit.
+    backend.statement_log().add(timeline, login.database, *lsn, std::nullopt);
+    throw;
+  }
+}
+
+json run_sql(Backend& backend, const json& arguments) {
+  const BranchLogin login = find_login(backend, arguments);
+  ToolSession session = open_tool_session(backend, login, arguments);
+  const SqlResults results = run_and_log(backend, login, session, arguments);
   json output{{"results", results.statements}, {"read_only", session.is_read_only}};
   if (!results.notices.empty()) output["notices"] = results.notices;
   if (!results.error.is_null()) {

@@ -70,12 +70,14 @@ def test_an_agent_changes_a_copy_and_a_person_merges_it(api, shop, agent_key):
         diff = tool("diff_branch", branch="prices")
         (changed,) = diff["tables"][0]["rows"]
         assert (changed["old"]["price"], changed["new"]["price"], diff["summary"]["schema_changes"]) == ("2", "3", 1)
-        assert tool("get_diff", diff_id=diff["id"]) == diff
+        assert tool("get_diff", diff_id=diff["id"]).items() <= diff.items()
         shop.sql("UPDATE product SET price = 4 WHERE name = 'pen'")
         opened = tool("open_merge_request", branch="prices", title="Raise a price")
         id = opened["merge_request"]["id"]
         assert opened["merge_request"]["status"] == "conflicts" and len(opened["conflicts"]) == 1
+        assert opened["statements"] == diff["statements"] and len(diff["statements"]) == 1
         tool("run_sql", branch="prices", sql="UPDATE product SET price = price + 1")
+        api("PUT", f"{shop.project}/merge_rules", {"merge_rules": [{"table": "product", "column": "price", "rule": "once"}]})
         request = tool("update_merge_request", merge_request_id=id, description="Both prices")["merge_request"]
         assert (request["status"], request["description"], request["approval"]) == ("ready", "Both prices", {"required": True, "approved": False})
         assert tool("get_diff", diff_id=request["diff_id"], rows_per_table=1)["tables"][0]["rows_truncated"]
@@ -87,9 +89,43 @@ def test_an_agent_changes_a_copy_and_a_person_merges_it(api, shop, agent_key):
             api("POST", f"{path}/{action}", revision)
         wait_until(lambda: tool("get_merge_request", merge_request_id=id)["merge_request"]["status"] == "merged", 120, "the merge")
         assert shop.sql("SELECT sum(price) + count(note) FROM product") == 14
+
+        backfill = "ALTER TABLE product ADD cents int; UPDATE product SET cents = 100 * price;"
+        tool("run_sql", branch="prices", sql=backfill)
+        shop.sql("INSERT INTO product (name) VALUES ('cap')")
+        opened = tool("open_merge_request", branch="prices", title="Add cents")
+        assert opened["statements"] == [backfill] and "statements_incomplete" not in opened
+        assert [each["kind"] for each in opened["merge_request"]["result"]["problems"]] == ["missed_rows"]
+        for arguments, updated in ({"accept": ["missed_rows"]}, 2), ({"migration": backfill, "accept": []}, 3), ({"schema_only": True}, 0):
+            request = tool("update_merge_request", merge_request_id=opened["merge_request"]["id"], **arguments)["merge_request"]
+            assert (request["status"], request["result"]["totals"]["updated"]) == ("ready", updated), arguments
+        shop.sql("DELETE FROM product WHERE name = 'cap'")
+        api("POST", f"{shop.project}/merge_requests/{request['id']}/close")
+        api("POST", f"{shop.project}/branches/{created['branch']['id']}/restore", {"source_branch_id": shop.id})
+        assert "statements" not in tool("diff_branch", branch="prices")
         assert tool("delete_branch", branch="prices")["status"] == "finished"
         assert "not found" in tool.error("run_sql", branch="prices", sql="SELECT 1")
         assert tool.called == {each["name"] for each in tool.connection["tools"]}
+
+
+def test_the_statements_that_were_committed_are_offered_as_a_migration(agent):
+    branch = agent("create_branch")["branch"]["id"]
+    agent("run_sql", branch=branch, sql="ALTER TABLE product ADD label text")
+    agent("run_sql", branch=branch, sql="BEGIN; DELETE FROM product; ROLLBACK")
+    agent.error("run_sql", branch=branch, sql="DELETE FROM product; SELECT 1 / 0")
+    agent("run_sql", branch=branch, sql="UPDATE product SET label = name || $1 WHERE price > $2 -- all", parameters=["'s \\", 5])
+    agent("run_sql", branch=branch, sql="SELECT 1 AS one INTO other")
+    for _ in range(3):
+        agent("run_sql", branch=branch, sql="TABLE product")
+    diff = agent("diff_branch", branch=branch)
+    # A query is listed if another session, such as autovacuum, has committed meanwhile.
+    statements = [each for each in diff["statements"] if each != "TABLE product;"]
+    assert len(statements) == 3 and len(diff["statements"]) < 6 and "statements_incomplete" not in diff
+
+    opened = agent("open_merge_request", branch=branch, title="Labels", migration="\n".join(statements), with_rows=True)
+    request = opened["merge_request"]
+    assert (request["status"], "statements" in opened) == ("ready", False), request
+    assert agent("get_diff", diff_id=request["diff_id"])["tables"] == []
 
 
 def test_the_earlier_protocol_and_the_reference_page(api, agent, agent_key):
