@@ -196,6 +196,8 @@ const steps = {
        ALTER TABLE ${TABLE} ADD COLUMN note text`,
     );
 
+    await api('PUT', `${path}/merge_rules`, { merge_rules: [{ table: '*', column: 'constructor', rule: 'once' }] });
+
     const member = await invite(project, 'member');
     await member.open(`/${path}/merge-requests?branch=${branch.id}`);
     await member.click('New merge request');
@@ -210,14 +212,19 @@ const steps = {
     await member.audit('conflicts');
     await member.click('Save and rehearse');
     await member.requestIs('Ready');
-    await section('Equal changes', member);
-    await member.see('secret → same');
+    await section('Auto-resolved', member);
+    await member.see('A rule decided constructor, which is same in main');
 
     await section('Scripts', member);
-    assert.match(await member.page.getByLabel('Before the rows are merged').inputValue(), /ADD COLUMN/);
-    const saveScript = (sql) =>
-      member.fill('After the rows are merged', sql).then(() => member.click('Save and rehearse'));
+    await member.role('group', 'Before the rows are merged').getByText('ADD COLUMN').waitFor();
     await member.audit('the scripts');
+    await member.role('radio', 'Run a migration').check();
+    const migration = await member.role('textbox', 'Migration').inputValue();
+    assert.match(migration, /ADD COLUMN/);
+    await member.role('checkbox', /^Also merge the other rows/).check();
+    const saveScript = (sql) =>
+      member.fill('Migration', `${migration}\n${sql}`).then(() => member.click('Save and rehearse'));
+    await member.audit('a migration');
     await saveScript(`SELECT '${HOSTILE}'::int`);
     await member.requestIs('Blocked');
     await section('Summary', member);
@@ -230,7 +237,9 @@ const steps = {
     await member.audit('the progress');
     await member.click('Stop');
     await member.requestIs('Failed');
-    await saveScript('');
+    await member.role('radio', 'Merge the schema and the rows').check();
+    await member.click('Save and rehearse');
+    await member.submit('Remove and rehearse');
     await member.see('An admin must approve');
     assert.ok(await member.role('button', 'Merge').isDisabled());
     assert.equal(await member.role('button', 'Approve').count(), 0);
@@ -278,6 +287,44 @@ const steps = {
     await viewer.goTo('Merge requests');
     await viewer.see('No open merge requests');
     await viewer.page.close();
+  },
+
+  async 'a rule decides an equal change, and a risk is accepted'() {
+    const { path, uri, createBranch } = await createProject();
+    await psql(uri, 'CREATE TABLE stock (id int PRIMARY KEY, amount int); INSERT INTO stock VALUES (1, 10)');
+    const branch = await createBranch('work');
+    for (const each of [uri, branch.uri]) await psql(each, 'UPDATE stock SET amount = amount - 1');
+    await admin.open(`/${path}/merge-requests?branch=${branch.id}`);
+    await admin.click('New merge request');
+    await admin.submit('Create the request');
+    await admin.see('An equal value can be');
+    await admin.click('Decide by a rule');
+    await select('Rule', 'Add both differences');
+    await admin.audit('the merge rules');
+    await admin.submit('Save the rules');
+    assert.deepEqual((await api('GET', `${path}/merge_rules`)).merge_rules, [
+      { table: 'public.stock', column: 'amount', rule: 'sum' },
+    ]);
+
+    await psql(branch.uri, `ALTER TABLE ${TABLE} ADD twice int; UPDATE ${TABLE} SET twice = 2 * id`);
+    await psql(uri, `INSERT INTO ${TABLE} VALUES (4)`);
+    await admin.click('Update');
+    await admin.click('Accept the risk');
+    await admin.audit('a risk');
+    await admin.submit('Accept and rehearse');
+    await admin.requestIs('Ready');
+    await admin.click('Merge');
+    await page.getByRole('dialog').getByText('Accepted risks').waitFor();
+    await admin.audit('a confirmation with a risk');
+    await admin.submit('Merge now');
+    await admin.requestIs('Merged');
+    assert.equal(await psql(uri, `SELECT (SELECT amount FROM stock), count(*), count(twice) FROM ${TABLE}`), '8|4|3');
+
+    await admin.goTo('Merge requests');
+    await admin.click('Merge rules');
+    await admin.click('Remove the rule');
+    await admin.submit('Save the rules');
+    assert.deepEqual((await api('GET', `${path}/merge_rules`)).merge_rules, []);
   },
 
   async 'reserved ids, and one choice for all conflicts'() {

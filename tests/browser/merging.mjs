@@ -1,4 +1,5 @@
-// Makes a change on a branch, resolves a conflict, merges, and undoes the merge. psql checks each step.
+// Makes a change on a branch, resolves a conflict, merges, undoes the merge, and merges with a migration. psql checks
+// each step.
 import assert from 'node:assert/strict';
 import { Visitor, api, launch, psql, runSteps, signInLink } from './harness.mjs';
 
@@ -38,6 +39,8 @@ await runSteps(browser, {
   async 'resolve a conflict'() {
     await psql(uri, "UPDATE product SET price = 9 WHERE id = 1; UPDATE product SET name = 'red kite' WHERE id = 2");
     await user.click('Merge');
+    assert.ok(await user.role('radio', 'Merge the schema and the rows').isChecked());
+    await user.submit('Create the request');
     await user.requestIs('Conflicts');
     const conflict = user.role('group', 'Conflict in public.product id = 1');
     await conflict.waitFor();
@@ -71,5 +74,27 @@ await runSteps(browser, {
     await user.submit('Apply now');
     await user.requestIs('Merged');
     assert.equal(await products(), '1|balloon|9\n2|red kite|20\n3|lantern|30\n5|ribbon|50');
+  },
+
+  async 'run the later statements of the trial as a migration'() {
+    const migration = 'ALTER TABLE product ADD cents int;\nUPDATE product SET cents = price * 100;';
+    await user.goTo('SQL editor');
+    await user.sql(
+      `BEGIN; ${migration} SELECT count(*) FROM product; COMMIT;
+       BEGIN; DELETE FROM product; ROLLBACK; SELECT 'the end'`,
+    );
+    await user.cell('the end').waitFor();
+    await user.click('Merge');
+    assert.equal(await user.role('textbox', 'Migration').inputValue(), migration);
+    await user.submit('Create the request');
+    await user.requestIs('Ready');
+    await user.click('Merge');
+    const dialog = page.getByRole('dialog');
+    await dialog.getByText(migration).waitFor();
+    await dialog.getByRole('row', { name: /^public\.product Reads and writes/ }).waitFor();
+    await user.audit('the confirmation of a migration');
+    await user.submit('Merge now');
+    await user.requestIs('Merged');
+    assert.equal(await products(), '1|balloon|9|900\n2|red kite|20|2000\n3|lantern|30|3000\n5|ribbon|50|5000');
   },
 });

@@ -101,6 +101,17 @@ const SCENES = {
     await user.click('Raise the prices');
     await user.role('radio', 'Take fix-checkout').first().check();
   },
+  async new_merge_request() {
+    await inShop('/merge-requests');
+    await user.click('New merge request');
+    await user.role('radio', 'Run a migration').check();
+    await user.fill('Migration', 'ALTER TABLE product ADD COLUMN weight int;\nUPDATE product SET weight = 0;');
+  },
+  async merge_rules() {
+    await inShop('/merge-requests');
+    await user.click('Merge rules');
+    await user.click('Add a rule');
+  },
   row_history: () => inShop('/tables?table=public.product&view=history&row=["12"]', /older versions/i),
   masking: () => inShop('/masking').then(() => user.click(/^customer/)),
   agents: () => inShop('/agents', 'No restricted keys'),

@@ -115,12 +115,40 @@ export interface MergeCounts {
   unresolved: number;
 }
 
+export interface Problem {
+  kind: string;
+  message: string;
+  hint?: string;
+  detail?: string;
+  /** Whether the merge can go on if the request's `accept` has this kind. */
+  acceptable?: boolean;
+}
+
+export interface Lock {
+  schema: string;
+  name: string;
+  kind: string;
+  mode: string;
+  blocks: 'reads and writes' | 'writes' | 'writes of the changed rows' | 'schema changes';
+  rewritten: boolean;
+}
+
+export interface MergeRule {
+  /** A name as in SQL, or "*". */
+  table: string;
+  column: string;
+  rule: 'once' | 'sum' | 'greatest' | 'source' | 'target';
+}
+
 export interface MergeResult {
   enum_values?: string[];
   tables?: (MergeCounts & { schema: string; name: string })[];
   totals?: MergeCounts;
   sequences?: { schema: string; name: string; from: string; to: string }[];
-  problems?: { kind: string; message: string; hint?: string; detail?: string }[];
+  problems?: Problem[];
+  accepted?: Problem[];
+  locks?: Lock[];
+  locked_ms?: number;
   not_merged?: { object: string; reason: string }[];
   stored_code?: { object: string; reason: string }[];
 }
@@ -149,7 +177,13 @@ export interface MergeRequest {
   source?: { lsn: string };
   base?: { lsn: string; kind: 'fork' | 'merge' | 'undo' };
   diff_id?: string;
-  scripts?: { before: string; after: string; generated: boolean };
+  /** Helium generates them. They are empty if there is a migration. */
+  scripts?: { before: string; after: string };
+  migration?: string | null;
+  with_rows?: boolean;
+  schema_only?: boolean;
+  no_scripts?: boolean;
+  accept?: string[];
   conflict_count: number;
   result?: MergeResult;
   approval: { required: boolean; approved: boolean; approved_by?: string };

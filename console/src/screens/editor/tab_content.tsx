@@ -15,8 +15,8 @@ import { ActionButton } from '../../ui/states';
 import { useStore } from '../../ui/store';
 import { CodeEditor, type Command } from './code_editor';
 import { Output } from './output';
-import { TrialBar, TrialOutput, createTrial, isTrial } from './trial';
-import { type Tab, type Workspace, sessionOf, showTab } from './workspace';
+import { TrialBar, TrialOutput, createTrial } from './trial';
+import { type Tab, type Workspace, isTrial, sessionOf, showTab } from './workspace';
 
 /** Returns the selected statements. Without a selection, it returns all of them or the one at the cursor. */
 function chosenStatements({ state }: EditorView, all: boolean) {

@@ -8,6 +8,7 @@ import { type Target, connect } from '../../postgres/sessions';
 import { type Statement, errorRange } from '../../postgres/statements';
 import { Store } from '../../ui/store';
 import { type Plan, parsePlan } from './plan';
+import { type Commit, QUERY_TAG, TransactionLog } from './statement_log';
 
 export const PAGE_ROWS = 1000;
 // The limits for one run. Rows beyond them are counted, but not held in memory.
@@ -20,6 +21,10 @@ const CURSOR_IDLE_MS = 30_000;
 
 // The commands of psql that only describe objects. Others, such as \connect, change the meaning of what follows them.
 const DESCRIBING_COMMAND = /^\\(d[A-Za-z+]*|(l|list|sf|sv|z)\+?|\?)(\s|$)/;
+
+// The statements that commit, or that may get a tag that matches QUERY_TAG. Others, such as SET TRANSACTION, must not
+// be preceded by a query in their transaction.
+const COMMIT_OR_QUERY = /^(\(|(commit|end|select|with|values|table|explain|copy|execute|create|fetch)\b)/i;
 
 export type RunMode = 'run' | 'explain' | 'analyze';
 
@@ -75,6 +80,14 @@ async function withRollback<T>(connection: Connection, work: () => Promise<T>) {
   }
 }
 
+/** Returns the end of the WAL, which is "0/0" on a read-only compute. */
+async function walPosition(connection: Connection) {
+  const { rows } = await connection.query(
+    "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN '0/0' ELSE pg_catalog.pg_current_wal_insert_lsn() END",
+  );
+  return rows[0]![0]!;
+}
+
 /** Says where exportCsv() gets the rows of a result. "partial" means that it can export only the rows in memory. */
 export function exportSource({ cursor, rows, rowCount, tag }: Result) {
   if (rows.length === rowCount && cursor !== 'closed') return cursor === 'open' ? 'cursor' : 'memory';
@@ -95,8 +108,13 @@ export class TabSession {
   private isCancelled = false;
   private isClosed = false;
   private hasLostTransaction = false;
+  private transactionLog = new TransactionLog();
 
-  constructor(readonly target: Target) {}
+  /** `onCommit` gets the statements of each transaction that the user commits, except those that only read. */
+  constructor(
+    readonly target: Target,
+    private readonly onCommit?: (commit: Commit) => void,
+  ) {}
 
   /** Whether closing the session would interrupt a statement or roll back a transaction. */
   get hasWork() {
@@ -226,12 +244,23 @@ export class TabSession {
 
   private async execute(connection: Connection, sql: string, result: Result, isLast: boolean) {
     const sink = this.sinkFor(result);
+    const wasIdle = connection.status === 'idle';
+    if (wasIdle) this.transactionLog = new TransactionLog();
+    const needsLsn = this.onCommit && (wasIdle || (connection.status === 'open' && COMMIT_OR_QUERY.test(sql)));
+    const lsn = needsLsn ? await walPosition(connection) : '';
     let tag = await connection.start(sql, isLast ? PAGE_ROWS : 0, sink);
     // A statement that writes must reach its end and commit now, not when the user stops scrolling.
     if (tag === undefined && (await connection.hasWritten())) tag = await connection.fetch(0, sink);
     result.tag = tag?.replace(/^SELECT \d+$/, (count) => (result.columns ? 'SELECT' : count)) ?? 'SELECT';
     if (tag === undefined) return this.keepCursor(result);
+    let hasWritten = this.onCommit !== undefined && QUERY_TAG.test(tag) && (await connection.hasWritten());
     await connection.finish();
+    // An earlier statement of the transaction may have been the one that wrote.
+    if (hasWritten && !wasIdle) hasWritten = (await walPosition(connection)) !== lsn;
+    if (this.onCommit) {
+      const statements = this.transactionLog.add({ sql, tag, hasWritten, status: connection.status });
+      if (statements.length > 0) this.onCommit({ database: this.target.database, lsn, statements });
+    }
     if (result.columns?.[0]?.name === 'QUERY PLAN') result.plan = parsePlan(result.rows[0]?.[0] ?? '');
   }
 

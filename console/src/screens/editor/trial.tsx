@@ -1,25 +1,23 @@
 // "Try on a branch" runs statements in a new tab on a new, expiring branch, and shows what they changed there.
 
 import { Button } from '@mantine/core';
-import type { Diff } from '../../api/changes';
-import { change } from '../../api/client';
+import type { Diff, MergeRequest } from '../../api/changes';
+import { change, request, withQuery } from '../../api/client';
 import { type FollowedJob, stateOf, useOwnJob } from '../../api/jobs';
 import { branchPath } from '../../api/queries';
 import type { Branch } from '../../api/types';
 import { useProjectScope } from '../../shell/scope';
-import { confirmLoss } from '../../ui/dialogs';
+import { confirmLoss, openDialog } from '../../ui/dialogs';
 import { DAY, formatRelative, isoTime } from '../../ui/format';
 import { Finished } from '../../ui/progress';
 import { ActionButton } from '../../ui/states';
 import { useStore } from '../../ui/store';
 import { DiffView, DownloadSql, summarize } from '../diff/diff_view';
 import { useLocalPlace } from '../diff/sections';
-import { openMergeRequest } from '../merges/requests';
+import { NewMergeRequestDialog } from '../merges/create';
 import { Output } from './output';
+import { offerOf } from './statement_log';
 import { type Tab, type Workspace, sessionOf, showTab } from './workspace';
-
-/** A tab stops being a trial when the user moves it to another branch or into the past. */
-export const isTrial = ({ trial, target }: Tab) => trial?.branchId === target.branchId && target.at === '';
 
 /** Creates the branch, and returns the new tab for it with its name. The tab has the text `sql`. */
 export async function createTrial(workspace: Workspace, origin: Tab, sql: string) {
@@ -33,8 +31,9 @@ export async function createTrial(workspace: Workspace, origin: Tab, sql: string
     endpoints: [{ type: 'read_write' }],
   });
   const tab = workspace.addTab({ ...origin.target, branchId: branch.id }, sql);
-  workspace.changeTab(tab.id, { trial: { branchId: branch.id, originTabId: origin.id } });
-  return { tab, branchName: branch.name };
+  const trial = { branchId: branch.id, originTabId: origin.id };
+  workspace.changeTab(tab.id, { trial });
+  return { tab: { ...tab, trial }, branchName: branch.name };
 }
 
 export function TrialBar({ tab, workspace }: { tab: Tab; workspace: Workspace }) {
@@ -43,12 +42,20 @@ export function TrialBar({ tab, workspace }: { tab: Tab; workspace: Workspace })
   const parent = branches.find(({ id }) => id === branch.parent_id);
   if (!parent) return undefined;
 
-  const merge = () =>
-    openMergeRequest(branch, {
-      source_branch_id: branch.id,
-      database_name: tab.target.database,
-      role_name: tab.target.role,
-    });
+  async function merge() {
+    const { database, role } = tab.target;
+    const path = withQuery(`projects/${branch.project_id}/merge_requests`, { branch_id: branch.id, limit: 100 });
+    const mergedLsns = (await request<{ merge_requests: MergeRequest[] }>('GET', path)).merge_requests
+      .filter((each) => each.status === 'merged' && each.kind === 'merge' && each.tables.length === 0)
+      .filter((each) => each.source_branch_id === branch.id && each.target_branch_id === parent!.id)
+      .filter((each) => each.database_name === database)
+      .map((each) => each.source!.lsn);
+    // After a reset or restore, it is unknown which of the statements the branch still has.
+    const offer = branch.last_reset_at
+      ? { sql: '', changesSchema: false, isIncomplete: true }
+      : offerOf(tab.trial!.commits ?? [], database, mergedLsns);
+    void openDialog(<NewMergeRequestDialog source={branch} database={database} role={role} offer={offer} />);
+  }
 
   async function remove() {
     // The tab that takes over must be on the parent, and edited text must not be lost with this tab.

@@ -3,6 +3,7 @@
 import { type Target, targetKey } from '../../postgres/sessions';
 import { Store } from '../../ui/store';
 import { setParameters } from '../../ui/url';
+import { type Commit, hasPassword, withCommit } from './statement_log';
 import { TabSession } from './tab_session';
 
 export interface Tab {
@@ -10,8 +11,8 @@ export interface Tab {
   name: string;
   sql: string;
   target: Target;
-  /** The branch that "Try on a branch" created for this tab, and the tab in which the user clicked. */
-  trial?: { branchId: string; originTabId: string };
+  /** The branch that "Try on a branch" created for this tab, the tab in which the user clicked, and what has run. */
+  trial?: { branchId: string; originTabId: string; commits?: Commit[] };
 }
 export interface SavedQuery {
   name: string;
@@ -47,12 +48,16 @@ export function workspaceOf(userId: string, projectId: string) {
   return workspaces.get(key)!;
 }
 
+/** A tab stops being a trial when the user moves it to another branch or into the past. */
+export const isTrial = ({ trial, target }: Tab) => trial?.branchId === target.branchId && target.at === '';
+
 /** Returns the tab's session, which continues while the user looks at other screens. */
 export function sessionOf(tab: Tab) {
   const session = sessions.get(tab.id);
   if (session && targetKey(session.target) === targetKey(tab.target)) return session;
   session?.close();
-  sessions.set(tab.id, new TabSession(tab.target));
+  const logCommit = (commit: Commit) => workspaces.forEach((workspace) => workspace.addToTrial(tab.id, commit));
+  sessions.set(tab.id, new TabSession(tab.target, isTrial(tab) ? logCommit : undefined));
   return sessions.get(tab.id)!;
 }
 
@@ -106,6 +111,15 @@ export class Workspace extends Store<Contents> {
     this.change({ tabs: this.get().tabs.map((tab) => (tab.id === id ? { ...tab, ...changes } : tab)), lastTabId: id });
   }
 
+  /** Does nothing unless this workspace has the tab. */
+  addToTrial(id: string, commit: Commit) {
+    const { tabs } = this.get();
+    const trial = tabs.find((tab) => tab.id === id)?.trial;
+    if (!trial) return;
+    const commits = withCommit(trial.commits ?? [], commit);
+    this.change({ tabs: tabs.map((tab) => (tab.id === id ? { ...tab, trial: { ...trial, commits } } : tab)) });
+  }
+
   closeTab(id: string) {
     sessions.get(id)?.close();
     sessions.delete(id);
@@ -124,7 +138,7 @@ export class Workspace extends Store<Contents> {
   }
 
   addToHistory(entry: HistoryEntry) {
-    if (entry.sql.length > HISTORY_CHARACTERS_MAX || /\bpassword\s+E?'/i.test(entry.sql)) return;
+    if (entry.sql.length > HISTORY_CHARACTERS_MAX || hasPassword(entry.sql)) return;
     this.change({
       history: [entry, ...this.get().history.filter(({ sql }) => sql !== entry.sql)].slice(0, HISTORY_ENTRIES_MAX),
     });

@@ -9,7 +9,8 @@ import { FormDialog, confirmLoss, openDialog } from '../../ui/dialogs';
 import { formatTime, plural } from '../../ui/format';
 import { CodeBlock } from '../../ui/layout';
 import { ActionButton } from '../../ui/states';
-import { describeRequest, isBusy, isOpen, openMergeRequest, requestPath } from './requests';
+import { describeRequest, isBusy, isOpen, openMergeRequest, requestPath, sqlOf } from './requests';
+import { AcceptedRisks, Locks } from './risks';
 
 /** Says what the request waits for. */
 function nextStep(request: MergeRequest, hasDrafts: boolean) {
@@ -18,7 +19,7 @@ function nextStep(request: MergeRequest, hasDrafts: boolean) {
   if (status === 'closed') return `This request is closed. It did not change ${target}.`;
   if (status === 'merging') return `All changes reach ${target} in one transaction.`;
   if (status === 'preparing') return `The rehearsal does not change ${target}.`;
-  if (hasDrafts) return 'You have unsaved choices or scripts.';
+  if (hasDrafts) return 'You have unsaved changes under Conflicts or Scripts.';
   if (status === 'conflicts')
     return request.conflict_count > 0
       ? 'Resolve the conflicts, and save your choices.'
@@ -41,28 +42,31 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
   /** The dialog keeps the revision that it shows. The server refuses it if the request has changed meanwhile. */
   function confirm(action: 'approve' | 'merge') {
     const { inserted = 0, updated = 0, deleted = 0 } = request.result?.totals ?? {};
-    const scripts = [...(request.result?.enum_values ?? []), request.scripts?.before, request.scripts?.after]
-      .filter((script) => script?.trim())
-      .join('\n');
+    const scripts = sqlOf(request);
     void openDialog(
       <FormDialog
         title={action === 'merge' ? `${describeRequest(request)}?` : `Approve revision ${revision}?`}
         submit={action === 'merge' ? `${verb} now` : 'Approve'}
-        wide={scripts !== ''}
+        wide
         onSubmit={() => post(action, { revision }).then(props.showSummary)}
       >
         <p>
           The rehearsal inserted {plural(inserted, 'row')}, updated {plural(updated, 'row')} and deleted{' '}
           {plural(deleted, 'row')}. {action === 'merge' ? 'Helium now does' : 'With your approval, any member can do'}{' '}
-          the same on <b>{target}</b>, in one transaction. Writes to the affected tables may have to wait for it. If a
-          new conflict has appeared, nothing changes.
+          the same on <b>{target}</b>, in one transaction. If a new conflict has appeared, nothing changes.
         </p>
+        <AcceptedRisks request={request} />
         {scripts && (
           <>
-            <p>It also runs this SQL:</p>
+            <p>
+              {request.migration
+                ? `It runs this migration${request.with_rows || request.kind !== 'merge' ? ', and then merges the other rows' : ', and merges no other rows'}:`
+                : 'It also runs this SQL:'}
+            </p>
             <CodeBlock text={scripts} />
           </>
         )}
+        <Locks request={request} />
       </FormDialog>,
     );
   }
@@ -70,7 +74,7 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
   const close = () =>
     confirmLoss({
       title: 'Close this request?',
-      loss: 'Its choices and scripts are lost, and it cannot be opened again. No branch changes.',
+      loss: 'Its choices and its migration are lost, and it cannot be opened again. No branch changes.',
       submit: 'Close the request',
       action: () => post('close'),
     });

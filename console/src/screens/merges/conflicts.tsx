@@ -14,6 +14,7 @@ import { Pager, type Pages } from '../../ui/pager';
 import { ActionButton, Loaded } from '../../ui/states';
 import { Value } from '../diff/values';
 import { describeKey, isBusy, requestPath, sideNames } from './requests';
+import { editRules } from './rules';
 
 interface Draft {
   /** The version of the conflict that the user saw. The choice holds only for that version. */
@@ -115,6 +116,7 @@ const EXPLANATIONS: Record<string, string> = {
   missing_rows: 'These rows are to be deleted, but they no longer exist. Either choice accepts that.',
   table_dropped_in_source: 'The merge drops this table, and with it the rows that the target has changed.',
   column_dropped_in_source: 'The merge drops this column, and with it the values that the target has changed.',
+  column_dropped_in_target: 'The target has dropped this column, so the values that the source wrote to it are lost.',
   table_dropped_in_target: 'The target has dropped this table, so the changes to its rows cannot be merged.',
 };
 
@@ -128,8 +130,10 @@ function ConflictCard(props: {
   const { version, conflicting_columns: conflicting, truncated = [] } = conflict;
   const names = sideNames(request);
   const choice = draft?.choice ?? conflict.resolution;
-  const dropped = conflict.kind === 'column_dropped_in_source' ? `.${conflicting[0]}` : '';
-  const title = `${quoteTable({ schema: conflict.schema, name: conflict.table })}${dropped} ${conflict.count ? `(${plural(conflict.count, 'row')})` : describeKey(conflict.key)}`;
+  const { project, isAdmin } = useProjectScope();
+  const table = quoteTable({ schema: conflict.schema, name: conflict.table });
+  const dropped = conflict.kind.startsWith('column_dropped') ? `.${conflicting[0]}` : '';
+  const title = `${table}${dropped} ${conflict.count ? `(${plural(conflict.count, 'row')})` : describeKey(conflict.key)}`;
   // A value that arrived cut off must not be written back.
   const editable = conflicting.filter(
     (column) => !truncated.includes(column) && !Object.hasOwn(conflict.key ?? {}, column),
@@ -138,6 +142,9 @@ function ConflictCard(props: {
   const choices = conflict.choices ?? ['target', 'source', ...(canEdit || choice === 'edit' ? ['edit'] : [])];
   const values = draft?.values ?? conflict.resolved_values;
   const isLocked = isBusy(request);
+  const isForRules = conflict.kind === 'both_updated' || conflict.kind === 'both_inserted';
+  const hasEqualValues =
+    isForRules && editable.some((column) => valueOf(conflict.source, column) === valueOf(conflict.target, column));
 
   function choose(next: Choice) {
     const initial = Object.fromEntries(editable.map((column) => [column, valueOf(conflict.target, column) ?? null]));
@@ -199,6 +206,8 @@ function ConflictCard(props: {
           <h2 className="mono breakable">{title}</h2>
           <p className="dim small">
             {EXPLANATIONS[conflict.kind]}{' '}
+            {hasEqualValues &&
+              'An equal value can be the same change, or two changes that must both count, such as two sales from a stock. '}
             {conflict.stale && 'The row has changed since the last choice, so choose again.'}
           </p>
         </div>
@@ -251,6 +260,21 @@ function ConflictCard(props: {
                 onChange={() => choose(value)}
               />
             ),
+        )}
+        {isAdmin && isForRules && conflicting.length > 0 && (
+          <ActionButton
+            variant="subtle"
+            size="compact-xs"
+            ml="auto"
+            action={() =>
+              editRules(
+                project.id,
+                conflicting.map((column) => ({ table, column })),
+              )
+            }
+          >
+            Decide by a rule
+          </ActionButton>
         )}
       </div>
     </div>

@@ -6,8 +6,8 @@ import { useProjectScope } from '../../shell/scope';
 import { List, Note } from '../../ui/layout';
 import { Pager, type Pages } from '../../ui/pager';
 import { Loaded } from '../../ui/states';
-import { ValueChange } from '../diff/values';
-import { describeKey, requestPath } from './requests';
+import { Value } from '../diff/values';
+import { describeKey, requestPath, sideNames } from './requests';
 
 interface EqualChange {
   schema: string;
@@ -17,15 +17,26 @@ interface EqualChange {
   equal_columns: string[];
   base: Values | null;
   source: Values | null;
+  target: Values | null;
 }
 
-function describe({ kind, equal_columns, base, source }: EqualChange) {
-  if (kind !== 'both_updated') return kind === 'both_inserted' ? 'Inserted' : 'Deleted';
-  return equal_columns.map((column) => (
-    <div key={column} className="mono value-change">
-      {column}: <ValueChange column={column} from={valueOf(base, column)} to={valueOf(source, column)} />
-    </div>
-  ));
+function describe(request: MergeRequest, change: EqualChange) {
+  if (change.kind === 'both_deleted') return 'Both sides deleted it.';
+  if (change.equal_columns.length === 0) return 'Both sides inserted it.';
+  const names = sideNames(request);
+  return change.equal_columns.map((column) => {
+    const value = (side: 'source' | 'target') => (
+      <code>
+        <Value column={column} value={valueOf(change[side], column)} />
+      </code>
+    );
+    return (
+      <div key={column}>
+        A rule decided <code>{column}</code>, which is {value('target')} in {names.target} and {value('source')} in{' '}
+        {names.source}.
+      </div>
+    );
+  });
 }
 
 export function EqualChanges({ request, pages }: { request: MergeRequest; pages: Pages }) {
@@ -39,7 +50,10 @@ export function EqualChanges({ request, pages }: { request: MergeRequest; pages:
   return (
     <>
       <div className="review-note">
-        <Note>Both sides made these changes. Each counts once, so two equal increments of a counter become one.</Note>
+        <Note>
+          Both sides changed these rows, and they need no choice. A merge rule decided them, both sides deleted them, or
+          both inserted a row that has only key columns.
+        </Note>
       </div>
       <div className="fill">
         <Loaded query={query}>
@@ -49,7 +63,7 @@ export function EqualChanges({ request, pages }: { request: MergeRequest; pages:
               columns={[
                 { title: 'Table', cell: ({ schema, table }) => <code>{quoteTable({ schema, name: table })}</code> },
                 { title: 'Row', cell: ({ key }) => <code>{describeKey(key)}</code> },
-                { title: 'Change', cell: describe },
+                { title: 'Reason', cell: (change) => describe(request, change) },
               ]}
             />
           )}

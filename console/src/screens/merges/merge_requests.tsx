@@ -11,12 +11,13 @@ import { ViewerNotice } from '../../shell/sql_target';
 import { openDialog } from '../../ui/dialogs';
 import { Ago, Card, List, Page, Tag } from '../../ui/layout';
 import { Pager } from '../../ui/pager';
-import { Empty, Loaded } from '../../ui/states';
+import { ActionButton, Empty, Loaded } from '../../ui/states';
 import { setParameters, useChoice, useParameters } from '../../ui/url';
 import { usePlaceInUrl } from '../diff/sections';
 import { NewMergeRequestDialog } from './create';
 import { StatusTag, describeRequest, isOpen } from './requests';
 import { Review } from './review';
+import { editRules } from './rules';
 
 export default function MergeRequestsScreen() {
   const { request } = useParameters();
@@ -90,6 +91,7 @@ function Requests() {
             value={state}
             onChange={(value) => setParameters({ state: value, cursors: '' })}
           />
+          {isMember && <ActionButton action={() => editRules(project.id)}>Merge rules</ActionButton>}
           {isMember && (
             <Button
               variant="filled"

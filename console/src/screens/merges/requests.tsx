@@ -37,7 +37,7 @@ export function describeRequest(request: MergeRequest) {
   const tables = request.tables.join(', ');
   switch (request.kind) {
     case 'merge':
-      return `Merge ${tables && `${tables} of `}${request.source_branch_name} into ${target}`;
+      return `Merge ${request.schema_only ? 'the schema of ' : ''}${tables && `${tables} of `}${request.source_branch_name} into ${target}`;
     case 'restore_table':
       return `Restore ${tables} on ${target} to ${formatTime(request.timestamp ?? request.lsn ?? '')}`;
     case 'revert_transaction':
@@ -46,6 +46,10 @@ export function describeRequest(request: MergeRequest) {
       return `Undo a merge into ${target}`;
   }
 }
+
+/** Returns all SQL that the request runs besides writing rows. */
+export const sqlOf = ({ result, migration, scripts }: MergeRequest) =>
+  [...(result?.enum_values ?? []), migration, scripts?.before, scripts?.after].filter((sql) => sql?.trim()).join('\n');
 
 export const describeKey = (key: Values | null) =>
   Object.entries(key ?? {})

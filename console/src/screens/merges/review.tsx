@@ -18,6 +18,7 @@ import { Actions } from './actions';
 import { Conflicts, type Drafts } from './conflicts';
 import { EqualChanges } from './equal_changes';
 import { StatusTag, describeRequest, isBusy, isOpen, requestPath } from './requests';
+import { AcceptButton } from './risks';
 import { type ScriptDraft, Scripts } from './scripts';
 import { MergeSummary } from './summary';
 
@@ -59,7 +60,7 @@ function Request({ request }: { request: MergeRequest }) {
   const problems = request.result?.problems ?? [];
   const problemCount = problems.filter(({ kind }) => kind !== 'conflicts').length;
   const { before = '', after = '' } = request.scripts ?? {};
-  const scriptCount = [before, after].filter((script) => script.trim()).length;
+  const scriptCount = [request.migration, before, after].filter((script) => script?.trim()).length;
   const sections: Section[] = [
     {
       id: 'summary',
@@ -83,7 +84,7 @@ function Request({ request }: { request: MergeRequest }) {
     sections.push({
       id: 'equal-changes',
       group: 'Review',
-      title: 'Equal changes',
+      title: 'Auto-resolved',
       icon: Equal,
       badge: <span className="dim small">{formatCount(totals.equal)}</span>,
       content: (pages) => <EqualChanges request={request} pages={pages} />,
@@ -130,6 +131,7 @@ function Request({ request }: { request: MergeRequest }) {
           </div>
           <div className="dim small">
             {request.title && `${describeRequest(request)} · `}
+            {request.migration && 'With a migration · '}
             Database {request.database_name} as {request.role_name} · Opened by {request.created_by}{' '}
             <Ago time={request.created_at} /> · Revision {request.revision}
           </div>
@@ -145,7 +147,12 @@ function Request({ request }: { request: MergeRequest }) {
       )}
       {request.error && !isBusy(request) && isOpen(request) && !isErrorRepeated && (
         <div className="review-note" tabIndex={0}>
-          <Note tone="bad">{capitalize(request.error.message)}</Note>
+          <Note tone="bad">
+            <div>{capitalize(request.error.message)}</div>
+            {request.error.message.includes('--accept unclear-base') && (
+              <AcceptButton request={request} kind="unclear_base" />
+            )}
+          </Note>
         </div>
       )}
       <Sections sections={sections} place={place} fallback={unresolved > 0 ? 'conflicts' : undefined} />

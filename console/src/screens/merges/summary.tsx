@@ -4,12 +4,13 @@ import { quoteTable } from '../../postgres/quote';
 import { branchUrl, useProjectScope } from '../../shell/scope';
 import { capitalize, formatCount } from '../../ui/format';
 import { Card, List, Note, Stats } from '../../ui/layout';
+import { AcceptButton, AcceptedRisks, Locks } from './risks';
 
 const COUNTS = [
   ['inserted', 'Inserted'],
   ['updated', 'Updated'],
   ['deleted', 'Deleted'],
-  ['equal', 'Already equal'],
+  ['equal', 'Auto-resolved'],
   ['conflicts', 'Conflicts'],
 ] as const;
 
@@ -35,12 +36,14 @@ export function MergeSummary({ request }: { request: MergeRequest }) {
     <div className="scroll" tabIndex={0}>
       <div className="stack padded">
         {request.description && <p className="notice-detail breakable">{request.description}</p>}
-        {problems.map(({ kind, message, detail, hint }, index) => (
+        {problems.map(({ kind, message, detail, hint, acceptable }, index) => (
           <Note key={index} tone={kind === 'conflicts' ? 'warn' : 'bad'}>
             <div className="strong">{capitalize(message)}</div>
             <div className="notice-detail">{[detail, hint].filter(Boolean).join('\n')}</div>
+            {acceptable && <AcceptButton request={request} kind={kind} />}
           </Note>
         ))}
+        <AcceptedRisks request={request} canWithdraw />
         {stored_code.length > 0 && (
           <Note tone="warn">
             <div className="strong">This code will later run with the rights of other roles</div>
@@ -74,6 +77,7 @@ export function MergeSummary({ request }: { request: MergeRequest }) {
             />
           </Card>
         )}
+        <Locks request={request} />
         {sequences.length > 0 && (
           <Card title="Advanced sequences">
             <List
