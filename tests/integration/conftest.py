@@ -134,7 +134,10 @@ def pytest_runtest_makereport(item):
 
 def _print_logs(cluster):
     for path in cluster.log_files():
-        lines = path.read_text(errors="replace").splitlines()
+        try:
+            lines = path.read_text(errors="replace").splitlines()
+        except FileNotFoundError:  # The endpoint of a job was removed meanwhile.
+            continue
         print(f"--- {path.relative_to(cluster.repo)}, last lines")
         print("\n".join(lines[-25:]))
         for line in [line for line in lines if re.search(r'"WARN"|"ERROR"|PANIC|by signal|PostgreSQL crashed, restarting', line)][-4:]:
