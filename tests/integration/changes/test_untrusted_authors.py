@@ -114,7 +114,8 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
         connection.execute(RUNS_AT_COMMIT + "; UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
     request = open_merge(work, main, agent, migration="DO $$ BEGIN RAISE 'escapes: <%>', escapes(); END $$")
     assert request.expect("conflicts")["result"]["problems"][0]["detail"] == "escapes: <>"
-    request.patch(migration=RUNS_AT_COMMIT, with_rows=True).expect("ready")
+    # The trigger has queued fewer rows in the source, because nothing fired it before the commit.
+    request.patch(migration=RUNS_AT_COMMIT, with_rows=True, accept=["missed_rows"]).expect("ready")
     assert [each["object"] for each in request["result"]["stored_code"]] == ["function public.at_commit()", "trigger at_commit on table public.queue"]
     assert "Runs later: trigger at_commit" in run(main, "merge-request", "show", request["id"]).stdout
     request.post("approve", api)

@@ -55,6 +55,7 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
           {plural(deleted, 'row')}. {action === 'merge' ? 'Helium now does' : 'With your approval, any member can do'}{' '}
           the same on <b>{target}</b>, in one transaction. If a new conflict has appeared, nothing changes.
         </p>
+        {request.migration && <p>The migration runs again on the target, where it can write other rows. Read it.</p>}
         <AcceptedRisks request={request} />
         {scripts && (
           <>
