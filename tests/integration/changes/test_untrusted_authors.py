@@ -110,12 +110,13 @@ def test_restricted_keys_readers_and_merges_get_no_superuser(cluster, version):
     assert work.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'of_extension' AND nspowner = 10") == cluster.is_isolated
     assert not work.sql("SELECT bool_or(rolbypassrls) FROM pg_roles WHERE rolname <> 'cloud_admin'")
 
+    work.sql("UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
+    open_merge(work, main, agent).post("approve", api).post("merge", api).expect("merged")
     with work.connect() as connection, connection.transaction():
-        connection.execute(RUNS_AT_COMMIT + "; UPDATE note SET body = 'changed'; INSERT INTO of_app VALUES (1)")
+        connection.execute(RUNS_AT_COMMIT)
     request = open_merge(work, main, agent, migration="DO $$ BEGIN RAISE 'escapes: <%>', escapes(); END $$")
     assert request.expect("conflicts")["result"]["problems"][0]["detail"] == "escapes: <>"
-    # The trigger has queued fewer rows in the source, because nothing fired it before the commit.
-    request.patch(migration=RUNS_AT_COMMIT, with_rows=True, accept=["missed_rows"]).expect("ready")
+    request.patch(migration=RUNS_AT_COMMIT).expect("ready")
     assert [each["object"] for each in request["result"]["stored_code"]] == ["function public.at_commit()", "trigger at_commit on table public.queue"]
     assert "Runs later: trigger at_commit" in run(main, "merge-request", "show", request["id"]).stdout
     request.post("approve", api)
