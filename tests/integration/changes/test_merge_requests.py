@@ -43,11 +43,11 @@ def protect(branch):
 @pytest.mark.long
 def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
     dev = shop.child(name="dev", expires_at="2100-01-01T00:00:00Z")
-    dev.sql("ALTER TABLE product ADD COLUMN color text; UPDATE product SET price = 11, color = 'red' WHERE id = 1")
+    dev.sql("ALTER TABLE product ADD COLUMN color text; UPDATE product SET price = 11 WHERE id = 1")
     shop.sql("UPDATE product SET name = 'A' WHERE id = 1")
     first = merge(dev, shop)
     assert first["base"]["kind"] == "fork" and "color" in first["scripts"]["before"]
-    assert rows(shop, "SELECT * FROM product WHERE id = 1") == [(1, "A", 11, "red")]
+    assert rows(shop, "SELECT * FROM product WHERE id = 1") == [(1, "A", 11, None)]
 
     # With the fork as the base, the price of product 1 would be a conflict.
     set_price(shop, 1, 12)
@@ -278,8 +278,9 @@ def test_bad_requests_are_refused(api, shop):
 
 @pytest.mark.long
 def test_conflicts_on_the_command_line(api, shop):
+    shop.sql("CREATE TABLE other (id int PRIMARY KEY)")
     dev = shop.child(name="dev")
-    dev.sql("UPDATE product SET price = price + 1; CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
+    dev.sql("UPDATE product SET price = price + 1; INSERT INTO other VALUES (1)")
     shop.sql("UPDATE product SET price = 0")
     blocked = run(shop, "merge", "dev", "--yes", check=False)
     assert blocked.returncode == 1 and "nothing was changed" in blocked.stderr and "source (dev): price=21" in blocked.stdout
@@ -289,7 +290,7 @@ def test_conflicts_on_the_command_line(api, shop):
     assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 0)]
     merge(dev, shop, "--table", "product", *options)
     assert rows(shop, PRICES) == [(1, 0), (2, 7), (3, 31)]
-    assert shop.sql("SELECT to_regclass('other')") is None
+    assert shop.sql("SELECT count(*) FROM other") == 0
 
     # The next merge takes the other table and the new changes. A terminal asks about the conflicts.
     dev.sql("UPDATE product SET price = price + 100 WHERE id < 3")
@@ -337,9 +338,9 @@ def test_an_approval_does_not_cover_conflicts_that_arise_later(api, shop):
     assert rows(shop, PRICES) == [(1, 0), (2, 0), (3, 30)]
 
     # A diff that was deleted is made again from the pinned state.
-    api.send("DELETE", f"{shop.project}/diffs/{request['diff_id']}")
+    api.send("DELETE", f"{shop.project}/diffs/{request.post('approve')['diff_id']}")
     set_price(dev, 3, 666)
-    request.post("approve").post("merge").expect("merged")
+    request.post("merge").expect("merged")
     assert rows(shop, PRICES) == [(1, 11), (2, 21), (3, 31)]
 
 

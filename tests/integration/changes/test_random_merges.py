@@ -188,4 +188,6 @@ def test_each_result_equals_running_the_statements_once_or_is_a_refusal(api, ora
 def test_a_planted_bug_is_found(api, oracle, bug, steps):
     with pytest.raises(WrongResult):
         for seed in range(5):
-            History(api, oracle, seed, dict.fromkeys(steps, 1), bug).run(requests=10)
+            history = History(api, oracle, seed, dict.fromkeys(steps, 1), bug)
+            history.run(requests=10)
+    History(api, oracle, seed, dict.fromkeys(steps, 1)).run(requests=history.counts.total())  # Only the bug makes it fail.
