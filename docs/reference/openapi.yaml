@@ -1032,7 +1032,7 @@ paths:
     get:
       tags: [Merge requests]
       summary: List merge requests
-      description: The newest comes first. The list has no `scripts`, `migration`, `rules`, `result`, `progress` or `error`.
+      description: The newest comes first. The list has no `diff_id`, `scripts`, `migration`, `rules`, `result`, `progress` or `error`.
       parameters:
         - {name: state, in: query, description: Whether to leave out merged and closed requests., schema: {type: string, enum: [all, open], default: all}}
         - {name: branch_id, in: query, description: Lists only requests with this source or target., schema: {type: string}}
@@ -4320,6 +4320,7 @@ components:
           enum: [preparing, conflicts, ready, failed, merging, merged, closed]
           description: The target was changed only if this is `merged`. While it is `merging`, that is not known yet.
         revision: {type: integer, description: 'It rises when the source state, the base, the diff, the SQL, the rules or a choice changes.'}
+        edit_count: {type: integer, description: 'How often the request was changed or updated. A client that approves without a review must check that all those edits were its own.'}
         progress: {$ref: '#/components/schemas/JobProgress'}
         error:
           type: object

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatBytes, formatDuration, formatTime, parseTime } from './format';
+import { formatBytes, formatDuration, formatTime, parseTime, revealControls } from './format';
 
 test('a time is read as it is shown, and as PostgreSQL prints it', () => {
   process.env.TZ = 'Asia/Kolkata';
@@ -16,4 +16,8 @@ test('a time is read as it is shown, and as PostgreSQL prints it', () => {
 test('sizes and durations have at most three digits', () => {
   assert.deepEqual([0, 8192, 1.5 * 2 ** 30, null].map(formatBytes), ['0 B', '8 kB', '1.5 GB', '–']);
   assert.deepEqual([0.1234, 1500, 300_000].map(formatDuration), ['0.123 ms', '1.5 s', '5 min']);
+});
+
+test('SQL cannot hide a statement behind a carriage return or reorder its text', () => {
+  assert.equal(revealControls('-- a\rDROP\r\n\tb\u202e\x1bé'), '-- a\nDROP\n\tb\\u{202e}\\u{1b}é');
 });

@@ -59,3 +59,9 @@ export function parseTime(text: string) {
 
 export const isoTime = (time: number) => new Date(time).toISOString();
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Escapes the characters that are invisible or that reorder text, and breaks the line where PostgreSQL ends a comment. */
+export const revealControls = (text: string) =>
+  text
+    .replace(/\r\n?/g, '\n')
+    .replace(/(?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (each) => `\\u{${each.codePointAt(0)!.toString(16)}}`);

@@ -3,7 +3,7 @@
 import { ActionIcon, CopyButton, Menu, Tooltip } from '@mantine/core';
 import { Check, Copy, Ellipsis, Info, type LucideIcon, TriangleAlert } from 'lucide-react';
 import type { KeyboardEvent, ReactNode } from 'react';
-import { formatRelative, formatTime } from './format';
+import { formatRelative, formatTime, revealControls } from './format';
 
 export type Tone = 'neutral' | 'good' | 'warn' | 'bad' | 'info' | 'accent';
 
@@ -222,10 +222,13 @@ export function MoreMenu({ label, children }: { label: string; children: ReactNo
   );
 }
 
-export function CodeBlock({ text }: { text: string }) {
+/** With `whole`, it has no scrollbar of its own, so that a reviewer cannot overlook the end. */
+export function CodeBlock({ text, whole }: { text: string; whole?: boolean }) {
   return (
     <div className="code">
-      <pre tabIndex={0}>{text}</pre>
+      <pre tabIndex={0} style={whole ? { maxHeight: 'none' } : undefined}>
+        {revealControls(text)}
+      </pre>
       <CopyButton value={text}>
         {({ copied, copy }) => (
           <IconButton icon={copied ? Check : Copy} label={copied ? 'Copied' : 'Copy'} onClick={copy} />

@@ -131,6 +131,7 @@ Status MergeClient::wait() {
 
 Status MergeClient::patch(const nlohmann::json& body) {
   HELIUM_ASSIGN(const nlohmann::json response, project_.api.request("PATCH", path(), body));
+  ++own_edits_;
   request_ = response.at("merge_request");
   return wait();
 }

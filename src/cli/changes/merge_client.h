@@ -19,6 +19,8 @@ class MergeClient {
   std::string id() const { return field_text(request_, "id"); }
   std::string status() const { return field_text(request_, "status"); }
   bool needs_approval() const;
+  // Takes a request that this client has created.
+  bool was_edited_by_others() const { return request_.at("edit_count") != own_edits_; }
 
   // These functions send one request, and then wait while the status is preparing or merging. Ctrl-C cancels that
   // work, and makes them fail with kCanceled unless the merge has committed.
@@ -52,6 +54,7 @@ class MergeClient {
 
   const ProjectClient& project_;
   nlohmann::json request_;
+  int64_t own_edits_ = 0;
 };
 
 // Returns true if the command can ask questions.

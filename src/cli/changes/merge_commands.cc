@@ -109,6 +109,13 @@ Status follow_new_request(MergeClient& client, bool& stays_open) {
   if (!arguments.resolutions.empty()) HELIUM_TRY(client.resolve(arguments.resolutions));
   do {  // The real merge can find conflicts that are newer than the rehearsal.
     HELIUM_TRY(resolve_and_review(client));
+    // The approval and the merge name this revision, so a later edit makes them fail.
+    if (client.was_edited_by_others()) {
+      return fail(ErrorCode::kInvalid,
+                  fmt::format("somebody else has edited merge request {}, so it was closed and nothing was changed",
+                              client.id()),
+                  "The audit log says who. Run the command again.");
+    }
     if (!arguments.leaves_request && is_undo_without_effect(client.request())) {
       HELIUM_TRY(client.send("close"));
       return report_nothing_to_undo(client);
@@ -236,7 +243,8 @@ Status check_reviewed(MergeClient& client, const std::string& verb) {
                             arguments.revision),
                 "Its source, SQL, rules or choices have changed. Review it again.");
   }
-  if (arguments.revision != 0 || arguments.is_confirmed || client.status() != "ready") return {};
+  if (arguments.revision != 0 || arguments.is_confirmed) return {};
+  if (client.status() != "ready") return fail(client.explain_status());
   if (!is_interactive() || api_options().as_json) {
     return fail(ErrorCode::kInvalid, "this command asks for a confirmation, but it is not running on a terminal",
                 "Pass the revision that you have reviewed with --revision, or pass --yes.");

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "control/core/hidden_snapshots.h"
+#include "control/state/history_timelines.h"
 #include "control/state/names.h"
 
 namespace helium::control {
@@ -190,6 +191,13 @@ void plan_creation(Operation& operation, state::TimelineConfig& timeline) {
 Status plan_branch(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec, bool as_snapshot) {
   HELIUM_TRY(add_timeline(tenant, operation, spec, as_snapshot ? "snap" : "br"));
   return check_may_have_children(*tenant.find_timeline(spec.ancestor));
+}
+
+const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
+  const state::TimelineConfig& current = state::current_timeline_of(tenant, timeline);
+  const state::TimelineConfig* origin =
+      current.branch.is_snapshot() ? find_branch_by_id(tenant, current.branch.source_branch_id) : &current;
+  return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
 }
 
 Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,

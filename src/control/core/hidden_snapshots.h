@@ -21,6 +21,9 @@ inline bool is_hidden_snapshot(const state::Branch& branch) {
   return branch.id.starts_with(kMergeSnapshotPrefix) || is_rehearsal_id(branch.id);
 }
 
+// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
+const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline);
+
 // Plans the creation of a hidden snapshot of the branch `branch_id`, which may have an expiry time. The new timeline is
 // appended to the tenant. It is defined in branch_rules.cc.
 Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,

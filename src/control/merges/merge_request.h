@@ -124,8 +124,10 @@ struct MergeRequest {
   std::optional<Plan> plan{};
   bool needs_new_plan = true;
   Choices choices{};
-  Scripts scripts{};  // Those of the latest rehearsal.
-  json result{};      // The result of helium_diff's latest rehearsal or merge, without the scripts.
+  int64_t edit_count = 0;           // How often users have sent choices or asked for an update.
+  bool may_copy_protected = false;  // Whoever did that last, or else the creator, may copy all protected branches.
+  Scripts scripts{};                // Those of the latest rehearsal.
+  json result{};                    // The result of helium_diff's latest rehearsal or merge, without the scripts.
   // From the source to the target, and from the diff's base to the source. They are set when the merge has
   // committed, and are stored only in its record.
   Identities identities{}, base_identities{};

@@ -106,6 +106,8 @@ void visit_fields(MergeRequest& request, auto& field) {
   field("status", request.status);
   field("revision", request.revision);
   field("run", request.run);
+  field("edit_count", request.edit_count);
+  field("may_copy_protected", request.may_copy_protected);
   field("rehearsed_revision", request.rehearsed_revision);
   field("updated_at", request.updated_at);
   field("plan", request.plan);

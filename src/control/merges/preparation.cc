@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "control/core/hidden_snapshots.h"
 #include "control/jobs/commits.h"
 #include "control/jobs/diffs.h"
 #include "control/merges/base_lookup.h"
@@ -187,6 +188,21 @@ Status store_plan(state::Cluster& cluster, const MergeRequest& request) {
   return {};
 }
 
+// The base can be a state of a third branch, and the diff, the conflicts and a migration's errors all show its rows.
+Status check_may_read_base(state::Cluster& cluster, const MergeRequest& request) {
+  HELIUM_TRY(cluster.refresh());
+  HELIUM_ASSIGN(state::TenantConfig * tenant, find_project(cluster, request.tenant));
+  const state::TimelineConfig* timeline = tenant->find_timeline(request.plan->base.timeline);
+  const state::TimelineConfig* origin = timeline != nullptr ? control::protected_origin(*tenant, *timeline) : nullptr;
+  if (origin == nullptr || request.may_copy_protected) return {};
+  return fail(
+      control::kNotAllowed,
+      fmt::format(
+          "the merge is refused, because its base is a state of the protected branch '{}', which you cannot copy",
+          origin->branch_name),
+      "Ask an admin to merge.");
+}
+
 // Completes and stores the request's plan, and returns the result of its rehearsal.
 Result<json> rehearse(jobs::Job& job, state::Cluster& cluster, MergeRequest& request) {
   const bool lacks_copy = !request.plan->copy.state.timeline.is_valid();
@@ -233,6 +249,7 @@ Status prepare_request(jobs::Job& job, MergeRequest request) {
   if (request.needs_new_plan) {
     HELIUM_ASSIGN(request.plan, choose_states(job, *cluster, request, target));
   }
+  HELIUM_TRY(check_may_read_base(*cluster, request));
   HELIUM_ASSIGN(request.plan->rules, load_merge_rules(*cluster, request.tenant));
   HELIUM_ASSIGN(const json result, rehearse(job, *cluster, request));
   HELIUM_TRY(change_request(*cluster, request.tenant, request.id, [&](MergeRequest& stored) {

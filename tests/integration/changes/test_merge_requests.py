@@ -157,7 +157,7 @@ def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
         assert "no admin has approved" in caller.expect_error(403, "POST", request.path + "/merge", {"revision": request["revision"]})
     viewer = api.cluster.key("viewer", "--read-only")
     viewer.expect_error(403, "GET", request.path)
-    assert not {"scripts", "migration", "result", "error"} & set(viewer("GET", f"{shop.project}/merge_requests")["merge_requests"][0])
+    assert not {"diff_id", "scripts", "migration", "result", "error"} & set(viewer("GET", f"{shop.project}/merge_requests")["merge_requests"][0])
 
     reviewed = request.post("approve", api)["revision"]
     request.patch(migration="UPDATE product SET name = 'scripted' WHERE price = 99", with_rows=True).expect("ready")
@@ -188,6 +188,44 @@ def test_a_protected_target_changes_only_as_an_admin_has_approved(api, shop):
     cousins = {"source_branch_id": dev.child(endpoint=False).id, "target_branch_id": shop.child(endpoint=False).id}
     assert "cannot copy" in member.expect_error(403, "POST", f"{shop.project}/merge_requests", cousins)
     api("PATCH", dev.path, {"branch": {"protected": False}})  # The fixture deletes the project.
+
+
+@pytest.mark.long
+def test_a_merge_command_does_not_approve_what_somebody_else_has_added(api, shop):
+    dev = shop.child()
+    set_price(dev, 1, 11)
+    protect(shop)
+    key = api.cluster.key("intruder", "--project", shop.project_id)
+    terminal, device = pty.openpty()
+    set_price(shop, 1, 0)  # The command waits at this conflict.
+    command = subprocess.Popen([api.cluster.bin / "helium", "merge", dev.id, "--project", shop.project_id], cwd=api.cluster.dir,
+                               stdin=device, stderr=device, stdout=subprocess.DEVNULL)
+    path = f"{shop.project}/merge_requests"
+    path += "/" + wait_until(lambda: [each["id"] for each in key("GET", path)["merge_requests"] if each["status"] == "conflicts"], 120, "the conflict")[0]
+    key("PATCH", path, {"migration": "DELETE FROM product WHERE price = 0 AND id = 2", "with_rows": True})
+    wait_until(lambda: key("GET", path + "?wait=5")["merge_request"]["status"] == "conflicts", 120, "the second rehearsal")
+    os.write(terminal, b"s\ny\n")
+    assert command.wait(180) == 1 and b"somebody else has edited" in os.read(terminal, 65536)
+    os.close(terminal)
+    os.close(device)
+    assert rows(shop, PRICES)[0] == (1, 0)
+
+
+@pytest.mark.long
+def test_an_update_cannot_move_the_base_to_a_branch_that_the_caller_may_not_copy(api, shop):
+    staging = shop.child()
+    copy = staging.child(endpoint=False)
+    set_price(shop, 1, 11)
+    target = shop.child()
+    key = api.cluster.key("reader", "--project", shop.project_id)
+    source = target.child(endpoint=False)
+    request = open_merge(source, target, key, migration="DO $$ BEGIN RAISE 'found %', (SELECT min(name) FROM product); END $$")
+    for branch in (shop, staging):
+        protect(branch)
+    api("PATCH", shop.project, {"project": {"settings": {"project_keys_copy_protected_branches": False}}})
+    key("POST", source.path + "/restore", {"source_branch_id": copy.id, "preserve_under_name": "old"})
+    request.post("update").expect("failed", "which you cannot copy")
+    api("PATCH", staging.path, {"branch": {"protected": False}})  # The fixture deletes the project.
 
 
 def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):

@@ -64,7 +64,7 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
                 ? `It runs this migration${request.with_rows || request.kind !== 'merge' ? ', and then merges the other rows' : ', and merges no other rows'}:`
                 : 'It also runs this SQL:'}
             </p>
-            <CodeBlock text={scripts} />
+            <CodeBlock text={scripts} whole />
           </>
         )}
         <Locks request={request} />

@@ -6,6 +6,7 @@
 #include "control/api/access/access.h"
 #include "control/api/access/restricted_keys.h"
 #include "control/api/views.h"
+#include "control/core/hidden_snapshots.h"
 #include "control/state/history_timelines.h"
 
 namespace helium::api {
@@ -71,17 +72,9 @@ constexpr std::pair<std::string_view, std::string_view> kRestrictedKeyRoutes[] =
     {"POST", "P/merge_requests/:merge_request/close"},
 };
 
-// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
-const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline) {
-  const state::TimelineConfig& current = state::current_timeline_of(tenant, timeline);
-  const state::TimelineConfig* origin =
-      current.branch.is_snapshot() ? control::find_branch_by_id(tenant, current.branch.source_branch_id) : &current;
-  return origin != nullptr && origin->branch.is_protected ? origin : nullptr;
-}
-
 const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const AccessTarget& target) {
   for (const state::TimelineConfig* each = target.timeline; each != nullptr;) {
-    if (const state::TimelineConfig* origin = protected_origin(tenant, *each)) return origin;
+    if (const state::TimelineConfig* origin = control::protected_origin(tenant, *each)) return origin;
     const bool is_earlier = each->ancestor_id && target.lsn && *target.lsn < each->start_lsn;
     each = is_earlier ? tenant.find_timeline(*each->ancestor_id) : nullptr;
   }

@@ -40,14 +40,19 @@ void check_may_read_branches(Call& call, const MergeRequest& request) {
       authorize(call, Permission::kReadRows, {.timeline = branch});
   }
   // After earlier merges, the base can be a state of a third branch that is not their fork.
-  if (request.plan && !request.plan->base_request_id.empty())
-    authorize_state(call, Permission::kCopyBranch, request.plan->base);
+  if (request.plan) authorize_state(call, Permission::kCopyBranch, request.plan->base);
 }
 
 MergeRequest readable_request(Call& call, const std::string& id) {
   MergeRequest request = or_throw(merges::load_request(call.cluster, call.project().id, id));
   check_may_read_branches(call, request);
   return request;
+}
+
+bool may_copy_protected_branches(Call& call) {
+  return std::ranges::all_of(call.project().timelines, [&](const state::TimelineConfig& each) {
+    return !each.branch.is_protected || is_authorized(call, Permission::kCopyBranch, {.timeline = &each});
+  });
 }
 
 // Applies `change` to the request of the path under the cluster lock, and starts the job that the request then needs.
@@ -191,6 +196,7 @@ json create_merge_request(Call& call) {
   read_descriptions(call.body, request);
   read_choices(call.body, request.choices);
   or_throw(merges::check_choices(request, request.choices));
+  request.may_copy_protected = may_copy_protected_branches(call);
   if (failpoint_is_set(Failpoint::kPlantedBugs)) request.choices.planted_bug = call.query["planted_bug"].text();
   jobs::Login login = read_login(call);
   if (request.kind == RequestKind::kMerge)
@@ -239,7 +245,9 @@ json list_merge_requests(Call& call) {
 json get_merge_request(Call& call) {
   const MergeRequest request = readable_request(call, call.path["merge_request"]);
   const Timeout wait = read_wait(call);
-  return merge_request_response(call, or_throw(merges::await_request(call.cluster, request.tenant, request.id, wait)));
+  const MergeRequest later = or_throw(merges::await_request(call.cluster, request.tenant, request.id, wait));
+  check_may_read_branches(call, later);  // It may have another base now.
+  return merge_request_response(call, later);
 }
 
 diff::MergeReport open_merge_report(const MergeRequest& request) {
@@ -317,6 +325,18 @@ std::map<std::string, merges::Resolution> read_resolutions(const Input& input, c
   return resolutions;
 }
 
+void note_edit(Call& call, MergeRequest& request) {
+  ++request.edit_count;
+  request.may_copy_protected = may_copy_protected_branches(call);
+}
+
+json update_merge_request(Call& call) {
+  return change_merge_request(call, [&](MergeRequest& request) {
+    note_edit(call, request);
+    return merges::request_update(request);
+  });
+}
+
 json patch_merge_request(Call& call) {
   call.body.check_known_fields({"title", "description", "migration", "with_rows", "schema_only", "no_scripts", "accept",
                                 "resolutions", "resolve_all"});
@@ -332,6 +352,7 @@ json patch_merge_request(Call& call) {
         choices.resolutions[id] = resolution;
     }
     read_descriptions(call.body, request);
+    note_edit(call, request);
     return merges::change_choices(request, std::move(choices));
   });
 }
@@ -399,7 +420,7 @@ Routes merge_request_routes() {
       {"PATCH", "P/merge_requests/:merge_request", kAnyWriter, patch_merge_request},
       {"GET", "P/merge_requests/:merge_request/conflicts", kPasswords, list_report_entries<true>},
       {"GET", "P/merge_requests/:merge_request/equal_changes", kPasswords, list_report_entries<false>},
-      {"POST", "P/merge_requests/:merge_request/update", kAnyWriter, change_without_body<merges::request_update>},
+      {"POST", "P/merge_requests/:merge_request/update", kAnyWriter, update_merge_request},
       {"POST", "P/merge_requests/:merge_request/approve", kAllProjects, approve_merge_request},
       {"POST", "P/merge_requests/:merge_request/merge", kAnyWriter, apply_merge_request},
       {"POST", "P/merge_requests/:merge_request/cancel", kAnyWriter, change_without_body<merges::request_cancel>},

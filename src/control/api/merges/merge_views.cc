@@ -22,7 +22,6 @@ void add_plan_view(const merges::MergeRequest& request, json& view) {
                            : plan.base_request_id.empty()              ? "fork"
                                                                        : "merge"}};
   if (!plan.base_request_id.empty()) view["base"]["merge_request_id"] = plan.base_request_id;
-  if (!plan.diff_id.empty()) view["diff_id"] = plan.diff_id;
 }
 
 }  // namespace
@@ -56,6 +55,7 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
             {"accept", request.choices.accepted},
             {"status", status_name(request.status)},
             {"revision", request.revision},
+            {"edit_count", request.edit_count},
             {"conflict_count", request.conflict_count()},
             {"resolution_count", request.choices.resolutions.size()},
             {"approval", approval_view(call, request, target)},
@@ -79,6 +79,7 @@ json merge_request_response(Call& call, const merges::MergeRequest& request) {
   json view = merge_request_summary(call, request);
   view["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};
   if (!request.choices.migration.empty()) view["migration"] = request.choices.migration;
+  if (request.plan && !request.plan->diff_id.empty()) view["diff_id"] = request.plan->diff_id;
   if (request.plan) view["rules"] = request.plan->rules;
   if (!request.result.is_null()) view.update({{"result", request.result}, {"digest", request.digest()}});
   if (request.needs_job()) {
