@@ -245,7 +245,8 @@ Retention plan_retention(const state::TenantConfig& tenant, std::vector<MergeRec
   std::map<std::string, const MergeRecord*> matters;
   for (const MergeRecord& each : records) {
     const auto is_passed_on = [&](const std::string& id) {
-      return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id;
+      return matters.contains(id) && matters[id]->target_branch_id != each.target_branch_id &&
+             matters[id]->source_branch_id != each.target_branch_id;
     };
     if (!is_branch_gone(tenant, each.source_branch_id) || shares_merged_history(tenant, records, each) ||
         std::ranges::any_of(each.contained, is_passed_on) || std::ranges::any_of(each.in_origin, is_passed_on))

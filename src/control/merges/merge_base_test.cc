@@ -126,6 +126,13 @@ TEST_F(MergeGraph, OnlyTheNewestSnapshotsOfExistingBranchesAreRetained) {
   EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), records_.size());
 }
 
+TEST_F(MergeGraph, NothingStaysOfADeletedBranchThatWasMergedWithItsParentInBothDirections) {
+  merge("a", main_, 150, dev_);
+  merge("b", dev_, 300, main_, {"a"});
+  tenant_.find_timeline(dev_)->branch.is_purging = true;
+  EXPECT_EQ(plan_retention(tenant_, records_).obsolete_records.size(), 2);
+}
+
 TEST_F(MergeGraph, TheRecordOfADeletedBranchStaysWhileItsChangesCanArriveAgain) {
   const TimelineId staging = add(main_, 100);
   merge("a", dev_, 200, staging);

@@ -214,6 +214,7 @@ def test_a_merge_command_does_not_approve_what_somebody_else_has_added(api, shop
 @pytest.mark.long
 def test_an_update_cannot_move_the_base_to_a_branch_that_the_caller_may_not_copy(api, shop):
     staging = shop.child()
+    set_price(staging, 2, 21)
     copy = staging.child(endpoint=False)
     set_price(shop, 1, 11)
     target = shop.child()
