@@ -61,10 +61,10 @@ def test_other_kinds_of_objects_are_detected_and_stop_the_script(states):
     both.b.run("""CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w; CREATE FOREIGN TABLE f (a int) SERVER s;
                   CREATE USER MAPPING FOR app SERVER s OPTIONS (password 'secret')""", user=both.a.server.user)
     script, unsupported = both.script(both.a, both.b)
-    assert sorted(unsupported) == [
-        "aggregate public.total(integer)", "cast (public.e AS integer)", "collation public.bytes", "foreign table public.f",
-        "foreign-data wrapper w", "operator public.===(integer,integer)", "server s", "text search configuration public.words",
-        "type public.span"]
+    assert sorted(unsupported) == ["foreign table public.f", "foreign-data wrapper w", "server s"]
+    for statement in ("CREATE AGGREGATE public.total", "CREATE CAST (public.e", "CREATE COLLATION public.bytes", "CREATE OPERATOR public.===",
+                      "CREATE TEXT SEARCH CONFIGURATION public.words", "CREATE TYPE public.span"):
+        assert statement in script
     assert "Not compared: user_mappings" in script and "secret" not in script
     with pytest.raises(ScriptError, match="This script is incomplete"):
         both.a.run(script)
