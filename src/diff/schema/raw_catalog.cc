@@ -96,6 +96,8 @@ constexpr const char* kReadRawCatalog = R"(
     SELECT * FROM ({rows}
       UNION ALL SELECT classid, objid, objsubid, jsonb_build_object('extension', ARRAY[extname])
                 FROM pg_depend JOIN pg_extension e ON e.oid = refobjid AND e.tableoid = refclassid WHERE deptype = 'x'
+      UNION ALL SELECT c.tableoid, c.oid, 0, '{{"invalid index": true}}' FROM pg_constraint c
+                JOIN pg_index ON indexrelid = conindid WHERE contype <> 'f' AND NOT indisvalid
     ) r (class, object, number, fields)
     WHERE (object >= 16384 OR object = 2200) AND (class, object) NOT IN (
       SELECT classid, objid FROM pg_depend WHERE objid >= 16384 AND objsubid = 0 AND deptype = 'i')

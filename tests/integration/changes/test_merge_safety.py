@@ -154,6 +154,13 @@ def test_a_property_that_the_generator_does_not_know_stops_the_merge(fork):
     f.merge(**f.migration(changes))
 
 
+def test_the_key_of_a_partitioned_table_does_not_stay_invalid(fork):
+    f = fork("""CREATE TABLE p (id int NOT NULL) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
+                ALTER TABLE ONLY p ADD CONSTRAINT whole UNIQUE (id); CREATE UNIQUE INDEX part ON p1 (id)""")
+    f.change("ALTER TABLE p1 ADD UNIQUE USING INDEX part; ALTER INDEX whole ATTACH PARTITION part")
+    assert "invalid index" in f.blocked("unmerged_changes")["message"]
+
+
 def test_an_unchanged_target_accepts_what_its_branch_did(fork):
     f = fork("""
         CREATE TABLE list (id int PRIMARY KEY, place int UNIQUE); INSERT INTO list VALUES (1, 1), (2, 2);
