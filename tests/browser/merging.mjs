@@ -1,5 +1,5 @@
-// Makes a change on a branch, resolves a conflict, merges, undoes the merge, and merges with a migration. psql checks
-// each step.
+// Makes a change on a branch, resolves a conflict, merges, undoes the merge, and at full size merges with a
+// migration. psql checks each step.
 import assert from 'node:assert/strict';
 import { Visitor, api, launch, psql, runSteps, signInLink } from './harness.mjs';
 
@@ -77,6 +77,7 @@ await runSteps(browser, {
   },
 
   async 'run the later statements of the trial as a migration'() {
+    if (process.env.FULL_SIZE === '') return;
     const migration = 'ALTER TABLE product ADD cents int;\nUPDATE product SET cents = price * 100;';
     await user.goTo('SQL editor');
     await user.sql(

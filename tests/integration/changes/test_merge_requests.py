@@ -262,6 +262,7 @@ def test_undo_while_pgbench_writes(shop):
     assert json.loads(run(shop, "merge-request", "list", "--json").stdout) == []
 
 
+@pytest.mark.long
 def test_commands_explain_why_they_change_nothing(api, shop):
     def refused(*arguments):
         result = run(shop, *arguments, check=False)
