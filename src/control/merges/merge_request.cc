@@ -70,7 +70,8 @@ void keep_result(MergeRequest& request, json result, const std::string& job_id) 
     request.identities = result.value("identities", Identities());
     request.base_identities = result.value("base_identities", Identities());
   }
-  for (const char* field : {"scripts", "diff_digest", "code_digest", "identities", "base_identities"})
+  for (const char* field :
+       {"scripts", "diff_digest", "code_digest", "identities", "base_identities", "unused_resolutions"})
     result.erase(field);
   request.result = std::move(result);
   request.report_job_id = job_id;
@@ -255,6 +256,10 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
     const std::string previous = std::exchange(request.code_digest, code_digest);
     has_changed |= previous != code_digest && !previous.empty();
   }
+  // The review shows a resolution only with its conflict. One that stayed could take effect unseen if the conflict
+  // returned.
+  for (const std::string& id : result.value("unused_resolutions", std::vector<std::string>()))
+    has_changed |= request.choices.resolutions.erase(id) > 0;
   const json reported = result.value("scripts", json::object());
   const Scripts scripts{reported.value("before", ""), reported.value("after", "")};
   has_changed |= std::exchange(request.scripts, scripts) != scripts;

@@ -66,6 +66,19 @@ TEST_F(MergeRequests, AnUpdateThatChangesNothingKeepsTheApproval) {
   EXPECT_TRUE(request_.is_approved());
 }
 
+TEST_F(MergeRequests, AResolutionWithoutAConflictCannotBeApproved) {
+  request_.choices.resolutions = {{"gone", {"1", "edit"}}, {"used", {"1", "source"}}};
+  prepare();
+  approve_now();
+  json result = result_with("ready");
+  result["unused_resolutions"] = {"gone"};
+  ASSERT_TRUE(request_update(request_) && record_plan(request_, request_.run, plan_at(16)));
+  ASSERT_TRUE(record_rehearsal(request_, request_.run, result, "job"));
+  EXPECT_EQ(request_.choices.resolutions.size(), 1);
+  EXPECT_TRUE(request_.choices.resolutions.contains("used"));
+  EXPECT_FALSE(request_.is_approved());
+}
+
 TEST_F(MergeRequests, AnotherDiffOfTheSameStatesIsAnotherRevision) {
   const auto rehearse = [&](const char* diff_digest) {
     json result = result_with("ready");

@@ -149,6 +149,7 @@ Result<Outcome> MergeAttempt::run() {
                   : committed_xid_            ? "already_merged"
                   : outcome_.problems.empty() ? "ready"
                                               : "blocked";
+  if (outcome_.name == "ready") outcome_.unused_resolutions = log_.unused_resolutions();
   if (!commits) outcome_.xid = committed_xid_;
   return std::move(outcome_);
 }

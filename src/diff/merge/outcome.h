@@ -56,7 +56,8 @@ struct Outcome {
   std::vector<NotMerged> not_merged;
   std::vector<StoredCode> stored_code;
   std::vector<Problem> accepted;
-  std::vector<std::string> moves_left_out;  // by a merge of only the schema
+  std::vector<std::string> unused_resolutions;  // their ids, if the rehearsal has passed
+  std::vector<std::string> moves_left_out;      // by a merge of only the schema
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
   schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source

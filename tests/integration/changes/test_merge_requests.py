@@ -385,6 +385,20 @@ def test_an_approval_does_not_cover_conflicts_that_arise_later(api, shop):
 
 
 @pytest.mark.long
+def test_a_resolution_does_not_wait_for_its_conflict_to_return(shop):
+    dev = shop.child()
+    set_price(dev, 1, 11)
+    set_price(shop, 1, 0)
+    request = open_merge(dev, shop)
+    [conflict] = request.conflicts()["conflicts"]
+    request.patch(resolutions=[{"conflict_id": conflict["id"], "choice": "edit", "values": {"name": "unseen"}}]).expect("ready")
+    set_price(shop, 1, 10)
+    assert request.post("update").expect("ready")["resolution_count"] == 0
+    set_price(shop, 1, 0)
+    request.post("merge").expect("conflicts")
+
+
+@pytest.mark.long
 def test_resets_and_restores_move_the_base(api, shop):
     dev = shop.child(name="dev")
     set_price(dev, 1, 11)

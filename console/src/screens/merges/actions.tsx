@@ -2,6 +2,7 @@
 
 import { Button, Tooltip } from '@mantine/core';
 import { Check, GitMerge, RefreshCw, Undo2 } from 'lucide-react';
+import { useState } from 'react';
 import type { MergeRequest } from '../../api/changes';
 import { change } from '../../api/client';
 import { useProjectScope } from '../../shell/scope';
@@ -37,6 +38,7 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
   const { revision, approval, target_branch_name: target } = request;
   const post = (action: string, body = {}) => change('POST', `${requestPath(project.id, request.id)}/${action}`, body);
   const isReady = request.status === 'ready' && !hasDrafts;
+  const [firstRevision] = useState(revision);
   const verb = request.kind === 'merge' ? 'Merge' : 'Apply';
 
   /** The dialog keeps the revision that it shows. The server refuses it if the request has changed meanwhile. */
@@ -50,6 +52,11 @@ export function Actions(props: { request: MergeRequest; hasDrafts: boolean; show
         wide
         onSubmit={() => post(action, { revision }).then(props.showSummary)}
       >
+        {action === 'approve' && revision !== firstRevision && (
+          <p role="alert">
+            <b>This request has changed since you opened it at revision {firstRevision}. Read its changes again.</b>
+          </p>
+        )}
         <p>
           The rehearsal inserted {plural(inserted, 'row')}, updated {plural(updated, 'row')} and deleted{' '}
           {plural(deleted, 'row')}. {action === 'merge' ? 'Helium now does' : 'With your approval, any member can do'}{' '}

@@ -111,6 +111,7 @@ Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, con
       !entry["choices"].get<std::set<std::string>>().contains(std::string(to_string(resolution->choice)))) {
     resolution.reset();
   }
+  if (resolution && input_->resolutions.contains(id)) used_.insert(id);
   ++counts.conflicts;
   counts.unresolved += !resolution;
   unresolved_ += !resolution;
@@ -120,6 +121,13 @@ Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, con
   entry["stale"] = is_stale;
   HELIUM_TRY(writer_->add_conflict(counts.schema + "." + counts.name, id, resolution.has_value(), entry));
   return resolution;
+}
+
+std::vector<std::string> ConflictLog::unused_resolutions() const {
+  std::vector<std::string> ids;
+  for (const auto& [id, resolution] : input_->resolutions)
+    if (!used_.contains(id)) ids.push_back(id);
+  return ids;
 }
 
 Status ConflictLog::add_equal_change(const TableLayout& table, const RowVersions& row, const Verdict& verdict,

@@ -9,6 +9,7 @@
 #include <memory>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -49,6 +50,8 @@ class ConflictLog {
 
   // Returns the problem that the unresolved conflicts are, if there are any.
   std::optional<Problem> problem() const;
+  // Returns the ids of the given resolutions that have decided no conflict so far.
+  std::vector<std::string> unused_resolutions() const;
   Status finish() { return writer_->finish(); }
 
  private:
@@ -59,6 +62,7 @@ class ConflictLog {
   const MergeInput* input_;
   std::unique_ptr<MergeReportWriter> writer_;
   std::optional<MergeReport> reviewed_;
+  std::set<std::string> used_;  // the ids of given resolutions
   int64_t unresolved_ = 0;
   bool has_serial_keys_ = false;
 };
