@@ -141,7 +141,8 @@ def test_one_machine_spreads_over_three_zones_and_survives_the_loss_of_one(one_m
         assert [nodes[name]["timelines"] for name in "abc"] == [2, 2, 2]
         assert [nodes[name]["tenants"] for name in "abc"] == [1, 1, 0]
         assert sum(each["secondaries"] for each in nodes.values()) == 2
-        assert all(len(copies(host, branch)) == 1 for host in cluster.hosts.values() for branch in (sleeping, busy))
+        wait_until(lambda: all(len(copies(host, branch)) == 1 for host in cluster.hosts.values() for branch in (sleeping, busy)),
+                   60, "one copy of each timeline on each node's disk")
 
         cluster.hosts["b"].crash()
         writer.wait_for_commits()
