@@ -4413,7 +4413,7 @@ components:
     MergeConflict:
       type: object
       properties:
-        id: {type: string, description: 'The id, which is the same in every rehearsal. An equal change has none.'}
+        id: {type: string, description: 'The id, which is the same in every rehearsal. A row that both sides changed without a conflict has none.'}
         version: {type: string, description: It changes when one of the three rows does.}
         schema: {type: string, description: The table's schema.}
         table: {type: string, description: The table's name.}
