@@ -12,6 +12,7 @@ std::string_view role_name(Role role) {
     case Role::kReader: return "read-only compute";
     case Role::kReplica: return "replica";
     case Role::kNode: return "node";
+    case Role::kOperator: return "cluster operator";
   }
   return "unknown role";
 }
@@ -29,6 +30,7 @@ bool permits(const Claims& claims, Action action, const std::optional<TenantTime
     case Role::kReader: return is_own && is(kReadTimelineStatus, kLease, kReadPages, kStreamWal);
     case Role::kReplica: return is_own && is(kStreamWal);
     case Role::kNode: return is(kCallAsNode);
+    case Role::kOperator: return is(kOperate);
   }
   return false;
 }

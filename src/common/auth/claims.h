@@ -20,6 +20,8 @@ enum class Role : uint8_t {
   kReader = 6,   // A read-only endpoint. It gets a new token each time it starts.
   kReplica = 7,  // An external WAL consumer, such as a stock standby or pg_receivewal.
   kNode = 8,     // The agent of a node.
+  // The second token of the command line and helium_control. They never send it to a storage daemon.
+  kOperator = 9,
 };
 std::string_view role_name(Role role);
 
@@ -38,7 +40,7 @@ struct Claims {
 };
 
 enum class Action {
-  kManage,              // Make any HTTP call that kReadTimelineStatus and kLease do not cover.
+  kManage,              // Make any HTTP call that no other action covers.
   kReadTimelineStatus,  // Read a timeline's WAL positions and members from a safekeeper.
   kLease,               // Take or renew a lease, which protects the data at an LSN from garbage collection.
   kReadPages,
@@ -50,6 +52,7 @@ enum class Action {
   kPublish,  // Publish progress to the broker.
   kSubscribe,
   kCallAsNode,  // Make the requests with which a node reports its state and gets its orders.
+  kOperate,     // Make a node run a command, start an endpoint, or serve a forwarded request.
 };
 
 // Returns whether `claims` allow `action`. `timeline` is the timeline that the action applies to, if any.

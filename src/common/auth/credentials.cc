@@ -125,6 +125,7 @@ bool is_valid_from(const Trust& trust, const Claims& claims, const Peer& peer, N
 
 std::string encode_credentials(const Credentials& credentials) {
   std::string own = fmt::format("token {}\n", credentials.token);
+  if (!credentials.operator_token.empty()) own += fmt::format("operator-token {}\n", credentials.operator_token);
   if (!credentials.admin_verifier.empty()) own += fmt::format("verifier {}\n", credentials.admin_verifier);
   if (credentials.node_key) own += fmt::format("node-key {}\n", key_text(credentials.node_key->bytes));
   return encode_lines(kCredentialsKind, credentials.trust, own);
@@ -135,6 +136,7 @@ Result<Credentials> decode_credentials(std::string_view text) {
   HELIUM_ASSIGN(Trust trust, decode_trust(lines));
   if (!unverified_claims(value_of(lines, "token"))) return fail(ErrorCode::kCorrupt, "the token is malformed");
   Credentials credentials{std::move(trust), value_of(lines, "token"), value_of(lines, "verifier")};
+  credentials.operator_token = value_of(lines, "operator-token");
   if (lines.contains("node-key")) {
     HELIUM_ASSIGN(credentials.node_key.emplace().bytes, decode_key(value_of(lines, "node-key")));
   }

@@ -54,6 +54,7 @@ struct Credentials {
   // other processes.
   std::string admin_verifier;
   std::optional<SecretKey> node_key{};  // The TLS key of the process's node. Endpoints do not get it.
+  std::string operator_token{};         // Only the control plane has one.
   friend bool operator==(const Credentials&, const Credentials&) = default;
 };
 std::string encode_credentials(const Credentials& credentials);

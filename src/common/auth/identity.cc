@@ -174,6 +174,12 @@ ClientToken own_client_token() {
   return snapshot ? ClientToken{snapshot->credentials.token, snapshot->owner} : ClientToken{};
 }
 
+ClientToken own_operator_token() {
+  const auto snapshot = credentials_file().current();
+  if (!snapshot) return {};
+  return {.token = snapshot->credentials.operator_token, .server_uid = snapshot->owner, .allows_storage_user = false};
+}
+
 bool has_nodes() {
   const auto snapshot = credentials_file().current();
   return snapshot && !snapshot->credentials.trust.nodes.empty();

@@ -49,9 +49,12 @@ NodeTls own_node_tls();
 struct ClientToken {
   std::string token;
   std::optional<uid_t> server_uid;  // The server must run as this user or as root. nullopt allows any server.
+  bool allows_storage_user = true;  // If `server_uid` is root, the server may also run as the storage user.
 };
 // Returns this process's token for the cluster's daemons, which must run as the user that owns the keys.
 ClientToken own_client_token();
+// Returns the token for Action::kOperate, which is empty unless this process has the control plane's credentials.
+ClientToken own_operator_token();
 
 // -- Server side
 

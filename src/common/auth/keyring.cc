@@ -93,6 +93,8 @@ Status write_credentials(const fs::path& dir, const std::string& process_name, c
 Credentials Keyring::credentials_for(const Claims& claims) const {
   Credentials credentials{state_.trust, sign_token(state_.signer, claims), ""};
   if (claims.role == Role::kCompute) credentials.admin_verifier = state_.admin_verifier;
+  if (claims.role == Role::kControl)
+    credentials.operator_token = sign_token(state_.signer, {.role = Role::kOperator, .node = claims.node});
   if (claims.role != Role::kSafekeeper) credentials.trust.replicas.clear();
   return credentials;
 }

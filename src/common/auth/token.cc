@@ -106,7 +106,7 @@ std::optional<Claims> unverified_claims(std::string_view token) {
   ByteReader in(ByteView(*bytes).subspan(kKeyIdSize));
   Claims claims{static_cast<Role>(in.u8()), in.u64(), {{in.array<16>()}, {in.array<16>()}}};
   if (token.starts_with(kNodeTokenPrefix)) claims.node = in.u64();
-  if (claims.role < Role::kControl || claims.role > Role::kNode) return std::nullopt;
+  if (claims.role < Role::kControl || claims.role > Role::kOperator) return std::nullopt;
   return claims;
 }
 

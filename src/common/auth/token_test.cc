@@ -55,9 +55,10 @@ TEST(Token, ReplicaTokensAreCheckedByTheListAndOthersByTheKey) {
 TEST(Claims, AreLimitedToTheirTimelineAndRole) {
   const std::optional<TenantTimelineId> others[] = {std::nullopt, TenantTimelineId{{{1}}, {{3}}},
                                                     TenantTimelineId{{{3}}, {{2}}}};
-  for (uint8_t number = 1; number <= 7; ++number) {
+  for (uint8_t number = 1; number <= 9; ++number) {
     const Claims claims{static_cast<Role>(number), 1, kOwnTimeline};
     EXPECT_EQ(permits(claims, Action::kManage, kOwnTimeline), claims.role == Role::kControl);
+    EXPECT_EQ(permits(claims, Action::kOperate, kOwnTimeline), claims.role == Role::kOperator);
     EXPECT_EQ(permits(claims, Action::kWriteWal, kOwnTimeline), claims.role == Role::kCompute);
     EXPECT_EQ(permits(claims, Action::kPublish, kOwnTimeline), claims.role == Role::kSafekeeper);
     for (int action = 0; claims.role >= Role::kBroker && action <= static_cast<int>(Action::kSubscribe); ++action) {

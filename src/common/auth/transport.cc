@@ -20,7 +20,7 @@ Status check_local_server(const Fd& socket, const ClientToken& client_token, Tim
   HELIUM_ASSIGN(const uid_t owner, peer_owner(socket.get(), timeout));
   if (owner == *client_token.server_uid || owner == 0) return {};
   // In a cluster that belongs to root, the storage daemons have a user of their own.
-  if (*client_token.server_uid == 0 && is_storage_user(owner)) return {};
+  if (*client_token.server_uid == 0 && client_token.allows_storage_user && is_storage_user(owner)) return {};
   return fail(ErrorCode::kUnavailable,
               fmt::format("the port belongs to a process of another user (uid {}), so no token was sent", owner));
 }

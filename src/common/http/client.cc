@@ -164,18 +164,29 @@ std::optional<Error> decode_error(const Response& response) {
                .hint = body["hint"].is_string() ? body["hint"].get<std::string>() : ""};
 }
 
+// Repeats the request if a key rotation has replaced its token meanwhile.
+Result<Response> request_with(auth::ClientToken (*current_token)(), const HostPort& server, std::string_view method,
+                              const std::string& path, const std::string& body, Timeout timeout) {
+  while (true) {
+    const auth::ClientToken pass = current_token();
+    Result<Response> response = request(pass, server, method, path, body, timeout);
+    const bool was_rotated_out = response && response->status == 401 && current_token().token != pass.token;
+    if (!was_rotated_out) return response;
+  }
+}
+
 }  // namespace
 
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body, Timeout timeout) {
   if (path == "/v1/status" || path == "/metrics")
     return request(auth::ClientToken(), server, method, path, json_body, timeout);
-  while (true) {
-    const auth::ClientToken pass = auth::own_client_token();
-    Result<Response> response = request(pass, server, method, path, json_body, timeout);
-    const bool was_rotated_out = response && response->status == 401 && auth::own_client_token().token != pass.token;
-    if (!was_rotated_out) return response;
-  }
+  return request_with(auth::own_client_token, server, method, path, json_body, timeout);
+}
+
+Result<Response> post_as_operator(const HostPort& server, const std::string& path, const std::string& body,
+                                  Timeout timeout) {
+  return request_with(auth::own_operator_token, server, "POST", path, body, timeout);
 }
 
 Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method,

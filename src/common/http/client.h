@@ -23,6 +23,9 @@ namespace helium::http {
 // `path` may include a query. `timeout` limits each wait for the server, not the whole request.
 Result<Response> request(const HostPort& server, std::string_view method, const std::string& path,
                          const std::string& json_body = "", Timeout timeout = std::chrono::seconds(30));
+// Sends a POST with the operator token, to a route that requires auth::Action::kOperate.
+Result<Response> post_as_operator(const HostPort& server, const std::string& path, const std::string& body,
+                                  Timeout timeout);
 // Sends a request with the token in `pass`, after checking that the server runs as the user that `pass` names.
 Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
                          const std::string& path, const std::string& json_body, Timeout timeout);

@@ -90,10 +90,11 @@ class ComputeService {
 Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
   const auto service = std::make_shared<ComputeService>();
   HELIUM_TRY(service->borrow_cluster());
-  server.route("POST", control::kComputeOrderPath, [service](const http::Request& request) {
+  const auto execute = [service](const http::Request& request) {
     return http::Response{200, control::encode_compute_reply(service->execute(request.body)),
                           "application/octet-stream"};
-  });
+  };
+  server.route("POST", control::kComputeOrderPath, execute, auth::Action::kOperate);
   const auto wake = [service](const http::Request& request) {
     const Status woken = service->wake(request);
     return woken ? http::Response{200, "{}"} : http::error_response(woken.error());

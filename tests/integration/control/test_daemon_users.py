@@ -53,7 +53,7 @@ def test_storage_and_the_proxy_are_not_root_and_are_out_of_reach_of_postgresql(m
     assert not succeeds(storage, "ls", "keys", cwd=cluster.repo)
     with pytest.raises(urllib.error.HTTPError) as refusal:  # http() sends the control plane's token, which storage sees too.
         http("POST", cluster.api_port + 1, "/v1/forward", {})
-    assert refusal.value.code == 400
+    assert refusal.value.code == 403
     # The control plane writes its backup as the storage user. Files that are not Helium's keep their owner.
     wait_until(lambda: list(store.glob("control/*/*")), what="the backup of the state")
     assert (store / "control").stat().st_uid == storage and (store / "notes").stat().st_uid == 0

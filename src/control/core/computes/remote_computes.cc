@@ -51,7 +51,7 @@ Error node_outage(const state::NodeConfig& node, std::string detail) {
 
 Result<ComputeReply> post_compute_order(const state::NodeConfig& node, const ComputeOrder& order, Timeout timeout) {
   const Result<std::string> body = http::expect_ok(
-      http::request({node.host, node.port}, "POST", kComputeOrderPath, node::encode_message(order), timeout));
+      http::post_as_operator({node.host, node.port}, kComputeOrderPath, node::encode_message(order), timeout));
   silent_nodes.record(node.id, body || body.error().code != ErrorCode::kTimeout);
   if (!body) return fail(node_outage(node, body.error().description()));
   return decode_compute_reply(*body);

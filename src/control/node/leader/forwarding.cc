@@ -56,7 +56,7 @@ std::string encode_forwarded(const std::string& name, const http::Request& reque
 }
 
 http::Response serve_forwarded(const http::Request& outer) {
-  // The storage daemons see the control plane's token, and must not be able to act as the operator with it.
+  // Without nodes, authentication may be off.
   if (!auth::has_nodes())
     return http::error_response({ErrorCode::kInvalid, "this cluster has no nodes that could forward"});
   if (!is_leader()) return http::error_response({ErrorCode::kUnavailable, "this control node is not the leader"});
@@ -101,7 +101,7 @@ Result<http::Response> send_to_leader(const KnownLeader& leader, const std::stri
   std::future<Result<std::string>> received = outcome->get_future();
   HELIUM_ASSIGN(std::thread thread, start_thread([leader, message, outcome] {
                   outcome->set_value(http::expect_ok(
-                      http::request(leader.address, "POST", "/v1/forward", message, kForwardedRequestTimeout)));
+                      http::post_as_operator(leader.address, "/v1/forward", message, kForwardedRequestTimeout)));
                 }));
   thread.detach();
   while (received.wait_for(100ms) != std::future_status::ready) {
@@ -153,7 +153,7 @@ http::Server::Handler on_leader(const std::string& name, http::Server::Handler h
 }
 
 void add_leader_routes(http::Server& server) {
-  server.route("POST", "/v1/forward", serve_forwarded);
+  server.route("POST", "/v1/forward", serve_forwarded, auth::Action::kOperate);
   server.route("GET", "/v1/leader", [](const http::Request&) {
     const KnownLeader leader = has_lost_majority() ? KnownLeader() : known_leader().value_or(KnownLeader());
     return http::Response{200, nlohmann::json{{"node", leader.node}, {"epoch", leader.epoch}}.dump()};

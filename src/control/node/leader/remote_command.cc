@@ -68,7 +68,7 @@ Result<process::ProgramResult> run_command_on(const state::NodeConfig& node, con
   const auto outcome = std::make_shared<std::promise<Result<std::string>>>();
   std::future<Result<std::string>> received = outcome->get_future();
   HELIUM_ASSIGN(std::thread thread, start_thread([address, body = encode_message(command), outcome] {
-                  outcome->set_value(http::expect_ok(http::request(address, "POST", "/v1/command", body, 24h)));
+                  outcome->set_value(http::expect_ok(http::post_as_operator(address, "/v1/command", body, 24h)));
                 }));
   thread.detach();
   while (received.wait_for(3s) != std::future_status::ready) {
@@ -82,10 +82,11 @@ Result<process::ProgramResult> run_command_on(const state::NodeConfig& node, con
 }
 
 void add_command_route(http::Server& server) {
-  server.route("POST", "/v1/command", [](const http::Request& request) {
+  const auto serve = [](const http::Request& request) {
     const Result<std::string> body = serve_command(request.body);
     return body ? http::Response{200, *body} : http::error_response(body.error());
-  });
+  };
+  server.route("POST", "/v1/command", serve, auth::Action::kOperate);
 }
 
 }  // namespace helium::node
