@@ -10,7 +10,7 @@ add_sources(helium_vfs preload/read_only.cc
   preload/postgres/base_backup.cc preload/postgres/cancellation.cc shared/process_identity.cc
   preload/outbox.cc preload/postgres/statistics.cc preload/postgres/old_wal.cc preload/postgres/launcher.cc preload/postgres/shared_memory.cc
   preload/postgres/new_files.cc preload/postgres/new_sequences.cc preload/postgres/token_claims.cc
-  preload/postgres/forced_row_security.cc preload/postgres/parallel_memory.cc preload/postgres/session_report.cc
+  preload/postgres/tables/forced_row_security.cc preload/postgres/parallel_memory.cc preload/postgres/session_report.cc
   preload/postgres/trusted_extensions.cc preload/postgres/file_access.cc preload/postgres/catalog_writes.cc preload/postgres/demotion.cc
   preload/postgres/superuser_sql.cc preload/postgres/roles/former_owners.cc preload/postgres/roles/copy_loader.cc
   shared/arena.cc shared/path_map.cc shared/tablespace_files.cc shared/wal_reserve.cc

@@ -15,7 +15,7 @@ namespace helium::diff {
 Result<std::unique_ptr<Session>> open_state(const nlohmann::json& connection);
 
 // Returns COPY (query) TO STDOUT, in the form that lets the owner read tables with FORCE ROW LEVEL SECURITY on Helium's
-// servers (compute/vfs/preload/postgres/forced_row_security.h).
+// servers (compute/vfs/preload/postgres/tables/forced_row_security.h).
 std::string copy_statement(const std::string& query);
 
 // Runs a query that returns one row, and returns that row in COPY's text format. Returns nothing if the server reports

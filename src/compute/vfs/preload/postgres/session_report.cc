@@ -20,7 +20,7 @@
 #include <initializer_list>
 #include <string_view>
 
-#include "compute/vfs/preload/postgres/raise_error.h"
+#include "compute/vfs/preload/postgres/utility_hook.h"
 #include "compute/vfs/preload/postgres/server_version.h"
 
 namespace helium::vfs {
@@ -37,11 +37,7 @@ using AccessHook = void (*)(int access, uint32_t catalog, uint32_t object, int c
 
 struct SessionSymbols {
   const ProtocolMethods** methods;
-  UtilityHook* utility_hook;
-  UtilityHook run_utility;
   AccessHook* access_hook;
-  int (*tag_of)(void* statement);
-  const char* (*tag_name)(int tag);
   void (*temporary_schemas)(uint32_t* schema, uint32_t* toast_schema);
   const char* (*current_value)(const char* name, bool missing_ok, bool restrict_privileged);
   const char* (*initial_value)(const char* name);
@@ -52,9 +48,7 @@ struct SessionSymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(methods, "PqCommMethods") && find_symbol(utility_hook, "ProcessUtility_hook") &&
-           find_symbol(run_utility, "standard_ProcessUtility") && find_symbol(access_hook, "object_access_hook") &&
-           find_symbol(tag_of, "CreateCommandTag") && find_symbol(tag_name, "GetCommandTagName") &&
+    return find_symbol(methods, "PqCommMethods") && find_symbol(access_hook, "object_access_hook") &&
            find_symbol(temporary_schemas, "GetTempNamespaceState") && find_symbol(current_value, "GetConfigOption") &&
            find_symbol(initial_value, "GetConfigOptionResetString") &&
            find_symbol(settings_size, "EstimateGUCStateSpace") &&
@@ -77,7 +71,7 @@ AccessHook g_next_access_hook = nullptr;
 
 void watch_utility(void* statement, const char* text, bool is_read_only, int context, void* parameters,
                    void* environment, void* destination, void* completion) {
-  const std::string_view tag = session_symbols().tag_name(session_symbols().tag_of(statement));
+  const std::string_view tag = command_tag(statement);
   if (tag != "BEGIN" && tag != "START TRANSACTION" && tag != "COMMIT" && tag != "ROLLBACK" && tag != "SAVEPOINT" &&
       tag != "RELEASE")
     g_needs_report = true;
@@ -240,9 +234,8 @@ bool begin_session_reports() {
     return false;
   }
   g_is_for_tokens = strcmp(kind, "tokens") == 0;
-  g_next_utility_hook = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.run_utility;
+  g_next_utility_hook = add_utility_hook(watch_utility);
   g_next_access_hook = *pg.access_hook;
-  *pg.utility_hook = watch_utility;
   *pg.access_hook = watch_access;
   return true;
 }

@@ -7,7 +7,7 @@
 
 #include "compute/vfs/preload/hook.h"
 #include "compute/vfs/preload/postgres/roles/copy_loader.h"
-#include "compute/vfs/preload/postgres/forced_row_security.h"
+#include "compute/vfs/preload/postgres/tables/forced_row_security.h"
 #include "compute/vfs/preload/postgres/roles/former_owners.h"
 #include "compute/vfs/preload/postgres/parallel_memory.h"
 #include "compute/vfs/preload/postgres/token_claims.h"

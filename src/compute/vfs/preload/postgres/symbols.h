@@ -9,10 +9,6 @@
 
 namespace helium::vfs {
 
-// The type of ProcessUtility_hook.
-using UtilityHook = void (*)(void* statement, const char* text, bool is_read_only, int context, void* parameters,
-                             void* environment, void* receiver, void* completion);
-
 // Sets `target` to the address of a function or variable of PostgreSQL. If the program does not have it, sets `target`
 // to null and returns false.
 template <typename T>

@@ -5,7 +5,7 @@
 
 #include <string_view>
 
-#include "compute/vfs/preload/postgres/raise_error.h"
+#include "compute/vfs/preload/postgres/utility_hook.h"
 
 namespace helium::vfs {
 namespace {
@@ -13,11 +13,7 @@ namespace {
 using AccessHook = void (*)(int access, uint32_t catalog, uint32_t object, int column, void* argument);
 
 struct LoaderSymbols {
-  UtilityHook* utility_hook;
-  UtilityHook standard_utility;
   AccessHook* access_hook;
-  int (*tag_of)(void* statement);
-  const char* (*name_of_tag)(int tag);
   uint32_t (*session_user)();
   bool (*is_superuser)(uint32_t);
   bool (*in_restricted_operation)();
@@ -25,9 +21,7 @@ struct LoaderSymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(utility_hook, "ProcessUtility_hook") &&
-           find_symbol(standard_utility, "standard_ProcessUtility") && find_symbol(access_hook, "object_access_hook") &&
-           find_symbol(tag_of, "CreateCommandTag") && find_symbol(name_of_tag, "GetCommandTagName") &&
+    return find_symbol(access_hook, "object_access_hook") &&
            find_symbol(session_user, "GetSessionUserId") && find_symbol(is_superuser, "superuser_arg") &&
            find_symbol(in_restricted_operation, "InSecurityRestrictedOperation") &&
            find_symbol(client_statement, "debug_query_string");
@@ -45,10 +39,9 @@ void check_statement_of_function(bool changes_setting) {
 
 void run_utility_of_loader(void* statement, const char* text, bool is_read_only, int context, void* parameters,
                            void* environment, void* receiver, void* completion) {
-  constexpr int kFromClient = 0, kPartOfOther = 3;  // PROCESS_UTILITY_TOPLEVEL, PROCESS_UTILITY_SUBCOMMAND
-  const LoaderSymbols& pg = postgres_symbols<LoaderSymbols>();
-  if (context != kFromClient && context != kPartOfOther)
-    check_statement_of_function(strcmp(pg.name_of_tag(pg.tag_of(statement)), "SET") == 0);
+  constexpr int kPartOfOther = 3;  // PROCESS_UTILITY_SUBCOMMAND
+  if (context != kUtilityFromClient && context != kPartOfOther)
+    check_statement_of_function(strcmp(command_tag(statement), "SET") == 0);
   g_utility_hook_after_loader(statement, text, is_read_only, context, parameters, environment, receiver, completion);
 }
 
@@ -69,9 +62,8 @@ void check_access_of_loader(int access, uint32_t catalog, uint32_t object, int c
 void restrict_copy_loader() {
   const LoaderSymbols& pg = postgres_symbols<LoaderSymbols>();
   if (!pg.is_complete) return raise_error("0A000", "this release of PostgreSQL lacks a function that Helium needs");
-  g_utility_hook_after_loader = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.standard_utility;
+  g_utility_hook_after_loader = add_utility_hook(run_utility_of_loader);
   g_access_hook_after_loader = *pg.access_hook;
-  *pg.utility_hook = run_utility_of_loader;
   *pg.access_hook = check_access_of_loader;
 }
 

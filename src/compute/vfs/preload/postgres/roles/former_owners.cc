@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "compute/vfs/preload/postgres/superuser_sql.h"
-#include "compute/vfs/preload/postgres/symbols.h"
+#include "compute/vfs/preload/postgres/utility_hook.h"
 
 namespace helium::vfs {
 namespace {
@@ -35,17 +35,11 @@ constexpr const char* kPlanRemovals = R"(
     WHERE creates_roles AND admin_option AND grantor = 10 AND roleid IN (TABLE members)) s (statement))";
 
 struct FormerOwnerSymbols {
-  UtilityHook* utility_hook;
-  UtilityHook standard_utility;
-  int (*tag_of)(void* statement);
-  const char* (*name_of_tag)(int tag);
   char* (*format)(const char* format, ...);
   bool is_complete;
 
   bool load() {
-    return find_symbol(utility_hook, "ProcessUtility_hook") &&
-           find_symbol(standard_utility, "standard_ProcessUtility") && find_symbol(tag_of, "CreateCommandTag") &&
-           find_symbol(name_of_tag, "GetCommandTagName") && find_symbol(format, "psprintf");
+    return find_symbol(format, "psprintf");
   }
 };
 
@@ -60,7 +54,7 @@ void run_and_demote_former_owners(void* statement, const char* text, bool is_rea
                                   void* environment, void* receiver, void* completion) {
   const FormerOwnerSymbols& pg = postgres_symbols<FormerOwnerSymbols>();
   const char* const owners =
-      can_end_membership(pg.name_of_tag(pg.tag_of(statement)), text) ? select_as_superuser(kListOwners) : nullptr;
+      can_end_membership(command_tag(statement), text) ? select_as_superuser(kListOwners) : nullptr;
   const char* const plan = owners != nullptr ? pg.format(kPlanRemovals, owners) : nullptr;
   g_utility_hook_after_owners(statement, text, is_read_only, context, parameters, environment, receiver, completion);
   const char* const removals = plan != nullptr ? select_as_superuser(plan) : nullptr;
@@ -72,8 +66,7 @@ void run_and_demote_former_owners(void* statement, const char* text, bool is_rea
 void watch_for_former_owners() {
   const FormerOwnerSymbols& pg = postgres_symbols<FormerOwnerSymbols>();
   if (!pg.is_complete) return;
-  g_utility_hook_after_owners = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.standard_utility;
-  *pg.utility_hook = run_and_demote_former_owners;
+  g_utility_hook_after_owners = add_utility_hook(run_and_demote_former_owners);
 }
 
 }  // namespace helium::vfs

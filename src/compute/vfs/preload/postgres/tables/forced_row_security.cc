@@ -1,23 +1,18 @@
-#include "compute/vfs/preload/postgres/forced_row_security.h"
+#include "compute/vfs/preload/postgres/tables/forced_row_security.h"
 
 #include <stdint.h>
 #include <string.h>
 
-#include "compute/vfs/preload/postgres/symbols.h"
+#include "compute/vfs/preload/postgres/utility_hook.h"
 
 namespace helium::vfs {
 namespace {
 
 constexpr int kNoForceRowSecurity = 4;  // SECURITY_NOFORCE_RLS
-constexpr int kTopLevelUtility = 0;     // PROCESS_UTILITY_TOPLEVEL
 
 struct RowSecuritySymbols {
-  UtilityHook* utility_hook;
-  UtilityHook standard_utility;
   const bool* row_security;
   void* const* subscription_worker;
-  int (*tag_of)(void* statement);
-  const char* (*name_of_tag)(int tag);
   void (*get_user)(uint32_t* role, int* flags);
   void (*set_user)(uint32_t role, int flags);
   uint32_t (*find_role)(const char* name, bool missing_ok);
@@ -27,12 +22,10 @@ struct RowSecuritySymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(utility_hook, "ProcessUtility_hook") &&
-           find_symbol(standard_utility, "standard_ProcessUtility") && find_symbol(row_security, "row_security") &&
+    return find_symbol(row_security, "row_security") &&
            find_symbol(subscription_worker, "MyLogicalRepWorker") && find_symbol(get_user, "GetUserIdAndSecContext") &&
            find_symbol(set_user, "SetUserIdAndSecContext") && find_symbol(find_role, "get_role_oid") &&
-           find_symbol(has_privileges_of, "has_privs_of_role") && find_symbol(tag_of, "CreateCommandTag") &&
-           find_symbol(name_of_tag, "GetCommandTagName") && find_symbol(register_callback, "RegisterXactCallback") &&
+           find_symbol(has_privileges_of, "has_privs_of_role") && find_symbol(register_callback, "RegisterXactCallback") &&
            find_symbol(setting, "GetConfigOption");
   }
 };
@@ -65,8 +58,8 @@ void on_utility_statement(void* statement, const char* text, bool is_read_only, 
   uint32_t role = 0;
   int flags = 0;
   pg.get_user(&role, &flags);
-  const bool is_exempt = context == kTopLevelUtility && !*pg.row_security &&
-                         transfers_whole_table(pg.name_of_tag(pg.tag_of(statement)), text) &&
+  const bool is_exempt = context == kUtilityFromClient && !*pg.row_security &&
+                         transfers_whole_table(command_tag(statement), text) &&
                          is_owner_of_database(role);
   if (is_exempt) pg.set_user(role, flags | kNoForceRowSecurity);
   g_utility_hook_after_exemption(statement, text, is_read_only, context, parameters, environment, receiver, completion);
@@ -88,8 +81,7 @@ void exempt_subscription_worker(int, void*) {
 void install_row_security_hooks() {
   const RowSecuritySymbols& pg = row_security_symbols();
   if (!pg.is_complete) return;
-  g_utility_hook_after_exemption = *pg.utility_hook != nullptr ? *pg.utility_hook : pg.standard_utility;
-  *pg.utility_hook = on_utility_statement;
+  g_utility_hook_after_exemption = add_utility_hook(on_utility_statement);
   // A build with assertions checks that a transaction starts without flags.
   if (strcmp(pg.setting("debug_assertions", false, false), "off") == 0)
     pg.register_callback(exempt_subscription_worker, nullptr);
