@@ -47,7 +47,7 @@ inline constexpr LockMode kLockModes[] = {{"ROW EXCLUSIVE", "RowExclusiveLock", 
                                           {"SHARE ROW EXCLUSIVE", "ShareRowExclusiveLock", "writes"},
                                           {"EXCLUSIVE", "ExclusiveLock", "writes"},
                                           {"ACCESS EXCLUSIVE", "AccessExclusiveLock", "reads and writes"}};
-inline constexpr size_t kExclusiveLock = 4;
+inline constexpr size_t kShareLock = 2, kExclusiveLock = 4;
 
 // The relations of users before a merge has changed anything. Errors: those of the session.
 class RelationsBefore {
@@ -56,7 +56,7 @@ class RelationsBefore {
 
   // Returns statements that take these locks, as far as LOCK TABLE can and the role may.
   std::vector<Lock> statements_for(const std::vector<RelationLock>& locks) const;
-  // Returns the strongest lock that the session holds on each of the relations.
+  // Returns the strongest lock that the session holds on each of the relations, with the strongest first.
   Result<std::vector<RelationLock>> held_locks(Session& session) const;
 
  private:

@@ -367,8 +367,11 @@ Status MergeAttempt::lock_rows() {
     locks.push_back({"table " + table.layout().display_name(),
                      fmt::format("LOCK TABLE {} IN EXCLUSIVE MODE", table.sql().target())});
   }
-  const bool holds_tables = (locked_at_ || !locks.empty()) && !job_.locks_whole_tables;
+  const bool has_run_sql = locked_at_.has_value();
   HELIUM_TRY(lock_tables(std::move(locks)));
+  HELIUM_ASSIGN(const std::vector<RelationLock> held, relations_.held_locks(session_));
+  const bool blocks_writers = !held.empty() && held.front().mode >= kShareLock;
+  const bool holds_tables = (has_run_sql || blocks_writers) && !job_.locks_whole_tables;
   activity_ = "lock the rows and sequences";
   HELIUM_ASSIGN(locks, find_sequence_locks(session_, wanted_sequences()));
   for (StagedTable& table : tables_)

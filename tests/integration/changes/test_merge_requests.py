@@ -248,6 +248,34 @@ def test_a_script_in_the_rehearsal_cannot_reach_the_target(api, shop):
     wait_for_clean_up(shop, snapshots=0)
 
 
+def check_merge_beside_an_open_transaction(main):
+    main.sql("""CREATE TABLE note (id int PRIMARY KEY, edits int, parent int REFERENCES note) PARTITION BY RANGE (id);
+                CREATE TABLE rest PARTITION OF note DEFAULT; INSERT INTO note VALUES (1, 0), (2, 0);
+                CREATE FUNCTION counted() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.edits = new.edits + 1; RETURN new; END';
+                CREATE TRIGGER counted BEFORE UPDATE ON note FOR EACH ROW EXECUTE FUNCTION counted();
+                ALTER TABLE note ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY second ON note USING (id = 2)""")
+    dev = main.child()
+    dev.sql("UPDATE rest SET id = id WHERE id = 1")
+    with main.connect() as application:
+        application.execute("BEGIN; UPDATE note SET id = id")
+        assert {each["mode"] for each in merge(dev, main)["result"]["locks"]} == {"ROW EXCLUSIVE"}
+        application.execute("COMMIT; UPDATE note SET id = id")
+    assert rows(main, "SELECT id, edits FROM rest ORDER BY id") == [(1, 1), (2, 2)]
+
+
+def test_triggers_and_forced_row_security_do_not_make_a_merge_lock_the_table(shop):
+    check_merge_beside_an_open_transaction(shop)
+    # The comment with which the merge asks for that switches off neither a foreign key nor another role's protection.
+    alter = "/* helium: without blocking: {} {} {} */ ALTER TABLE IF EXISTS missing FORCE ROW LEVEL SECURITY"
+    with shop.connect() as session:
+        for table, trigger, is_internal in rows(shop, "SELECT tgrelid, oid, tgconstraint <> 0 FROM pg_trigger"):
+            session.execute("RESET ROLE" if is_internal else "SET ROLE pg_read_all_data")
+            session.execute(alter.format(table, trigger, "D"))
+            session.execute("SET ROLE pg_read_all_data")
+            session.execute(alter.format(table, 0, "f"))
+    assert shop.sql("SELECT bool_and(tgenabled = 'O') FROM pg_trigger") and shop.sql("SELECT count(*) FROM note") == 1
+
+
 def test_undo_while_pgbench_writes(shop):
     with Pgbench(shop).initialize():
         before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")

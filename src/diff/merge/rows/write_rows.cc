@@ -13,22 +13,26 @@ namespace helium::diff::merge {
 namespace {
 
 // Returns pairs of statements that suspend and restore something. Version 14 marks a partition's copy of a trigger as
-// internal.
+// internal. With the comments, an endpoint takes only a ROW EXCLUSIVE lock
+// (compute/vfs/preload/postgres/tables/suspensions.h).
 constexpr const char* kFindSuspensions = R"(
   WITH tree (oid) AS (SELECT $1::oid UNION SELECT relid::oid FROM pg_partition_tree($1::oid)),
-  hooks (relation, kind, name, state) AS (
-    SELECT tgrelid, 'TRIGGER', tgname, tgenabled FROM pg_trigger
+  hooks (relation, trigger, kind, name, state) AS (
+    SELECT tgrelid, oid, 'TRIGGER', tgname, tgenabled FROM pg_trigger
     WHERE tgconstraint = 0 AND (NOT tgisinternal OR tgparentid <> 0)
     UNION ALL
-    SELECT ev_class, 'RULE', rulename, ev_enabled FROM pg_rewrite WHERE ev_class = $1::oid)
-  SELECT format('ALTER TABLE ONLY %s DISABLE %s %I', relation::regclass, kind, name),
-         format('ALTER TABLE ONLY %s ENABLE %s %s %I', relation::regclass,
-                CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
-  FROM hooks WHERE relation IN (TABLE tree) AND state IN ('O', 'A')
-  UNION ALL
-  SELECT format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', oid::regclass),
-         format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', oid::regclass)
-  FROM pg_class WHERE oid = $1::oid AND relrowsecurity AND relforcerowsecurity)";
+    SELECT ev_class, NULL, 'RULE', rulename, ev_enabled FROM pg_rewrite WHERE ev_class = $1::oid),
+  changes (relation, trigger, off_state, off_clause, on_state, on_clause) AS (
+    SELECT relation, trigger, 'D', format('DISABLE %s %I', kind, name),
+           state::text, format('ENABLE %s %s %I', CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
+    FROM hooks WHERE relation IN (TABLE tree) AND state IN ('O', 'A')
+    UNION ALL
+    SELECT oid, 0::oid, 'f', 'NO FORCE ROW LEVEL SECURITY', 't', 'FORCE ROW LEVEL SECURITY'
+    FROM pg_class WHERE oid = $1::oid AND relrowsecurity AND relforcerowsecurity)
+  SELECT concat(prefix || off_state || ' */ ', alter_table, off_clause),
+         concat(prefix || on_state || ' */ ', alter_table, on_clause)
+  FROM changes, LATERAL (SELECT '/* helium: without blocking: ' || relation || ' ' || trigger || ' ',
+                                format('ALTER TABLE ONLY %s ', relation::regclass)) texts (prefix, alter_table))";
 
 // These are the counters of pg_stat_xact_user_tables, summed over each partition tree. They can include earlier
 // transactions of the session, so only their differences have a meaning.

@@ -10,6 +10,7 @@
 #include "compute/vfs/preload/postgres/tables/forced_row_security.h"
 #include "compute/vfs/preload/postgres/roles/former_owners.h"
 #include "compute/vfs/preload/postgres/parallel_memory.h"
+#include "compute/vfs/preload/postgres/tables/suspensions.h"
 #include "compute/vfs/preload/postgres/token_claims.h"
 #include "compute/vfs/preload/process.h"
 #include "compute/vfs/preload/real.h"
@@ -32,6 +33,7 @@ const char* segment_name(const char* name) {
 void extend_postmaster() {
   define_token_setting();
   install_row_security_hooks();
+  install_suspension_hook();
   watch_for_former_owners();
   limit_parallel_memory();
   if (!g_process.active()) restrict_copy_loader();
