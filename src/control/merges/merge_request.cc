@@ -83,7 +83,9 @@ void end_as_blocked(MergeRequest& request) {
   const json first = problems.empty() ? json::object() : problems[0];
   request.error = first.value("message", "the merge is blocked");
   const std::string kind = first.value("kind", "");
-  end_run(request, kind == "base_changed" || kind == "diff_changed" || kind == "code_changed" ? kFailed : kConflicts);
+  const bool is_outdated =
+      kind == "base_changed" || kind == "diff_changed" || kind == "code_changed" || kind == "conflict_ended";
+  end_run(request, is_outdated ? kFailed : kConflicts);
 }
 
 }  // namespace
@@ -249,6 +251,7 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
   // than those that the default choice decides now.
   bool has_changed =
       !request.choices.default_choice.empty() && result.value("totals", json::object()).value("conflicts", 0) > 0;
+  has_changed |= request.choices.default_choice == "target";  // The change of a conflict that has ended is now written.
   const std::string diff_digest = result.value("diff_digest", "");
   has_changed |= std::exchange(request.diff_digest, diff_digest) != diff_digest;
   // A blocked rehearsal has not got as far as the code, and its revision cannot be approved.

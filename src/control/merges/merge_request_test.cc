@@ -79,6 +79,15 @@ TEST_F(MergeRequests, AResolutionWithoutAConflictCannotBeApproved) {
   EXPECT_FALSE(request_.is_approved());
 }
 
+TEST_F(MergeRequests, AnApprovalToDiscardConflictsDoesNotOutlastThem) {
+  request_.choices.default_choice = "target";
+  prepare();
+  approve_now();
+  ASSERT_TRUE(request_update(request_));
+  prepare();
+  EXPECT_FALSE(request_.is_approved());
+}
+
 TEST_F(MergeRequests, AnotherDiffOfTheSameStatesIsAnotherRevision) {
   const auto rehearse = [&](const char* diff_digest) {
     json result = result_with("ready");

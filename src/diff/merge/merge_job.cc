@@ -392,6 +392,14 @@ Status MergeAttempt::decide() {
     if (!decided && decided.error().code == ErrorCode::kTimeout) job_.locks_whole_tables = true;
     HELIUM_TRY(decided);
   }
+  if (input_.is_rehearsal || log_.problem() || !outcome_.problems.empty()) return {};
+  HELIUM_ASSIGN(const bool has_lost_resolution, log_.has_lost_resolution());
+  if (has_lost_resolution) {
+    outcome_.problems.push_back({.kind = "conflict_ended",
+                                 .message = "a conflict has ended since the rehearsal, so the merge would write a "
+                                            "change that its resolution had discarded",
+                                 .hint = "Update the merge request, and review it again."});
+  }
   return {};
 }
 

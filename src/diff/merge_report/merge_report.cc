@@ -84,6 +84,12 @@ Result<std::optional<nlohmann::json>> MergeReport::find_conflict(std::string_vie
   return std::make_optional(std::move(entry));
 }
 
+Result<int64_t> MergeReport::count_conflicts() const {
+  HELIUM_ASSIGN(Statement statement, database_->prepare("SELECT count(*) FROM conflicts"));
+  HELIUM_TRY(statement.step());
+  return statement.number(0);
+}
+
 Result<ReportPage> MergeReport::read_page(std::string_view from, const ReportQuery& query) const {
   HELIUM_ASSIGN(Statement statement,
                 database_->prepare(fmt::format("SELECT number, entry FROM {} number > ? {} ORDER BY number", from,

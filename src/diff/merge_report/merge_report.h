@@ -63,6 +63,7 @@ class MergeReport {
   Result<ReportPage> conflicts(const ReportQuery& query) const;
   Result<ReportPage> equal_changes(const ReportQuery& query) const;
   Result<std::optional<nlohmann::json>> find_conflict(std::string_view id) const;
+  Result<int64_t> count_conflicts() const;
 
  private:
   Result<ReportPage> read_page(std::string_view from, const ReportQuery& query) const;

@@ -525,3 +525,4 @@ def test_each_version_of_postgresql(make_cluster_of, version):
     assert rows(main, "SELECT note FROM sale ORDER BY id") == [("dev",), (None,)]
     run(main, "undo", "merge", request["id"], "--yes")
     assert [len(row) for row in rows(main, "SELECT * FROM sale")] == [1]
+    check_merge_beside_an_open_transaction(main)

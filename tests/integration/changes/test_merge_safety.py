@@ -126,6 +126,17 @@ def test_a_row_of_the_target_does_not_come_to_refer_to_the_row_that_has_reused_a
     assert "rows in public.item" in f.blocked("changed_key")["message"]
 
 
+def test_a_discarded_change_is_not_written_when_its_conflict_ends(fork, tmp_path):
+    f = fork(ACCOUNTS).change("INSERT INTO account VALUES (3, 'admin')", "INSERT INTO account VALUES (3, 'guest')")
+    f.merge(mode="rehearse", default_choice="target")
+    [conflict] = f.report()
+    reviewed = str(f.report_file.rename(tmp_path / "reviewed"))
+    f.target.sql("DELETE FROM account WHERE id = 3")
+    f.blocked("conflict_ended", resolutions=[resolve(conflict, "target")])
+    f.blocked("conflict_ended", default_choice="target", reviewed_report_file=reviewed)
+    f.merge(resolutions=[resolve(conflict, "source")])
+
+
 def test_a_name_that_fits_two_tables_is_refused(fork):
     f = fork(ACCOUNTS + "CREATE SCHEMA other; CREATE TABLE other.account ()")
     with pytest.raises(AssertionError, match="fits both"):

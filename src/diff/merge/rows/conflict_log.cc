@@ -112,6 +112,7 @@ Result<std::optional<Resolution>> ConflictLog::resolve(nlohmann::json entry, con
     resolution.reset();
   }
   if (resolution && input_->resolutions.contains(id)) used_.insert(id);
+  ++conflicts_;
   ++counts.conflicts;
   counts.unresolved += !resolution;
   unresolved_ += !resolution;
@@ -128,6 +129,14 @@ std::vector<std::string> ConflictLog::unused_resolutions() const {
   for (const auto& [id, resolution] : input_->resolutions)
     if (!used_.contains(id)) ids.push_back(id);
   return ids;
+}
+
+Result<bool> ConflictLog::has_lost_resolution() const {
+  for (const std::string& id : unused_resolutions())
+    if (input_->resolutions.at(id).choice != Choice::kSource) return true;
+  if (!reviewed_ || input_->default_choice != Choice::kTarget) return false;
+  HELIUM_ASSIGN(const int64_t reviewed, reviewed_->count_conflicts());
+  return conflicts_ < reviewed;  // Only a reviewed conflict can be resolved.
 }
 
 Status ConflictLog::add_equal_change(const TableLayout& table, const RowVersions& row, const Verdict& verdict,

@@ -52,6 +52,9 @@ class ConflictLog {
   std::optional<Problem> problem() const;
   // Returns the ids of the given resolutions that have decided no conflict so far.
   std::vector<std::string> unused_resolutions() const;
+  // Call this when all conflicts are resolved. It returns true if a conflict has ended whose resolution discarded or
+  // replaced the source's change. The merge would now write that change.
+  Result<bool> has_lost_resolution() const;
   Status finish() { return writer_->finish(); }
 
  private:
@@ -63,7 +66,7 @@ class ConflictLog {
   std::unique_ptr<MergeReportWriter> writer_;
   std::optional<MergeReport> reviewed_;
   std::set<std::string> used_;  // the ids of given resolutions
-  int64_t unresolved_ = 0;
+  int64_t conflicts_ = 0, unresolved_ = 0;
   bool has_serial_keys_ = false;
 };
 
