@@ -110,6 +110,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
   const Plan& plan = *request.plan;
   const Choices& choices = request.choices;
   MergeRun run(job, target);
+  run.base_state_ = choices.migration.empty() ? plan.base : plan.copy.state;
   HELIUM_ASSIGN(run.files_[jobs::kDiffFileName], jobs::diff_file(request.tenant, plan.diff_id));
   json& input = run.input_ = common_input("merge", request, target);
   input.update({{"diff_file", jobs::kDiffFileName}, {"rows", request.merges_rows()}, {"accept", choices.accepted}});
@@ -155,15 +156,20 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
 Status MergeRun::describe_base(const MergeRequest& request) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
   HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(*cluster, request.plan->base));
-  if (request.plan->has_schema_changes || !request.plan->partial_effects.empty()) {
-    HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
-    HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect({request.database, request.role}));
-    input_["base"] = base_->parameters();
-  }
+  if (request.plan->has_schema_changes || !request.plan->partial_effects.empty()) HELIUM_TRY(start_base());
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(*cluster, request.tenant, request.target_branch_id));
   HELIUM_ASSIGN(const json blocks, jobs::find_changed_blocks(*job_, base, now));
   input_["changed_blocks"] = jobs::kChangedBlocksFileName;
   return jobs::write_input(*job_, jobs::kChangedBlocksFileName, control::json_text(blocks));
+}
+
+Status MergeRun::start_base() {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
+  HELIUM_ASSIGN(const jobs::State base, jobs::lease_state(*cluster, base_state_));
+  HELIUM_ASSIGN(jobs::StateCompute compute, jobs::StateCompute::start(*job_, base));
+  HELIUM_ASSIGN(base_, base_compute_.emplace(std::move(compute)).connect(target_->login));
+  input_["base"] = base_->parameters();
+  return {};
 }
 
 Result<json> MergeRun::run(const json& more_input) {
@@ -174,7 +180,10 @@ Result<json> MergeRun::run(const json& more_input) {
   Result<json> result = jobs::run_program(*job_, input_, connections);
   for (const char* name : {jobs::kDiffFileName, kReviewedReportFileName, kUnusedReportFileName})
     ::unlink((job_->dir() / name).c_str());
-  return result;
+  // Only the job sees the target's changes of the schema, which can also make it need the base's rows.
+  if (!result || base_ || !result->contains("needs_base")) return result;
+  HELIUM_TRY(start_base());
+  return run();
 }
 
 Result<json> run_migration(jobs::Job& job, const MergeRequest& request, const jobs::Connection& copy) {

@@ -50,11 +50,13 @@ class MergeRun {
  private:
   MergeRun(jobs::Job& job, const jobs::Connection& target) : job_(&job), target_(&target) {}
   Status describe_base(const MergeRequest& request);
+  Status start_base();
 
   jobs::Job* job_;
   const jobs::Connection* target_;
   json input_;
   std::map<std::string, std::filesystem::path> files_;  // by their name in the job's directory
+  jobs::State base_state_;  // where the diff starts
   std::optional<jobs::StateCompute> base_compute_;
   std::optional<jobs::Connection> base_;
 };

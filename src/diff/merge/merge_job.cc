@@ -150,6 +150,7 @@ Result<Outcome> MergeAttempt::run() {
                   : outcome_.problems.empty() ? "ready"
                                               : "blocked";
   if (outcome_.name == "ready") outcome_.unused_resolutions = log_.unused_resolutions();
+  outcome_.needs_base = outcome_.name == "blocked" && job_.base.is_missed();
   if (!commits) outcome_.xid = committed_xid_;
   return std::move(outcome_);
 }

@@ -256,6 +256,7 @@ def check_merge_beside_an_open_transaction(main):
                 ALTER TABLE note ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY second ON note USING (id = 2)""")
     dev = main.child()
     dev.sql("UPDATE rest SET id = id WHERE id = 1")
+    main.sql("ALTER TABLE note RENAME parent TO topic")  # The merge must ask for the base, to see that the values are the same.
     with main.connect() as application:
         application.execute("BEGIN; UPDATE note SET id = id")
         assert {each["mode"] for each in merge(dev, main)["result"]["locks"]} == {"ROW EXCLUSIVE"}

@@ -7,6 +7,7 @@
 
 #include "diff/base/job.h"
 #include "diff/base/queries.h"
+#include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
 
 namespace helium::diff::merge {
@@ -19,15 +20,37 @@ constexpr const char* kTableSizes = R"(
          (SELECT oid FROM pg_database WHERE datname = current_database())
   FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
 
+// The arguments are a query of hashed_rows(), and for the second one also the two arrays that the first has returned.
+constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} LIMIT 10000) sample";
+constexpr const char* kCompareSample = R"(
+  WITH sample (key, whole) AS (SELECT * FROM unnest({1}::bigint[], {2}::bigint[])),
+       present AS (SELECT DISTINCT * FROM ({0}) hashed WHERE key IN (SELECT key FROM sample))
+  SELECT coalesce(avg((p.whole IS NULL)::int), 0) FROM sample s LEFT JOIN present p USING (key, whole)
+  WHERE s.key IN (SELECT key FROM present))";
+
+std::string hash_expression(const schema::Catalog& catalog, const std::vector<schema::ObjectId>& columns) {
+  std::vector<std::string> names;
+  for (const schema::ObjectId id : columns) names.push_back(schema::identifier(catalog[id].name));
+  return fmt::format("hashtextextended(concat(ROW({})) COLLATE \"C\", 0)", schema::join(names));
+}
+
+std::string rows_of_table(const schema::Catalog& catalog, schema::ObjectId table) {
+  return (catalog[table].has("partition key") ? "" : "ONLY ") + catalog.full_name(table);
+}
+
+// Returns a query for two hashes of each row: "whole" covers `columns`, and "key" all of them but the first.
+std::string hashed_rows(const schema::Catalog& catalog, const std::vector<schema::ObjectId>& columns) {
+  return fmt::format("SELECT {} AS key, {} AS whole FROM {}",
+                     hash_expression(catalog, {columns.begin() + 1, columns.end()}), hash_expression(catalog, columns),
+                     rows_of_table(catalog, catalog[columns[0]].parent));
+}
+
 // Returns a query for the number of rows and a hash of their `columns`. With `skips_nulls`, it leaves out the rows in
 // which the first of them is NULL.
 std::string checksum_query(const schema::Catalog& catalog, schema::ObjectId table,
                            const std::vector<schema::ObjectId>& columns, bool skips_nulls = false) {
-  std::vector<std::string> names;
-  for (const schema::ObjectId id : columns) names.push_back(schema::identifier(catalog[id].name));
-  return fmt::format("SELECT count(*), sum(hashtextextended(concat(ROW({})) COLLATE \"C\", 0)) FROM {}{}{}",
-                     schema::join(names), catalog[table].has("partition key") ? "" : "ONLY ", catalog.full_name(table),
-                     skips_nulls ? " WHERE num_nulls(" + names.at(0) + ") = 0" : "");
+  return fmt::format("SELECT count(*), sum({}) FROM {}{}", hash_expression(catalog, columns), rows_of_table(catalog, table),
+                     skips_nulls ? " WHERE num_nulls(" + schema::identifier(catalog[columns.at(0)].name) + ") = 0" : "");
 }
 
 std::vector<schema::ObjectId> shared_columns(const schema::Comparison& in_target, schema::ObjectId table) {
@@ -155,6 +178,27 @@ Result<std::optional<int64_t>> BaseRows::count_changed_values(Session& target, c
   if (now && count == 0) return std::nullopt;
   HELIUM_ASSIGN(const std::optional<std::string> before, read_in_base(checksum_query(base, table, columns, true)));
   return now && now == before ? std::nullopt : std::optional(count);
+}
+
+Result<double> BaseRows::share_of_changed_values(Session& target, const schema::Comparison& in_target,
+                                                 schema::ObjectId column) {
+  std::vector<schema::ObjectId> columns = with_primary_key(in_target, column);
+  if (columns.size() == 1 || std::ranges::count(columns, column) > 1) {
+    columns = shared_columns(in_target, in_target.a[column].parent);
+    std::erase(columns, column);
+    columns.insert(columns.begin(), column);
+  }
+  is_missed_ |= connection_.is_null();
+  HELIUM_ASSIGN(const std::optional<std::string> sample,
+                read_in_base(fmt::format(kReadSample, hashed_rows(in_target.a, columns))));
+  if (!sample) return 1;
+  if (!sample->starts_with('{')) return 0;  // The base has no rows.
+  const size_t tab = sample->find('\t');
+  HELIUM_ASSIGN(
+      const std::optional<std::string> share,
+      try_read_line(target, fmt::format(kCompareSample, hashed_rows(in_target.b, counterparts(in_target, columns)),
+                                        quote_literal(sample->substr(0, tab)), quote_literal(sample->substr(tab + 1)))));
+  return share ? std::atof(share->c_str()) : 1;
 }
 
 }  // namespace helium::diff::merge

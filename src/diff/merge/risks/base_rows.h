@@ -47,10 +47,17 @@ class BaseRows {
   Result<std::optional<int64_t>> count_changed_values(Session& target, const schema::Comparison& in_target,
                                                       schema::ObjectId column);
 
+  // Compares a column in up to 10,000 rows of the base that the target still has. It pairs rows by their primary key, or
+  // else by their other columns. Returns the share of them with another value, from 0 to 1.
+  Result<double> share_of_changed_values(Session& target, const schema::Comparison& in_target, schema::ObjectId column);
+  // Returns true if that function has returned 1 only because the job names no base.
+  bool is_missed() const { return is_missed_; }
+
  private:
   Result<std::optional<std::string>> read_in_base(const std::string& query);
 
   nlohmann::json connection_;
+  bool is_missed_ = false;
   rows::ChangedFiles changes_;
   std::unique_ptr<Session> session_;
   std::map<std::string, std::optional<std::string>> checksums_;  // by their query

@@ -38,6 +38,25 @@ bool is_new_code(const schema::SchemaMerge& merge, schema::ObjectId id) {
          });
 }
 
+// Returns the target's columns whose type, default or constraints differ from the base.
+std::set<schema::ObjectId> find_redefined_columns(const schema::Comparison& in_target) {
+  std::set<schema::ObjectId> columns;
+  for (schema::ObjectId id = 0; id < in_target.b.size(); ++id) {
+    const schema::Object& object = in_target.b[id];
+    const schema::ObjectId old = in_target.matching.to_a[id];
+    if (object.kind == schema::Kind::kColumn && old != schema::kNone &&
+        (in_target.differs(old, "not null") || (object.dependencies.empty() && in_target.differs(old, "type"))))
+      columns.insert(id);
+    if (object.kind == schema::Kind::kDefault && (old == schema::kNone || in_target.differs(old, "definition")))
+      columns.insert(object.parent);
+    if (object.kind == schema::Kind::kConstraint && (old == schema::kNone || in_target.differs(old, "definition"))) {
+      for (const schema::ObjectId each : object.dependencies)
+        if (in_target.b[each].parent == object.parent) columns.insert(each);
+    }
+  }
+  return columns;
+}
+
 // Returns an object that both sides have created, or an empty string.
 std::string find_shared_addition(const schema::SchemaMerge& merge) {
   const schema::Comparison& source = merge.source();
@@ -94,14 +113,15 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
     const schema::ObjectId id = changes.a ? source.a.find_relation(changes.a->oid) : schema::kNone;
     if (id != schema::kNone && changes.updated + changes.deleted > 0) add_table_of(source.a, id);
   }
-  // The target may have converted a column that it has renamed.
+  // The target may have converted a few values of a column that it has renamed or redefined.
+  const std::set<schema::ObjectId> redefined = find_redefined_columns(merge_.target());
   for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
     const schema::Object& column = source.a[id];
     const auto has_inserts = [&](const DiffTable& table) {
       return table.a && table.a->oid == column.oid && table.inserted > 0;
     };
     if (column.kind == schema::Kind::kColumn && merge_.target().matching.to_b[id] != schema::kNone &&
-        merge_.target().is_renamed(id) && std::ranges::any_of(summary_.tables, has_inserts))
+        (merge_.target().is_renamed(id) || redefined.contains(merge_.target().matching.to_b[id])) && std::ranges::any_of(summary_.tables, has_inserts))
       add_table_of(source.a, id);
   }
   if (changed.empty()) return {};
@@ -229,6 +249,17 @@ Result<std::string> MissedRows::describe_move_of_target(const schema::CatalogInd
   return *is_filled ? "filled " + target.describe(id) : "";
 }
 
+// Takes a column of the target, and returns an empty string unless its values have changed along with its name or its
+// definition. After a rename, most of them must differ, because an application changes a few.
+Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId column, bool is_redefined) {
+  const schema::Comparison& in_target = merge_.target();
+  const schema::ObjectId old = in_target.matching.to_a[column];
+  if (old == schema::kNone || !(is_redefined || in_target.is_renamed(old))) return "";
+  HELIUM_ASSIGN(const double share, base_.share_of_changed_values(target_, in_target, old));
+  if (share <= (is_redefined ? 0 : 0.5)) return "";
+  return (is_redefined ? "changed and rewrote " : "renamed and rewrote ") + in_target.b.describe(column);
+}
+
 Status MissedRows::check_moves_of_target(Outcome& outcome) {
   const schema::Comparison& in_target = merge_.target();
   std::vector<std::string> written, texts;
@@ -251,6 +282,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     return {};
   }
   const schema::CatalogIndex index(in_target.b);
+  const std::set<schema::ObjectId> redefined = find_redefined_columns(in_target);
   for (schema::ObjectId id = 0; id < in_target.b.size() && !written.empty(); ++id) {
     const schema::Object& object = in_target.b[id];
     if (object.kind == schema::Kind::kColumn) {
@@ -268,6 +300,10 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
       continue;
     }
     HELIUM_ASSIGN(std::string text, describe_move_of_target(index, id));
+    if (text.empty() && object.kind == schema::Kind::kColumn &&
+        written_oids.contains(in_target.a[in_target.matching.to_a[object.parent]].oid)) {
+      HELIUM_ASSIGN(text, describe_rewrite_of_target(id, redefined.contains(id)));
+    }
     if (!text.empty()) texts.push_back(std::move(text));
   }
   for (const PartialEffect& effect : input_.partial_effects)

@@ -37,6 +37,7 @@ class MissedRows {
   Status warn_of_statements(Outcome& outcome);
   void check_schema_without_rows(Outcome& outcome) const;
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);
+  Result<std::string> describe_rewrite_of_target(schema::ObjectId column, bool is_redefined);
   void report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const;
 
   Session& target_;
