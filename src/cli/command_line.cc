@@ -99,14 +99,14 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
   // CLI11 reports --help and --version as a ParseError with exit code 0. app.exit() prints the requested text.
   if (error.get_exit_code() == 0) return app.exit(error);
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
-    fmt::print(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
+    print_to(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
                command_path(app));
     return 2;
   }
   std::string what = error.what();
   if (dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr) what += describe_unknown_option(app, what);
   what = what.substr(0, what.find('\n'));
-  fmt::print(stderr, "{} {}; see '{} --help'\n", error_prefix(), what, command_path(app));
+  print_to(stderr, "{} {}; see '{} --help'\n", error_prefix(), what, command_path(app));
   return 2;
 }
 
@@ -182,8 +182,8 @@ int run(int argc, char** argv) {
   if (status) warn_if_not_uploaded(uploaded);
   if (status) return 0;
   std::fflush(stdout);
-  fmt::print(stderr, "{} {}\n", error_prefix(), status.error().description());
-  if (!status.error().hint.empty()) fmt::print(stderr, "hint: {}\n", status.error().hint);
+  print_to(stderr, "{} {}\n", error_prefix(), status.error().description());
+  if (!status.error().hint.empty()) print_to(stderr, "hint: {}\n", status.error().hint);
   return 1;
 }
 

@@ -34,6 +34,7 @@
 #include "common/object_store/open_store.h"
 #include "common/object_store/shared_store.h"
 #include "common/base/text/program_options.h"
+#include "common/base/output.h"
 
 using namespace helium;
 using namespace helium::pageserver;
@@ -77,7 +78,7 @@ Result<int> run_backup_check(const Arguments& arguments) {
   HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(arguments.backup_tenant));
   HELIUM_ASSIGN(const auto store, open_store_for_reading(arguments.object_store));
   HELIUM_ASSIGN(const auto checks, check_backup(store, tenant));
-  fmt::print("{}\n", format_backup_checks(checks));
+  helium::print_to(stdout, "{}\n", format_backup_checks(checks));
   return std::ranges::all_of(checks, [](const auto& each) { return each.second.problems.empty(); }) ? 0 : 1;
 }
 
@@ -89,14 +90,14 @@ Result<int> run_fsck(const Arguments& arguments) {
   const auto progress = [&](const layer::FsckReport& partial_report) {
     if (Clock::now() - last_printed < std::chrono::seconds(1)) return;
     last_printed = Clock::now();
-    fmt::print(stderr, "{} layers, {} read\n", partial_report.layers, format_size(partial_report.layer_bytes));
+    helium::print_to(stderr, "{} layers, {} read\n", partial_report.layers, format_size(partial_report.layer_bytes));
   };
   HELIUM_ASSIGN(const layer::FsckReport report, layer::fsck(layer::RemoteTenant(store, tenant), progress));
   if (report.timelines == 0)
     return fail(ErrorCode::kNotFound,
                 fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
-  for (const std::string& problem : report.problems) fmt::print("{}\n", problem);
-  fmt::print("timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines,
+  for (const std::string& problem : report.problems) helium::print_to(stdout, "{}\n", problem);
+  helium::print_to(stdout, "timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines,
              report.layers, format_size(report.layer_bytes), report.unreferenced_layers,
              format_size(report.unreferenced_bytes), report.problems.size());
   return report.problems.empty() ? 0 : 1;

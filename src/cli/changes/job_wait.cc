@@ -49,7 +49,7 @@ class ProgressLine {
     if (const std::string total = field_text(progress, "total"); !total.empty() && total != "0")
       text += terminal_text(fmt::format(" ({} of {})", field_text(progress, "done"), total));
     if (is_terminal_) {
-      fmt::print(stderr, "\r\033[K{} ...", shortened(text, 74));
+      print_to(stderr, "\r\033[K{} ...", shortened(text, 74));
     } else if (text != shown_) {
       print_progress("{} ...", text);
       next_ = PollClock::now() + std::chrono::seconds(5);
@@ -57,7 +57,7 @@ class ProgressLine {
     shown_ = text;
   }
   void clear() {
-    if (is_terminal_ && !std::exchange(shown_, "").empty()) fmt::print(stderr, "\r\033[K");
+    if (is_terminal_ && !std::exchange(shown_, "").empty()) print_to(stderr, "\r\033[K");
   }
 
  private:

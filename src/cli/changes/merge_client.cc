@@ -23,7 +23,7 @@ constexpr int64_t kReviewedConflictsMax = 20;
 
 // Returns nullopt at the end of the input.
 std::optional<std::string> read_input_line(const std::string& prompt) {
-  fmt::print(stderr, "{} ", prompt);
+  print_to(stderr, "{} ", prompt);
   std::string line;
   return std::getline(std::cin, line) ? std::optional(line) : std::nullopt;
 }

@@ -149,7 +149,7 @@ Status show_auth(bool as_json) {
     print_line("Authentication is on\nKey: {}{}\nReplicas: {}", state::join_names(key_ids),
                key_ids.size() > 1 ? " (a key rotation was interrupted; run 'helium auth rotate' to finish it)" : "",
                state::join_names(replicas));
-    if (!rows.empty()) fmt::print("{}", format_table({"PROCESS", "UNAUTHENTICATED ACCESS"}, rows));
+    if (!rows.empty()) print_to(stdout, "{}", format_table({"PROCESS", "UNAUTHENTICATED ACCESS"}, rows));
   }
   return {};
 }

@@ -80,7 +80,7 @@ Result<control::Endpoint> start_through_leader(state::Cluster& cluster, const Co
   if (!target.name.empty()) command.push_back(target.name);
   HELIUM_ASSIGN(const process::ProgramResult started, process::run_program(command, ""));
   if (started.status != 0) {
-    fmt::print(stderr, "{}", started.error);
+    print_to(stderr, "{}", started.error);
     return fail(ErrorCode::kUnavailable, "the leader could not start the endpoint");
   }
   HELIUM_TRY(cluster.refresh());

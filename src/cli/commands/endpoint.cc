@@ -411,7 +411,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
   } else {
     std::vector<std::string> header{"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"};
     if (!cluster.config.nodes.empty()) header.insert(header.begin() + 1, "NODE");
-    fmt::print("{}", format_table(header, rows));
+    print_to(stdout, "{}", format_table(header, rows));
   }
   return {};
 }

@@ -121,7 +121,7 @@ Status list_keys_command(bool as_json) {
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    fmt::print("{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
+    print_to(stdout, "{}", format_table({"ID", "NAME", "MAY", "PROJECT", "CREATED", "USED", "EXPIRES"}, rows));
   return {};
 }
 
@@ -235,7 +235,7 @@ Status print_ca() {
   HELIUM_ASSIGN(const std::string certificate, auth::read_ca_certificate(cluster.dir() / "proxy"));
   if (const std::string& own = cluster.config.proxy.tls_cert; !own.empty())
     print_progress("note: the proxy and the API use the certificate '{}', so clients do not need this CA.", own);
-  fmt::print("{}", certificate);
+  print_to(stdout, "{}", certificate);
   return {};
 }
 

@@ -171,7 +171,7 @@ void print_overview_table(const json& list, const std::vector<std::string>& head
         row.push_back(value.is_string() && value != "" ? value.get<std::string>() : "-");
     }
   }
-  if (!rows.empty()) fmt::print("\n{}", format_table(header, rows));
+  if (!rows.empty()) print_to(stdout, "\n{}", format_table(header, rows));
 }
 
 // Prints the status of a node without the control role, which knows only its own daemons.
@@ -218,7 +218,7 @@ Status cluster_status(bool as_json) {
   print_line("backup   {}", page["recovery_point"].value("summary", ""));
   print_line("state    {}", page["state_backup"].value("status", ""));
   if (page["state_backup"].value("expiry_is_paused", false)) print_line("restore  {}", kUnconfirmedRestore);
-  if (!nodes.nodes.empty()) fmt::print("\n{}", nodes_as_table(nodes));
+  if (!nodes.nodes.empty()) print_to(stdout, "\n{}", nodes_as_table(nodes));
   print_overview_table(page["node_findings"], {"SEVERITY", "FINDING"}, {"severity", "message"});
   print_overview_table(page["daemons"], {"DAEMON", "ADDRESS", "PID", "STATUS"}, {"name", "address", "pid", "status"});
   print_overview_table(page["projects"], {"PROJECT", "NAME", "BRANCHES", "PROBLEM"},

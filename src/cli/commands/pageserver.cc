@@ -136,7 +136,7 @@ Status list_pageservers(bool as_json) {
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    fmt::print("{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
+    print_to(stdout, "{}", format_table({"ID", "ADDRESS", "HTTP", "PID", "TENANTS", "STATUS"}, rows));
   return {};
 }
 

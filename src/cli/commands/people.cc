@@ -66,7 +66,7 @@ Status list_users_command(state::Cluster& cluster, const PeopleOptions& options)
                     {"is_operator", user.is_operator},
                     {"roles", roles}});
   }
-  fmt::print("{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
+  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
   return {};
 }
 
@@ -130,7 +130,7 @@ Status list_organizations_command(state::Cluster& cluster, const PeopleOptions& 
     rows.push_back({each.id, each.name, std::to_string(projects)});
     list.push_back({{"id", each.id}, {"name", each.name}, {"projects", projects}});
   }
-  fmt::print("{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "NAME", "PROJECTS"}, rows));
+  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "NAME", "PROJECTS"}, rows));
   return {};
 }
 

@@ -106,14 +106,14 @@ void print_timelines(const state::ClusterConfig& config, const json& timelines) 
                          field_text(reader, "apply_lsn")});
     }
   }
-  fmt::print("{}", format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
+  print_to(stdout, "{}", format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
                                  "COMMIT LSN", "BACKUP LSN", "LOCAL FROM"},
                                 timeline_rows(config, timelines)));
   if (!peers.empty()) {
-    fmt::print("\n{}", format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
+    print_to(stdout, "\n{}", format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
   }
   if (!readers.empty()) {
-    fmt::print("\n{}", format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
+    print_to(stdout, "\n{}", format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
   }
   for (const json& t : timelines) {
     if (t.contains("reason")) print_line("\n{}: {}", field_text(t, "timeline_id"), field_text(t, "reason"));
@@ -194,7 +194,7 @@ Status list_safekeepers(bool as_json) {
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    fmt::print("{}", format_table({"ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"}, rows));
+    print_to(stdout, "{}", format_table({"ID", "ROLE", "ADDRESS", "HTTP", "PID", "TIMELINES", "STATUS"}, rows));
   }
   return {};
 }
@@ -226,7 +226,7 @@ Status safekeeper_status(const SafekeeperOptions& options) {
   if (options.as_json) {
     print_line("{}", to_json(cluster, *cluster.config.find_safekeeper(options.id), state).dump(2));
   } else if (!state.timelines.empty()) {
-    fmt::print("\n");
+    print_to(stdout, "\n");
     print_timelines(cluster.config, state.timelines);
   }
   return {};

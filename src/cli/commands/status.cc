@@ -91,7 +91,7 @@ void print_backpressure(json& pressure) {
     rows.push_back({name, display_value(lag["lsn"]), display_size(lag["lag_bytes"]), display_size(lag["soft_bytes"]),
                     display_size(lag["hard_bytes"])});
   }
-  fmt::print("\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
+  print_to(stdout, "\n{}", format_table({"PAGESERVER", "LSN", "LAG", "SOFT LIMIT", "HARD LIMIT"}, rows));
 }
 
 void print_position(json& status) {

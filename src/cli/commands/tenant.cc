@@ -184,7 +184,7 @@ Status list_tenants(bool as_json) {
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    fmt::print("{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
+    print_to(stdout, "{}", format_table({"TENANT", "TIMELINES", "POSTGRESQL", "PAGESERVER", "DEFAULT"}, rows));
     for (const auto& [id, problem] : tenant_problems)
       print_line("tenant {} is {}: {}", to_string(id), problem.state, problem.reason);
   }
@@ -319,7 +319,7 @@ Status list_timelines(const std::string& tenant_id, bool as_json) {
   if (as_json) {
     print_line("{}", list.dump(2));
   } else {
-    fmt::print("{}", format_timeline_tree(entries));
+    print_to(stdout, "{}", format_timeline_tree(entries));
     for (const auto& [id, reason] : broken) print_line("timeline {} is broken: {}", id, reason);
   }
   return {};

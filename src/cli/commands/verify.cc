@@ -99,9 +99,9 @@ void show_progress(const json& state) {
   const uint64_t done = state.value("done", uint64_t{0}), all = state.value("all", uint64_t{0});
   const std::string phase = state.value("state", "");
   if (phase == "records")
-    fmt::print(stderr, "records: {:.1f} of {:.1f} MB of WAL read, {} differ\n", static_cast<double>(done) / 1e6,
+    print_to(stderr, "records: {:.1f} of {:.1f} MB of WAL read, {} differ\n", static_cast<double>(done) / 1e6,
                static_cast<double>(all) / 1e6, state.value("differences", uint64_t{0}));
-  if (phase == "pages") fmt::print(stderr, "pages: {} of {} rebuilt\n", done, all);
+  if (phase == "pages") print_to(stderr, "pages: {} of {} rebuilt\n", done, all);
 }
 
 // Starts the verification at the pageserver and waits for it to finish.
@@ -137,7 +137,7 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
           http::expect_ok(control::call_agent(cluster, endpoint, "GET", "/v1/verify", "", std::chrono::seconds(2)));
       const json progress = response ? try_parse_json(*response) : json();
       if (!progress.is_object()) continue;
-      fmt::print(stderr, "compute: {} of at most {} blocks compared, round {}\n",
+      print_to(stderr, "compute: {} of at most {} blocks compared, round {}\n",
                  progress.value("blocks_done", uint64_t{0}), progress.value("blocks_all", uint64_t{0}),
                  progress.value("round", uint64_t{0}));
     }
@@ -167,7 +167,7 @@ void print_records(const json& state) {
   print_line("Read {} records of WAL from {} to {}. Replayed pages compared with the page images in the records:",
              count_text(records, "records_read"), state["from_lsn"].get<std::string>(),
              state["to_lsn"].get<std::string>());
-  fmt::print("{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
+  print_to(stdout, "{}", format_table({"RECORD TYPE", "COMPARED", "DIFFER", "REFUSED", "WITHOUT IMAGE"}, rows));
   if (records.value("compared", uint64_t{0}) == 0)
     print_line(
         "This WAL has no images to compare with. Run the endpoint with -c wal_consistency_checking=all to log them.");
@@ -181,7 +181,7 @@ void print_pages(const json& state) {
   for (const auto& [dir, count] : pages["slru"].items()) rows.push_back({dir, count.dump()});
   print_line("Stored pages rebuilt and checked at {}, {} differ:", state["to_lsn"].get<std::string>(),
              count_text(pages, "differences"));
-  fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
+  print_to(stdout, "{}", format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
 
@@ -192,7 +192,7 @@ void print_compute(const json& report, const std::string& name) {
   print_line("Pages of compute '{}' compared with storage at {}, {} differ; {} sizes compared:", name,
              report["lsn"].get<std::string>(), count_text(report, "differences"),
              count_text(report, "fork_sizes_compared"));
-  fmt::print("{}", format_table({"FORK", "PAGES"}, rows));
+  print_to(stdout, "{}", format_table({"FORK", "PAGES"}, rows));
   print_line("");
 }
 

@@ -13,6 +13,7 @@
 
 #include "control/node/leader/remote_command.h"
 #include "control/state/etcd/replica.h"
+#include "common/base/output.h"
 
 namespace helium::cli {
 namespace {
@@ -65,8 +66,8 @@ Result<std::optional<int>> forward_command(const state::Cluster& cluster, const 
     if (!result && result.error().code == ErrorCode::kUnavailable && std::chrono::steady_clock::now() < deadline)
       continue;  // The command has not run.
     if (!result) return fail(result.error());
-    fmt::print(stderr, "{}", result->error);
-    fmt::print("{}", result->output);
+    print_to(stderr, "{}", result->error);
+    print_to(stdout, "{}", result->output);
     // The user's next command may read this node's replica. helium_control catches up too, but a moment later.
     if (state::SqliteRecordStore replica; replica.open(cluster.dir() / "control.db", false))
       (void)state::etcd::catch_up(cluster.dir(), replica);

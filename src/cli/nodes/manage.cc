@@ -189,7 +189,7 @@ Status list_nodes(bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(check_has_nodes(cluster));
   const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
-  fmt::print("{}", as_json ? nodes_as_json(overview).dump(2) + "\n" : nodes_as_table(overview));
+  print_to(stdout, "{}", as_json ? nodes_as_json(overview).dump(2) + "\n" : nodes_as_table(overview));
   return {};
 }
 

@@ -13,6 +13,7 @@
 #include "common/pg/constants.h"
 #include "common/pg/files/data_dir.h"
 #include "compute/transfer/progress.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -214,7 +215,7 @@ Status fill_and_publish(const ExportSource& source, const std::string& owner, co
   HELIUM_TRY(writer.link_tablespaces(absolute_dir));
   HELIUM_TRY(write_access_rules(pgdata, owner));
   HELIUM_TRY(pwrite_all(version_file, as_bytes(fmt::format("{}\n", source.pg_version)), 0));
-  fmt::print(stderr, "Syncing ...\n");
+  print_to(stderr, "Syncing ...\n");
   // syncfs reports every write error since its descriptor was opened, and this one was opened before the first write.
   if (::syncfs(version_file.get()) != 0) return fail_errno(fmt::format("sync '{}'", pgdata.string()), errno);
   if (::rename((pgdata / kUnfinishedVersion).c_str(), (pgdata / "PG_VERSION").c_str()) != 0)

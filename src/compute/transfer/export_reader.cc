@@ -6,6 +6,7 @@
 
 #include "common/http/client.h"
 #include "common/pg/constants.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -64,7 +65,7 @@ Result<Value> ExportReader::await(std::future<Result<Value>> response) {
     if (interrupted_) return fail(ErrorCode::kCanceled, "the export was interrupted");
     renew_lease_if_due();
     if (response.wait_for(kPollInterval) == std::future_status::ready) return response.get();
-    if (waited == std::chrono::seconds(5)) fmt::print(stderr, "Waiting for the pageserver ...\n");
+    if (waited == std::chrono::seconds(5)) print_to(stderr, "Waiting for the pageserver ...\n");
   }
   return fail(ErrorCode::kTimeout, "the pageserver did not respond for two minutes",
               "Check that the pageserver and its object store are running, then export again.");
@@ -77,7 +78,7 @@ void ExportReader::renew_lease_if_due() {
   const std::string body = fmt::format(R"({{"lsn":"{}"}})", to_string(source_.renewal_lsn));
   const auto renewed = http::expect_ok(http::request(source_.http, "POST", path, body));
   if (!renewed)
-    fmt::print(stderr, "Could not renew the lease, retrying in a minute: {}\n", renewed.error().full_text());
+    print_to(stderr, "Could not renew the lease, retrying in a minute: {}\n", renewed.error().full_text());
   renewed_at_ = Clock::now();
 }
 

@@ -39,6 +39,7 @@
 #include "compute/transfer/upgrade.h"
 #include "compute/transfer/sandboxed_step.h"
 #include "common/base/text/json.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -91,9 +92,9 @@ Status prepare_staged_copy(const fs::path& pgdata, const fs::path& bin_dir, int 
   HELIUM_TRY(enter_as_postgres_user(pgdata));
   HELIUM_ASSIGN(const auto notes, prepare_cluster(postgres, pg_version, locations));
   HELIUM_ASSIGN(const ImportReport report, report_on_copy(postgres));
-  fmt::print("{}\n", report.catalog_json);
+  helium::print_to(stdout, "{}\n", report.catalog_json);
   for (const auto& part : {report.notes, notes, config_notes}) {
-    for (const std::string& note : part) fmt::print("- {}\n", note);
+    for (const std::string& note : part) helium::print_to(stdout, "- {}\n", note);
   }
   return {};
 }
@@ -198,7 +199,7 @@ int print_report(const char* name, const Result<T>& result) {
               {"detail", error.detail},
               {"hint", error.hint}};
   }
-  fmt::print("{}\n", json_line(report));
+  helium::print_to(stdout, "{}\n", json_line(report));
   return result ? 0 : 1;
 }
 
@@ -220,7 +221,7 @@ Result<nlohmann::json> copy_branch() {
   if (uses_sandbox) return fail(exit_after_step(copy_in_sandbox(job)));
   CopyProgress progress{[&](const std::string& message, uint64_t done, uint64_t total) {
     if (job.at("action") == "columns") return;
-    fmt::print(stderr, "{}\n", json_line({{"message", message}, {"done", done}, {"total", total}}));
+    helium::print_to(stderr, "{}\n", json_line({{"message", message}, {"done", done}, {"total", total}}));
   }};
   return run_copy_job(job, progress);
 }
@@ -229,7 +230,7 @@ Status export_to(const std::vector<std::string>& args) {
   HELIUM_ASSIGN(const ExportSource source, open_export_source(args));
   for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
   HELIUM_ASSIGN(const std::string owner, export_timeline(source, args[1], interrupted));
-  fmt::print(
+  helium::print_to(stdout, 
       "Exported timeline '{0}' at Lsn {1} to '{2}'\n"
       "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
       args[5], to_string(source.lsn), args[1], owner, source.pg_version);
@@ -243,17 +244,17 @@ int run(std::vector<std::string> args) {
   if (const bool is_step = args.size() == 1 && args[0] == "stage-step";
       is_step || (args.size() == 6 && args[0] == "stage")) {
     const Status done = is_step ? stage_step() : stage(args[1] == "server", args[2], args[3], args[4], args[5]);
-    if (!done) fmt::print("{}", done.error().full_text());
+    if (!done) helium::print_to(stdout, "{}", done.error().full_text());
     return done ? 0 : 1;
   }
   if (args.size() == 10 && args[0] == "export") {
     const Status done = export_to(args);
-    if (!done) fmt::print(stderr, "error: {}\n", done.error().full_text());
+    if (!done) helium::print_to(stderr, "error: {}\n", done.error().full_text());
     return done ? 0 : 1;
   }
   if (args.size() == 14 && args[0] == "upgrade") return print_report("warnings", upgrade(args));
   if (args.size() == 1 && args[0] == "copy") return print_report("result", copy_branch());
-  fmt::print(stderr, "error: this program is run by 'helium timeline import' and 'helium timeline export'\n");
+  helium::print_to(stderr, "error: this program is run by 'helium timeline import' and 'helium timeline export'\n");
   return 2;
 }
 

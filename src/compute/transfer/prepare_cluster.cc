@@ -17,6 +17,7 @@
 #include "common/redo/side_effects.h"
 #include "compute/transfer/scratch_copy.h"
 #include "compute/transfer/single_user.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -252,7 +253,7 @@ Result<std::vector<std::string>> prepare_cluster(const PostgresLauncher& postgre
   HELIUM_ASSIGN(const LastSegments segments, find_last_segments());
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
-  fmt::print(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version,
+  print_to(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version,
              format_size(wal_bytes));
   HELIUM_ASSIGN(const CatalogFacts facts, recover_and_adopt(postgres));
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));

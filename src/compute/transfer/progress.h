@@ -10,6 +10,7 @@
 
 #include "common/base/quantity.h"
 #include "compute/agent/postgres/data_directory.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 
@@ -17,14 +18,14 @@ class Progress {
  public:
   // `total_bytes` may be an estimate.
   Progress(std::string what, uint64_t total_bytes) : what_(std::move(what)), total_bytes_(total_bytes) {
-    fmt::print(stderr, "{}: {} ...\n", what_, format_size(total_bytes_));
+    print_to(stderr, "{}: {} ...\n", what_, format_size(total_bytes_));
   }
 
   void add(uint64_t bytes) {
     done_bytes_ += bytes;
     if (Clock::now() - printed_at_ < std::chrono::seconds(2)) return;
     printed_at_ = Clock::now();
-    fmt::print(stderr, "{}: {} of {} ...\n", what_, format_size(done_bytes_),
+    print_to(stderr, "{}: {} of {} ...\n", what_, format_size(done_bytes_),
                format_size(std::max(total_bytes_, done_bytes_)));
   }
 

@@ -12,6 +12,7 @@
 
 #include "compute/agent/postgres/log_tail.h"
 #include "common/io/durable_file.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -42,7 +43,7 @@ Result<int> wait_with_progress(pid_t child) {
     if (ended == child) return status;
     std::this_thread::sleep_for(std::chrono::milliseconds(1000 / kPollsPerSecond));
     if (polls % (10 * kPollsPerSecond) == 0)
-      fmt::print(stderr, "PostgreSQL is still running after {} s ...\n", polls / kPollsPerSecond);
+      print_to(stderr, "PostgreSQL is still running after {} s ...\n", polls / kPollsPerSecond);
   }
 }
 

@@ -14,6 +14,7 @@
 #include "common/pg/files/data_dir.h"
 #include "compute/transfer/progress.h"
 #include "compute/transfer/sources.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -50,7 +51,7 @@ void create_temporary_slot(PGconn* server) {
       fmt::format("CREATE_REPLICATION_SLOT helium_import_{:016x} TEMPORARY PHYSICAL RESERVE_WAL", random_u64());
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
   if (PQresultStatus(made.get()) == PGRES_TUPLES_OK) return;
-  fmt::print(stderr,
+  print_to(stderr,
              "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
              "the whole backup ...\n",
              first_line_of_error(server));
@@ -61,7 +62,7 @@ class BaseBackup {
   BaseBackup(PGconn* server, int pg_version) : server_(server), has_typed_messages_(pg_version >= 15) {}
 
   Status receive(ScratchCopy& copy) {
-    fmt::print(stderr, "Waiting for the server's checkpoint ...\n");
+    print_to(stderr, "Waiting for the server's checkpoint ...\n");
     const char* command =
         has_typed_messages_
             ? "BASE_BACKUP (LABEL 'helium import', PROGRESS, CHECKPOINT 'fast', WAL, WAIT false, TABLESPACE_MAP)"

@@ -23,6 +23,7 @@
 #include "compute/transfer/source_config.h"
 #include "compute/transfer/tenant_code.h"
 #include "compute/transfer/upgrade_checks.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -67,7 +68,7 @@ class Upgrade {
     HELIUM_ASSIGN(old_postgres_, PostgresLauncher::open(request_.old_bin_dir));
     HELIUM_ASSIGN(new_postgres_, PostgresLauncher::open(request_.new_bin_dir));
     HELIUM_TRY(open_work_dir_and_drop_privileges());
-    fmt::print(stderr, "Examining the databases ...\n");
+    print_to(stderr, "Examining the databases ...\n");
     HELIUM_TRY(prepare_old_cluster());
     HELIUM_ASSIGN(Findings old_cluster, examine_old_cluster(*old_postgres_, request_.is_dry_run));
     HELIUM_TRY(accept_loss(old_cluster["unlogged"], "empties unlogged tables and sequences",
@@ -78,12 +79,12 @@ class Upgrade {
                   read_extension_owners(*old_postgres_, old_cluster["database"]));
     HELIUM_TRY(block_tenant_code(*old_postgres_, old_cluster["database"]));
     HELIUM_TRY(remove_unsupported_column_versions(old_cluster["database"], old_cluster["versioned"]));
-    fmt::print(stderr, "Initializing PostgreSQL {} ...\n", request_.new_pg_version);
+    print_to(stderr, "Initializing PostgreSQL {} ...\n", request_.new_pg_version);
     HELIUM_TRY(create_new_cluster(old_cluster));
     HELIUM_TRY(check_extensions_available(*new_postgres_, request_.new_pg_version, old_cluster));
-    fmt::print(stderr, "Running pg_upgrade ...\n");
+    print_to(stderr, "Running pg_upgrade ...\n");
     HELIUM_TRY(run_pg_upgrade(old_cluster["install_user"].at(0)));
-    fmt::print(stderr, "Checking the rows and indexes of the upgraded copy ...\n");
+    print_to(stderr, "Checking the rows and indexes of the upgraded copy ...\n");
     HELIUM_TRY(enter("new"));
     HELIUM_TRY(unblock_tenant_code(*new_postgres_, old_cluster["database"]));
     HELIUM_TRY(restore_extension_owners(*new_postgres_, extension_owners));

@@ -7,6 +7,7 @@
 
 #include "compute/transfer/source_config.h"
 #include "compute/transfer/upgrade.h"
+#include "common/base/output.h"
 
 namespace helium::transfer {
 namespace {
@@ -159,7 +160,7 @@ Result<std::vector<std::string>> verify_new_cluster(const PostgresLauncher& post
                 "Use pg_dump instead, and report this as a bug.");
   }
 
-  fmt::print(stderr, "Collecting statistics for the planner ...\n");
+  print_to(stderr, "Collecting statistics for the planner ...\n");
   std::vector<std::string> warnings;
   for (const std::string& database : databases) {
     if (!run_single_user(postgres, database, kStrictSession + std::string("ANALYZE;\n\n")))

@@ -11,6 +11,7 @@
 #include "control/clients/now.h"
 #include "control/clients/pageserver_call.h"
 #include "control/state/history_timelines.h"
+#include "common/base/output.h"
 
 namespace helium::clients {
 namespace {
@@ -97,7 +98,7 @@ Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const T
                   "The WAL is not lost. Check the pageserver's log.");
     if (time - last_printed > std::chrono::seconds(1)) {
       last_printed = time;
-      fmt::print(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
+      print_to(stderr, "branch '{}': WAL up to {} of {}\n", name, to_string(now.readable_lsn), to_string(upto));
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }

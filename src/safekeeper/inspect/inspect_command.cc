@@ -9,6 +9,7 @@
 
 #include "safekeeper/inspect/inspect.h"
 #include "common/base/text/program_options.h"
+#include "common/base/output.h"
 
 namespace helium::safekeeper {
 namespace {
@@ -44,7 +45,7 @@ class ProgressPrinter {
     const auto now = std::chrono::steady_clock::now();
     if (now < last_printed_ + kProgressInterval) return;
     last_printed_ = now;
-    fmt::print(stderr, "{}: {} of {} segments read\n", to_string(id_), done, all);
+    print_to(stderr, "{}: {} of {} segments read\n", to_string(id_), done, all);
   }
 
  private:
@@ -61,16 +62,16 @@ Result<bool> inspect(const Arguments& arguments) {
         inspect_timeline(arguments.datadir, id, {.with_checksums = arguments.is_dump, .progress = ProgressPrinter(id)});
     all_good = all_good && report.is_valid();
     if (arguments.is_dump) {
-      fmt::print("{}", arguments.as_json ? to_json(report) : to_text(report));
+      print_to(stdout, "{}", arguments.as_json ? to_json(report) : to_text(report));
     } else if (!arguments.as_json) {
-      fmt::print("{}", to_verdict(report));
+      print_to(stdout, "{}", to_verdict(report));
       std::fflush(stdout);
     }
     report.segments.shrink_to_fit();
     reports.push_back(std::move(report));
   }
-  if (!arguments.is_dump && arguments.as_json) fmt::print("{}", verdicts_json(reports));
-  if (ids.empty() && !arguments.as_json) fmt::print("no timelines in '{}'\n", arguments.datadir);
+  if (!arguments.is_dump && arguments.as_json) print_to(stdout, "{}", verdicts_json(reports));
+  if (ids.empty() && !arguments.as_json) print_to(stdout, "no timelines in '{}'\n", arguments.datadir);
   return all_good;
 }
 
@@ -78,7 +79,7 @@ int run(const Arguments& arguments) {
   const Result<bool> good = inspect(arguments);
   std::fflush(stdout);
   if (!good) {
-    fmt::print(stderr, "error: {}\n", good.error().full_text());
+    print_to(stderr, "error: {}\n", good.error().full_text());
     return 1;
   }
   return *good ? 0 : 1;
@@ -112,7 +113,7 @@ std::optional<int> run_inspection(int argc, char** argv) {
   parse_option(tenant, arguments.tenant, parse_tenant_id);
   parse_option(timeline, arguments.timeline, parse_timeline_id);
   if (!parsed) {
-    fmt::print(stderr, "error: {}\n", parsed.error().full_text());
+    print_to(stderr, "error: {}\n", parsed.error().full_text());
     return 2;
   }
   return run(arguments);

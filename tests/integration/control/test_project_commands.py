@@ -226,3 +226,14 @@ def test_another_machine_needs_tls(api):
     assert [status(secure), status(secure)] == [200, 200]
     api.cluster.helium("config", "set", "api-allow-plain-http", "true")
     wait_until(lambda: status(http.client.HTTPConnection(**address)) == 200, what="the new setting")
+
+
+def test_a_closed_pipe_aborts_nothing_and_a_full_disk_is_an_error(api):
+    def status(output, *arguments):
+        return subprocess.run([BIN / "helium", *arguments], env=api.cluster.environment, stdout=output, stderr=output).returncode
+
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "w") as closed, open("/dev/full", "w") as full:
+        assert [status(closed, "project", command, "piped") for command in ("create", "delete", "get", "mistyped")] == [0, 0, 1, 2]
+        assert status(full, "project", "list") == 1
