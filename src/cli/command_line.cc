@@ -58,7 +58,7 @@ std::optional<std::string> describe_unknown_command(const CLI::App& app, const s
       if (group->get_subcommands([](const CLI::App*) { return true; }).empty()) return std::nullopt;
       continue;
     }
-    if (group->get_require_subcommand_min() == 0) return std::nullopt;  // The word is an argument, as in 'branch NAME'.
+    if (group->get_require_subcommand_min() == 0) return std::nullopt;  // The word is an argument.
     std::string text = fmt::format("unknown command '{}{}'", path, word);
     std::vector<std::string> paths;
     collect_paths(*group, "", paths);
@@ -123,7 +123,7 @@ int run(int argc, char** argv) {
   add_config_commands(line);
   add_front_commands(line);
   add_postgres_commands(line);
-  add_branch_subcommands(line);
+  add_branch_commands(line);
   add_project_commands(line);
   add_masking_commands(line);
   add_role_commands(line);
@@ -154,7 +154,7 @@ int run(int argc, char** argv) {
   add_verify_command(line);
   add_layer_commands(line);
   const bool is_forwarded = argc > 1 && std::string_view(argv[1]) == node::kForwardedCommandFlag;
-  std::vector<std::string> arguments = expand_remote_shortcut(line.app, {argv + (is_forwarded ? 2 : 1), argv + argc});
+  std::vector<std::string> arguments = expand_remote_shortcut({argv + (is_forwarded ? 2 : 1), argv + argc});
   split_off_psql_arguments(line.app, arguments);
   try {
     line.app.parse(std::vector<std::string>(arguments.rbegin(), arguments.rend()));  // CLI11 takes them in reverse.

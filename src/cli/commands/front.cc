@@ -1,4 +1,4 @@
-// Declares `helium status`, and implements `branch`, `api-key`, `ca`, `control` and `proxy`.
+// Declares `helium status`, and implements `api-key`, `ca`, `control` and `proxy`.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -14,7 +14,6 @@
 #include "control/node/front.h"
 #include "common/base/output.h"
 #include "control/core/api_keys.h"
-#include "control/core/branch_rules.h"
 #include "control/core/branch_rules.h"
 #include "control/core/endpoints/routes.h"
 #include "control/people/audit_log.h"
@@ -168,49 +167,6 @@ void add_key_commands(CommandLine& line) {
       ->required();
 }
 
-Status branch_and_start(BranchOptions options, bool should_start) {
-  const std::string& name = options.branch_name;
-  if (name == "ls" || name == "rm") {
-    return fail(ErrorCode::kInvalid,
-                fmt::format("'helium branch' creates a branch, and does not accept '{}' as its name", name),
-                "To list or delete branches, run 'helium branch list' or 'helium branch delete NAME'.");
-  }
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, options.tenant_id));
-  if (options.ancestor_branch_name.empty()) options.ancestor_branch_name = control::default_branch(*tenant).branch_name;
-  if (const Result<control::Endpoint> taken = control::find_endpoint(cluster, name); should_start && taken) {
-    return fail(ErrorCode::kExists,
-                fmt::format("endpoint '{}' already exists in tenant {}", name, to_string(taken->tenant)),
-                fmt::format("Choose another name, or run 'helium endpoint start {}'.", name));
-  }
-  HELIUM_TRY(branch_timeline(cluster, options));
-  if (!should_start) return {};
-  HELIUM_TRY(create_endpoint(cluster, {.name = name, .tenant_id = options.tenant_id, .branch_name = name}));
-  return control::start_one_endpoint(cluster, name, control::IfBranchInUse::kRefuse);
-}
-
-void add_branch_command(CommandLine& line) {
-  static BranchOptions options{.ancestor_branch_name = ""};
-  static bool should_start = false;
-  CLI::App* command = add_command(line.app, "branch",
-                                  "Manage branches. The short form 'helium branch NAME' creates a branch, and "
-                                  "optionally starts an endpoint on it that has a port of its own.");
-  command->callback([&line, command] {
-    const bool is_short_form = command->get_subcommands().empty();
-    if (is_short_form && command->count("name") == 0) throw CLI::RequiredError("a name or a subcommand");
-    if (!is_short_form && !command->parse_order().empty())
-      throw CLI::ValidationError("names and options must come after the subcommand");
-    if (is_short_form) line.action = [] { return branch_and_start(options, should_start); };
-  });
-  command->add_option("name", options.branch_name, "Name of the new branch and of its endpoint.");
-  not_empty(command->add_option("--from", options.ancestor_branch_name,
-                                "Name of the parent branch. Default: the default branch."));
-  command->add_flag("--start", should_start,
-                    "Also create and start an endpoint, and wait until it accepts connections.");
-  add_point_in_time_options(command, "--lsn", options.moment);
-  add_tenant_id_option(command, options.tenant_id, "--project,--tenant-id");
-}
-
 Status back_up_state(const std::filesystem::path& file) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (std::error_code ignored; std::filesystem::exists(file, ignored))
@@ -337,7 +293,6 @@ void add_front_commands(CommandLine& line) {
              "endpoints and problems.",
              [] { return cluster_status(as_json); })
       ->add_flag("--json", as_json, "Print the output as JSON.");
-  add_branch_command(line);
   add_key_commands(line);
   add_action(line, line.app, "ca",
              "Print the certificate of the cluster's certificate authority, with which clients verify the proxy and "

@@ -239,16 +239,13 @@ void add_branch_creation(CommandLine& line, CLI::App& group, BranchArguments& ar
       ->check(CLI::PositiveNumber)
       ->excludes("--no-endpoint");
   add_copy_options(*command, arguments.copy);
-  // Accept the option of `helium branch NAME`. It has no effect, because a new endpoint starts by itself.
-  command->add_flag("--start")->group("");
 }
 
 }  // namespace
 
-void add_branch_subcommands(CommandLine& line) {
+void add_branch_commands(CommandLine& line) {
   static BranchArguments arguments;
-  CLI::App& group = *line.app.get_subcommand("branch");
-  group.require_subcommand(0, 1);
+  CLI::App& group = *add_group(line.app, "branch", "Manage the branches of a project.");
   const auto with_name = [](CLI::App* command) {
     not_empty(command->add_option("branch", arguments.name, "Name or ID of the branch."))->required();
     return command;

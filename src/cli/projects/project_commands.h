@@ -7,8 +7,7 @@
 namespace helium::cli {
 
 void add_project_commands(CommandLine& line);
-// Adds subcommands to `helium branch`, which must already exist.
-void add_branch_subcommands(CommandLine& line);
+void add_branch_commands(CommandLine& line);
 void add_branch_connect_commands(CommandLine& line, CLI::App& group);
 void add_upgrade_command(CommandLine& line, CLI::App& group);
 void add_role_commands(CommandLine& line);

@@ -44,7 +44,7 @@ Status check_command_supports_context(const CLI::App& app) {
       "'--context local' before the command.");
 }
 
-std::vector<std::string> expand_remote_shortcut(const CLI::App& app, std::vector<std::string> arguments) {
+std::vector<std::string> expand_remote_shortcut(std::vector<std::string> arguments) {
   std::string option;
   auto word = arguments.begin();
   if (arguments.size() >= 2 && *word == "--context") {
@@ -53,16 +53,10 @@ std::vector<std::string> expand_remote_shortcut(const CLI::App& app, std::vector
   } else if (!arguments.empty() && word->starts_with("--context=")) {
     option = word++->substr(std::string_view("--context=").size());
   }
-  if (word == arguments.end() || (*word != "branch" && *word != "psql" && *word != "connection-string") ||
+  if (word == arguments.end() || (*word != "psql" && *word != "connection-string") ||
       selected_context(option).value_or(kLocalContext) == kLocalContext)
     return arguments;
-  const auto is_next_word = [&](const CLI::App* each) { return each->check_name(word[1]); };
-  if (*word != "branch") {
-    arguments.insert(word, "branch");
-  } else if (word + 1 != arguments.end() && word[1] != "-h" && word[1] != "--help" &&
-             app.get_subcommand("branch")->get_subcommands(is_next_word).empty()) {
-    arguments.insert(word + 1, "create");
-  }
+  arguments.insert(word, "branch");
   return arguments;
 }
 

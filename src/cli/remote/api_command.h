@@ -20,9 +20,9 @@ CLI::App* add_api_command(CommandLine& line, CLI::App& parent, const std::string
 
 // Returns an error if the parsed command works only on the server's machine, but a remote context is selected.
 Status check_command_supports_context(const CLI::App& app);
-// With a remote context, `helium branch NAME`, `helium psql` and `helium connection-string` stand for subcommands of
-// `helium branch`. Returns the arguments, without the program's name, with that subcommand inserted.
-std::vector<std::string> expand_remote_shortcut(const CLI::App& app, std::vector<std::string> arguments);
+// With a remote context, `helium psql` and `helium connection-string` stand for subcommands of
+// `helium branch`. Returns the arguments, without the program's name, with that word inserted.
+std::vector<std::string> expand_remote_shortcut(std::vector<std::string> arguments);
 
 // These functions print a command's result: `value` with --json, and otherwise the text or the table.
 Status print_result(const nlohmann::json& value, const std::string& text);

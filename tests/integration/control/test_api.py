@@ -108,7 +108,9 @@ def test_no_password_of_a_protected_branch_gives_access_to_its_childs_history(ap
 
 def test_commands_and_the_api_see_one_state(api, main):
     cluster, tenant = api.cluster, ("--tenant-id", main.project_id)
-    assert "Starting postgres at" in cluster.helium("branch", "typed", "--start", *tenant)
+    cluster.helium("timeline", "branch", "--branch-name", "typed", *tenant)
+    cluster.helium("endpoint", "create", "typed", "--branch-name", "typed", *tenant)
+    assert "Starting postgres at" in cluster.helium("endpoint", "start", "typed")
     (branch,) = api("GET", f"{main.project}/branches?search=typed")["branches"]
     typed = Branch(api, {"branch": branch} | api("GET", f"{main.project}/branches/{branch['id']}/endpoints"))
     typed.uri = api("GET", f"{main.project}/connection_uri?branch_id={typed.id}&role_name=neondb_owner&database_name=neondb")["uri"]

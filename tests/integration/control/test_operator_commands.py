@@ -84,7 +84,9 @@ def test_psql_and_the_connection_string_start_an_endpoint(service_cluster):
     assert service_cluster.run("psql", "main", "--", "-Xc", "nonsense", check=False).returncode == 1
     tenant = json.loads(service_cluster.helium("status", "--json"))["projects"][0]["id"]
     assert service_cluster.helium("psql", "main", "--tenant-id", tenant, "-XAtc", "TABLE t") == "42\n"
-    assert "branch list" in service_cluster.expect_error("branch", "ls") and "start" in service_cluster.helium("branch", "list")
+    assert "branch list" in service_cluster.run("branch", "lsit", check=False).stderr
+    listed = service_cluster.helium("branch", "list")
+    assert "start" in listed and "lsit" not in listed
     assert "nosuch" in service_cluster.expect_error("psql", "nosuch") and "empty" in service_cluster.expect_error("psql", "")
 
 
@@ -123,7 +125,7 @@ def test_bash_completes_commands_options_and_names(service_cluster):
     assert completions("helium doc") == ["doctor"]
     assert completions("helium endpoint start x --take") == ["--take-over"]
     assert completions("helium psql ma") == completions("helium endpoint create x --branch-name m") == ["main"]
-    assert completions("helium branch x --from m") == ["main"]
+    assert completions("helium branch create x --from m") == ["main"]
     assert completions("helium init --pg-distrib-dir ") == []
     assert re.match(r"helium \d+\.\d+", service_cluster.helium("--version"))
 

@@ -84,7 +84,7 @@ def test_a_context_is_verified_and_private(api, remote):
 def test_branches_are_managed_by_name(remote):
     sql(remote.uri, "CREATE TABLE t AS SELECT 1 n")
     before = sql(remote.uri, "SELECT now()::text")
-    dev = remote("branch", "dev", "--start")  # the short form
+    dev = remote("branch", "create", "dev")
     assert dev == remote("connection-string", "dev")
     sql(remote.uri, "UPDATE t SET n = 2")
     assert remote("psql", "dev", "-XAtc", "TABLE t") == "1"
@@ -146,7 +146,7 @@ def test_the_commands_work_on_the_server_with_and_without_the_daemon(api, remote
     try:
         assert "server is running" in remote.error("project", "list")
         cluster.helium("branch", "create", "offline", "--project", "second", "--no-endpoint")
-        cluster.helium("branch", "short", "--tenant-id", "second", "--at", "now")
+        cluster.helium("timeline", "branch", "--branch-name", "short", "--tenant-id", "second", "--at", "now")
     finally:
         cluster.helium("control", "start")
     remote("context", "use", "prod", "--project", "second")
