@@ -5,6 +5,7 @@
 #include <fmt/format.h>
 
 #include <CLI/CLI.hpp>
+#include <cstdlib>
 #include <functional>
 
 #include "cli/commands/commands.h"
@@ -92,9 +93,12 @@ inline CLI::Option* not_empty(CLI::Option* option) {
       [](const std::string& text) { return std::string(text.empty() ? "the value must not be empty" : ""); });
 }
 
-inline void add_tenant_id_option(CLI::App* command, std::string& tenant_id, const std::string& option = "--tenant-id") {
-  not_empty(
-      command->add_option(option, tenant_id, "ID of the tenant, or name of the project. Default: the default tenant."));
+// Adds --project, which is how every command selects its project. Without it, `project` is $HELIUM_PROJECT, or else
+// empty. `positional` is the name of an argument that means the same.
+inline CLI::Option* add_project_option(CLI::App* command, std::string& project, const std::string& positional = "") {
+  if (const char* variable = std::getenv("HELIUM_PROJECT")) project = variable;
+  return not_empty(command->add_option("--project,--tenant-id" + (positional.empty() ? "" : "," + positional), project,
+                                       "Name or ID of the project. Default: $HELIUM_PROJECT, or else the default project."));
 }
 
 inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_option, clients::PointInTime& moment) {

@@ -48,7 +48,7 @@ void add_timeline_commands(CommandLine& line) {
                                   "Create a branch that has no parent and contains an empty PostgreSQL "
                                   "cluster.");
   command->add_option("--branch-name", create.branch_name, "Name of the new branch.")->required();
-  add_tenant_id_option(command, create.tenant_id);
+  add_project_option(command, create.tenant_id);
   command->add_option("--timeline-id", create.timeline_id,
                       "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   add_initdb_options(command, create.cluster);
@@ -62,7 +62,7 @@ void add_timeline_commands(CommandLine& line) {
   command->add_option("--ancestor-branch-name", branch.ancestor_branch_name, "Name of the parent branch.")
       ->capture_default_str();
   add_point_in_time_options(command, "--ancestor-start-lsn", branch.moment);
-  add_tenant_id_option(command, branch.tenant_id);
+  add_project_option(command, branch.tenant_id);
   command->add_option("--timeline-id", branch.timeline_id,
                       "Timeline ID of the new branch, as 32 hex digits. Default: a random ID.");
   command->callback([&line] { line.action = [] { return with_open_cluster(branch_timeline, branch); }; });
@@ -70,7 +70,7 @@ void add_timeline_commands(CommandLine& line) {
   static std::string tenant_id;
   static bool as_json = false;
   command = add_command(*group, "list", "Show a tenant's branches as a tree.");
-  add_tenant_id_option(command, tenant_id);
+  add_project_option(command, tenant_id);
   command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_timelines(tenant_id, as_json); }; });
 
@@ -79,7 +79,7 @@ void add_timeline_commands(CommandLine& line) {
                         "Discard the pageserver's data for a branch and its descendants, and rebuild it from WAL. "
                         "See docs/operations/verify.md.");
   command->add_option("name", rebuild_branch_name, "Name of the branch.")->required();
-  add_tenant_id_option(command, tenant_id);
+  add_project_option(command, tenant_id);
   command->callback([&line] { line.action = [] { return rebuild_timeline(rebuild_branch_name, tenant_id); }; });
 }
 
@@ -98,7 +98,7 @@ void add_transfer_commands(CommandLine& line) {
       ->excludes(not_empty(from));
   command->add_option("--branch-name,--branch", import_options.branch_name, "Name of the new branch.")
       ->capture_default_str();
-  add_tenant_id_option(command, import_options.tenant_id);
+  add_project_option(command, import_options.tenant_id);
   command->callback([&line] {
     if (import_options.from.empty() && import_options.from_server.empty())
       throw CLI::RequiredError("--from or --from-server");
@@ -112,7 +112,7 @@ void add_transfer_commands(CommandLine& line) {
   not_empty(command->add_option("--branch-name,--branch", export_options.branch_name, "Name of the branch to export."))
       ->capture_default_str();
   add_point_in_time_options(command, "--lsn", export_options.moment);
-  add_tenant_id_option(command, export_options.tenant_id);
+  add_project_option(command, export_options.tenant_id);
   command->callback([&line] { line.action = [] { return export_timeline(export_options); }; });
 }
 
@@ -120,7 +120,7 @@ void add_history_commands(CommandLine& line) {
   CLI::App &tenant = *line.app.get_subcommand("tenant"), &timeline = *line.app.get_subcommand("timeline");
   static TenantConfigOptions config;
   CLI::App* command = add_command(tenant, "config", "Show or change a tenant's history retention settings.");
-  add_tenant_id_option(command, config.tenant_id);
+  add_project_option(command, config.tenant_id);
   not_empty(command->add_option("--pitr-interval", config.pitr_interval,
                                 "Retention period: how far back you can branch and restore, for example 7d, 36h or "
                                 "0. Older history is deleted permanently."));
@@ -135,7 +135,7 @@ void add_history_commands(CommandLine& line) {
   const auto add_multi_branch_command = [](CLI::App& group, const std::string& name, const std::string& description) {
     CLI::App* added = add_command(group, name, description);
     added->add_option("--branch-name,name", selection.name, "Name of the branch. Default: all branches of the tenant.");
-    add_tenant_id_option(added, selection.tenant_id);
+    add_project_option(added, selection.tenant_id);
     return added;
   };
   command = add_multi_branch_command(tenant, "gc",
@@ -168,7 +168,7 @@ void add_history_commands(CommandLine& line) {
   not_empty(command->add_option("time", time, "Point in time, with a time zone, for example '2026-11-22 06:00:00+00'."))
       ->required();
   not_empty(command->add_option("--branch-name", single_branch.name, "Name of the branch."))->capture_default_str();
-  add_tenant_id_option(command, single_branch.tenant_id);
+  add_project_option(command, single_branch.tenant_id);
   command->callback([&line] { line.action = [] { return show_lsn_at(single_branch, time); }; });
 }
 
@@ -180,7 +180,7 @@ void add_lifecycle_commands(CommandLine& line) {
                                                  "Name of the branch. Its endpoints must be stopped.") {
     CLI::App* added = add_command(timeline, name, description);
     added->add_option("--branch-name,name", options.branch.name, selection)->required();
-    add_tenant_id_option(added, options.branch.tenant_id);
+    add_project_option(added, options.branch.tenant_id);
     return added;
   };
   CLI::App* command =
@@ -217,12 +217,12 @@ void add_lifecycle_commands(CommandLine& line) {
 
   static std::string id;
   command = add_command(tenant, "detach", "Detach a tenant from its pageserver. Its data stays in the object store.");
-  add_tenant_id_option(command, id, "--tenant-id,tenant_id");
+  add_project_option(command, id, "tenant_id");
   command->callback([&line] { line.action = [] { return set_tenant_attached(id, false); }; });
   command = add_command(tenant, "attach",
                         "Attach a tenant to its pageserver from the object store, even if another "
                         "pageserver, or a copy of this cluster, had it before.");
-  add_tenant_id_option(command, id, "--tenant-id,tenant_id");
+  add_project_option(command, id, "tenant_id");
   command->callback([&line] { line.action = [] { return attach_tenant_and_take_store_over(id); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
   command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
@@ -234,7 +234,7 @@ void add_layer_commands(CommandLine& line) {
   CLI::App* command = add_command(line.app, "fsck",
                                   "Read and check all of a tenant's layer files in the object store. The cluster "
                                   "does not need to be running.");
-  add_tenant_id_option(command, tenant_id);
+  add_project_option(command, tenant_id);
   command->callback([&line] { line.action = [] { return fsck_tenant(tenant_id); }; });
 
   static std::vector<std::string> files;
@@ -258,9 +258,7 @@ void add_verify_command(CommandLine& line) {
                    "Name of an endpoint or a branch. For a running endpoint, its cached "
                    "pages are also compared with storage.")
       ->required();
-  command->add_option("--tenant-id", verify.tenant_id,
-                      "ID of the tenant, if the name is that of a branch. Default: the "
-                      "default tenant.");
+  add_project_option(command, verify.tenant_id);
   command->add_option("--from", verify.from_lsn,
                       "LSN at which to start checking WAL. It is rounded down. Default: the "
                       "start of the branch.");

@@ -130,9 +130,7 @@ void add_safekeeper_commands(CommandLine& line) {
   };
   const auto add_timeline_options = [&](CLI::App* subcommand) {
     add_id(subcommand);
-    subcommand->add_option("--tenant-id", options.tenant_id,
-                           "ID of the tenant, if --timeline is a branch name. Default: the "
-                           "default tenant.");
+    add_project_option(subcommand, options.tenant_id);
     subcommand->add_flag("--json", options.as_json, "Print the output as JSON.");
     return subcommand->add_option("--timeline", options.timeline,
                                   "Timeline to inspect: a timeline ID (32 hex digits) or a branch name.");
@@ -235,7 +233,7 @@ void add_pageserver_commands(CommandLine& line) {
   static std::string tenant_id;
   command = add_command(*line.app.get_subcommand("tenant"), "migrate",
                         "Move a tenant to another pageserver. Its endpoints keep running.");
-  add_tenant_id_option(command, tenant_id, "--tenant-id,tenant_id");
+  add_project_option(command, tenant_id, "tenant_id");
   command->add_option("--to", to, "ID of the pageserver to move the tenant to.")->required();
   command->callback([&line] { line.action = [] { return migrate_tenant_command(tenant_id, *to); }; });
 }

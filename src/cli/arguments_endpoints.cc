@@ -1,6 +1,7 @@
 // Declares the commands for endpoints, and their options.
 #include "cli/arguments.h"
 #include "cli/nodes/node_commands.h"
+#include "control/clients/timelines.h"
 
 namespace helium::cli {
 
@@ -37,6 +38,21 @@ void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
       ->allow_extra_args(false);
 }
 
+// The names of endpoints are unique in the cluster, so a project only restricts them. An empty name means all endpoints.
+Status check_endpoint_is_in(const std::string& project, const std::string& name) {
+  if (project.empty()) return {};
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  HELIUM_ASSIGN(const state::TenantConfig* tenant, clients::find_tenant(cluster.config, project));
+  const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
+  if (name.empty() && cluster.config.tenants.size() > 1) {
+    return fail(ErrorCode::kInvalid, fmt::format("--all covers all projects, but project '{}' is selected", project),
+                "Name an endpoint, or leave out --project and unset HELIUM_PROJECT.");
+  }
+  if (!endpoint || endpoint->tenant == tenant->id) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("endpoint '{}' does not belong to project '{}'", name, project),
+              fmt::format("If you mean it, pass --project {}.", to_string(endpoint->tenant)));
+}
+
 }  // namespace
 
 void add_endpoint_commands(CommandLine& line) {
@@ -50,7 +66,7 @@ void add_endpoint_commands(CommandLine& line) {
   command->add_option("name", create.name, "Name of the new endpoint.")->required();
   command->add_option("--branch-name", create.branch_name, "Name of the branch that the endpoint runs on.")
       ->capture_default_str();
-  add_tenant_id_option(command, create.tenant_id);
+  add_project_option(command, create.tenant_id);
   CLI::Option* at_lsn =
       not_empty(command->add_option("--lsn", create.moment.lsn,
                                     "Create a read-only endpoint that shows the branch as of this LSN, for "
@@ -169,13 +185,24 @@ void add_endpoint_commands(CommandLine& line) {
   static std::string tenant_id;
   static bool as_json = false;
   command = add_command(*group, "list", "List endpoints.");
-  command->add_option("--tenant-id", tenant_id, "List only the endpoints of this tenant. Default: all tenants.");
   command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return list_endpoints(tenant_id, as_json); }; });
   command = add_command(*group, "status", "Show an endpoint's state, WAL positions, cache usage and backpressure.");
   command->add_option("name", name, "Name of the endpoint.")->required();
   command->add_flag("--json", as_json, "Print the output as JSON.");
   command->callback([&line] { line.action = [] { return endpoint_status(name, as_json); }; });
+
+  for (const char* each : {"set", "start", "restart", "stop", "move", "list", "status"}) {
+    add_project_option(group->get_subcommand(each), tenant_id)
+        ->description("Name or ID of the project. Default: $HELIUM_PROJECT, or else any project.");
+  }
+  group->callback([&line, group] {  // This runs after the subcommand's callback.
+    if (group->got_subcommand("create") || group->got_subcommand("list")) return;
+    line.action = [action = line.action]() -> Status {
+      HELIUM_TRY(check_endpoint_is_in(tenant_id, name.empty() ? set.name : name));
+      return action();
+    };
+  });
 }
 
 }  // namespace helium::cli

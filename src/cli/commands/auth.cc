@@ -225,7 +225,7 @@ void add_auth_commands(CommandLine& line) {
   token->add_option("--branch-name", branch, "Name of the branch whose WAL the replica may read.")
       ->capture_default_str()
       ->needs(replica_option);
-  add_tenant_id_option(token, tenant_id);
+  add_project_option(token, tenant_id);
   token->get_option("--tenant-id")->needs(replica_option);
   add_action(line, group, "revoke", "Revoke a replica's token and close its connections.",
              [] { return revoke_replica(replica); })

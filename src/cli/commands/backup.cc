@@ -232,14 +232,14 @@ void add_backup_commands(CommandLine& line) {
                  "--accept-loss, only print what may be lost.",
                  [] { return with_open_cluster(run_timeline_recover, arguments); });
   command->add_option("branch", arguments.branch_name, "Name of the branch.")->required();
-  add_tenant_id_option(command, arguments.tenant_id);
+  add_project_option(command, arguments.tenant_id);
   command->add_flag("--accept-loss", arguments.accepts_loss,
                     "Give up the commits that only the lost or stopped safekeepers have.");
 
   command = add_action(line, timeline, "adopt", "Make a branch of a timeline that storage has and control.db lacks.",
                        [] { return with_open_cluster(run_timeline_adopt, arguments); });
   command->add_option("timeline-id", arguments.timeline_id, "ID of the timeline.")->required();
-  add_tenant_id_option(command, arguments.tenant_id);
+  add_project_option(command, arguments.tenant_id);
   command->add_option("--branch-name", arguments.branch_name, "Name of the new branch.")->required();
 }
 

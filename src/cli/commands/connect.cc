@@ -33,12 +33,13 @@ struct ConnectTarget {
 // Returns the endpoint to connect to. Creates a primary endpoint if the branch has none.
 Result<control::Endpoint> endpoint_for(state::Cluster& cluster, const ConnectTarget& target) {
   const Result<state::TenantConfig*> tenant = clients::find_tenant(cluster.config, target.tenant_id);
-  if ((!tenant || !(*tenant)->find_branch(target.name)) && target.tenant_id.empty()) {
-    if (Result<control::Endpoint> named = control::load_endpoint(cluster, target.name)) return named;
+  if (!tenant || !(*tenant)->find_branch(target.name)) {
+    Result<control::Endpoint> named = control::load_endpoint(cluster, target.name);
+    if (named && (target.tenant_id.empty() || (tenant && named->tenant == (*tenant)->id))) return named;
     const auto& all = cluster.config.tenants;
     const auto other = std::ranges::find_if(
         all, [&](const state::TenantConfig& each) { return each.find_branch(target.name) != nullptr; });
-    if (tenant && other != all.end())
+    if (tenant && target.tenant_id.empty() && other != all.end())
       return fail(ErrorCode::kNotFound, fmt::format("branch '{}' does not belong to the default tenant", target.name),
                   fmt::format("Add --tenant-id {}.", to_string(other->id)));
   }
@@ -102,9 +103,12 @@ Status exec_psql(ConnectTarget target, std::vector<std::string> arguments) {
     target.name = arguments.front();
     arguments.erase(arguments.begin());
   }
-  // The command-line parser leaves everything after the branch name unparsed, to be passed to psql. A --tenant-id among
+  // The command-line parser leaves everything after the branch name unparsed, to be passed to psql. A --project among
   // those arguments is meant for helium, so extract it here.
-  if (const auto option = std::ranges::find(arguments, "--tenant-id"); arguments.end() - option >= 2) {
+  for (const char* name : {"--project", "--tenant-id"}) {
+    const auto option = std::ranges::find(arguments, name);
+    if (arguments.end() - option < 2) continue;
+    if (option[1].empty()) return fail(ErrorCode::kInvalid, "the project's name is empty");
     target.tenant_id = option[1];
     arguments.erase(option, option + 2);
   }
@@ -174,8 +178,8 @@ void add_connect_commands(CommandLine& line) {
                                  "Run psql as cloud_admin on a branch. Creates and starts the branch's "
                                  "endpoint if necessary.",
                                  [&line] { return exec_psql(target, line.app.get_subcommand("psql")->remaining()); });
-  command->prefix_command()->footer("Full syntax: helium psql [--tenant-id ID] [BRANCH or ENDPOINT] [psql options]");
-  add_tenant_id_option(command, target.tenant_id);
+  command->prefix_command()->footer("Full syntax: helium psql [--project NAME] [BRANCH or ENDPOINT] [psql options]");
+  add_project_option(command, target.tenant_id);
 
   command = add_action(line, line.app, "connection-string",
                        "Print the connection URI of a branch, with the password of cloud_admin. Creates and starts "
@@ -184,7 +188,7 @@ void add_connect_commands(CommandLine& line) {
   not_empty(
       command->add_option("branch", target.name, "Name of a branch or an endpoint. Default: the default branch."));
   command->add_option("-d,--database", database, "Name of the database.")->capture_default_str();
-  add_tenant_id_option(command, target.tenant_id);
+  add_project_option(command, target.tenant_id);
 }
 
 }  // namespace helium::cli

@@ -192,8 +192,7 @@ CLI::App* add_project_command(CommandLine& line, CLI::App& parent, const std::st
     HELIUM_ASSIGN(const ProjectClient project, open_project(api, api_options().project));
     return action(project);
   });
-  not_empty(command->add_option("--project,--tenant-id", api_options().project,
-                                "Name or ID of the project. Default: the default project, or the only one."));
+  add_project_option(command, api_options().project);
   return command;
 }
 

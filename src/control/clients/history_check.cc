@@ -69,7 +69,8 @@ HistoryVerdict evaluate_timeline(const state::ClusterConfig& config, const Tenan
 }
 
 std::string tenant_option(const state::ClusterConfig& config, const TenantId& tenant) {
-  return config.default_tenant == tenant ? "" : " --tenant-id " + to_string(tenant);
+  // The user's shell may select another project than the default one.
+  return config.tenants.size() == 1 ? "" : " --tenant-id " + to_string(tenant);
 }
 
 std::string conflict_text(const state::ClusterConfig& config, const TenantId& tenant,

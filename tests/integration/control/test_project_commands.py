@@ -13,6 +13,7 @@ import psycopg
 import pytest
 
 from harness.cluster import BIN, wait_until
+from harness.control_plane import ControlPlaneCluster
 
 pytestmark = pytest.mark.own_cluster
 
@@ -237,3 +238,20 @@ def test_a_closed_pipe_aborts_nothing_and_a_full_disk_is_an_error(api):
     with open(writer, "w") as closed, open("/dev/full", "w") as full:
         assert [status(closed, "project", command, "piped") for command in ("create", "delete", "get", "mistyped")] == [0, 0, 1, 2]
         assert status(full, "project", "list") == 1
+
+
+def test_every_command_uses_the_selected_project_and_a_permanent_deletion_asks(make_cluster_of):
+    cluster = make_cluster_of(ControlPlaneCluster, init_options=["--num-safekeepers", "1"])
+    live, toy = cluster.api.project(), cluster.api.project()
+    for each in live, toy:
+        cluster.helium("timeline", "branch", "--branch-name", "dev", "--project", each.project_id)
+    cluster.helium("tenant", "set-default", live.project_id)
+
+    def in_toy(*arguments):
+        return cluster.run(*arguments, env={"HELIUM_PROJECT": toy.project_id}, check=False)
+
+    in_toy("psql", "-d", "neondb", "-c", "CREATE TABLE mark ()")
+    assert [each.sql("SELECT to_regclass('mark')::text") for each in (live, toy)] == [None, "mark"]
+    assert "does not belong" in in_toy("endpoint", "stop", live.endpoint_id, "--destroy").stderr
+    assert in_toy("endpoint", "stop", toy.endpoint_id).returncode == 0
+    assert in_toy("psql", live.endpoint_id, "-c", "SELECT").returncode == 1
