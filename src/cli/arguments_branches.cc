@@ -2,6 +2,7 @@
 #include "cli/commands/object_store.h"
 #include "cli/arguments.h"
 #include "cli/commands/transfer.h"
+#include "cli/prompt.h"
 
 namespace helium::cli {
 
@@ -201,6 +202,7 @@ void add_lifecycle_commands(CommandLine& line) {
   command->callback(
       [&line] { line.action = [] { return restore_timeline({.branch = options.branch, .to_parent = true}); }; });
   command = add_single_branch_command("delete", "Permanently delete a branch and its endpoints.");
+  add_deletion_flag(command);
   command->callback([&line] { line.action = [] { return delete_timeline_command(options.branch); }; });
   command =
       add_single_branch_command("archive", "Archive a branch, so that it and its history are stored only in the object "
@@ -225,6 +227,7 @@ void add_lifecycle_commands(CommandLine& line) {
   add_project_option(command, id, "tenant_id");
   command->callback([&line] { line.action = [] { return attach_tenant_and_take_store_over(id); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
+  add_deletion_flag(command);
   command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
   command->callback([&line] { line.action = [] { return delete_tenant_command(id); }; });
 }

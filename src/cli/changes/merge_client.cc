@@ -1,9 +1,6 @@
 #include "cli/changes/merge_client.h"
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <iostream>
 #include <map>
 #include <optional>
 
@@ -14,19 +11,13 @@
 #include "common/base/output.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/base/text/json.h"
+#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {
 
 constexpr uint64_t kReviewedRowsPerTable = 10;
 constexpr int64_t kReviewedConflictsMax = 20;
-
-// Returns nullopt at the end of the input.
-std::optional<std::string> read_input_line(const std::string& prompt) {
-  print_to(stderr, "{} ", prompt);
-  std::string line;
-  return std::getline(std::cin, line) ? std::optional(line) : std::nullopt;
-}
 
 Error merge_canceled() {
   return {.code = ErrorCode::kCanceled, .message = "the command was canceled, and nothing was changed"};
@@ -83,13 +74,6 @@ nlohmann::json resolution_of(const nlohmann::json& conflict, nlohmann::json choi
 }
 
 }  // namespace
-
-bool is_interactive() { return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0; }
-
-bool confirm(const std::string& question) {
-  const std::string typed = read_input_line(question + " [y/N]").value_or("");
-  return typed == "y" || typed == "Y" || typed == "yes";
-}
 
 Result<MergeClient> MergeClient::create(const ProjectClient& project, const nlohmann::json& body) {
   HELIUM_ASSIGN(const nlohmann::json response, project.api.request("POST", project.path + "/merge_requests", body));

@@ -57,9 +57,4 @@ class MergeClient {
   int64_t own_edits_ = 0;
 };
 
-// Returns true if the command can ask questions.
-bool is_interactive();
-// Asks a question on the terminal, and returns true if the answer is yes.
-bool confirm(const std::string& question);
-
 }  // namespace helium::cli

@@ -7,6 +7,7 @@
 #include "cli/changes/state_argument.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {

@@ -5,6 +5,7 @@
 #include "cli/relative_time.h"
 #include "common/base/output.h"
 #include "common/base/quantity.h"
+#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {
@@ -131,6 +132,7 @@ Status delete_branch(const ProjectClient& project, const BranchArguments& argume
       branch = std::move(found);
   }
   HELIUM_TRY(branch);
+  if (arguments.is_permanent) HELIUM_TRY(confirm_permanent_deletion(project.describe("branch", *branch)));
   HELIUM_ASSIGN(
       const nlohmann::json response,
       project.api.change("DELETE", fmt::format("{}?hard_delete={}", project.path_of(*branch), arguments.is_permanent)));
@@ -285,6 +287,7 @@ void add_branch_commands(CommandLine& line) {
   with_name(add_project_command(line, group, "delete", "Delete a branch. By default, you can recover it for 7 days.",
                                 [](const ProjectClient& project) { return delete_branch(project, arguments); }))
       ->add_flag("--permanent", arguments.is_permanent, "Delete the data now, so that it cannot be recovered.");
+  add_deletion_flag(group.get_subcommand("delete"));
   with_name(add_project_command(line, group, "recover", "Recover a deleted branch.",
                                 [](const ProjectClient& project) { return recover_branch(project, arguments.name); }));
   add("set-default", "Make a branch the project's default branch.", make_default_branch);

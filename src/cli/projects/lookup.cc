@@ -78,7 +78,11 @@ Result<nlohmann::json> find_project(const ApiClient& api, std::string name) {
 
 Result<ProjectClient> open_project(const ApiClient& api, const std::string& name) {
   HELIUM_ASSIGN(const nlohmann::json project, find_project(api, name));
-  return ProjectClient{api, "/projects/" + field_text(project, "id")};
+  return ProjectClient{api, "/projects/" + field_text(project, "id"), field_text(project, "name")};
+}
+
+std::string ProjectClient::describe(const std::string& kind, const nlohmann::json& object) const {
+  return fmt::format("{} '{}' of project '{}'", kind, field_text(object, "name"), project_name);
 }
 
 Result<nlohmann::json> ProjectClient::branches(Listing listing) const {

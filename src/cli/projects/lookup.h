@@ -19,11 +19,14 @@ Result<nlohmann::json> find_project(const ApiClient& api, std::string name);
 struct ProjectClient {
   const ApiClient& api;
   std::string path;  // "/projects/ID"
+  std::string project_name;
 
   Result<nlohmann::json> branches(Listing listing = Listing::kExisting) const;
   // An empty `name` selects the default branch.
   Result<nlohmann::json> find_branch(const std::string& name) const;
   std::string path_of(const nlohmann::json& branch) const { return path + "/branches/" + field_text(branch, "id"); }
+  // Returns a text such as "branch 'dev' of project 'shop'".
+  std::string describe(const std::string& kind, const nlohmann::json& object) const;
   // Returns the "roles", "databases" or "endpoints" of a branch.
   Result<nlohmann::json> list_in(const nlohmann::json& branch, const std::string& collection) const;
 };

@@ -453,7 +453,7 @@ def test_resets_and_restores_move_the_base(api, shop):
     request = open_merge(dev, shop)
     api("POST", dev.endpoint + "/suspend")
     assert hidden_timelines(shop)
-    api.cluster.helium("timeline", "delete", "dev", "--tenant-id", shop.project_id)
+    api.cluster.helium("timeline", "delete", "--yes", "dev", "--tenant-id", shop.project_id)
     wait_until(lambda: request.wait()["status"] == "closed", 60, "the request to be closed")
     wait_for_clean_up(shop, snapshots=0)
 

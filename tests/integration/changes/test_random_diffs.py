@@ -121,7 +121,7 @@ class Round:
         for endpoint in self.cluster.endpoints.values():
             endpoint.stop("immediate", destroy=True)
         self.cluster.endpoints.clear()
-        self.cluster.helium("tenant", "delete", self.cluster.tenant_id)
+        self.cluster.helium("tenant", "delete", "--yes", self.cluster.tenant_id)
 
 
 def run_rounds(make_cluster, version, history_count, first_seed, branch_count, static_count):

@@ -84,7 +84,7 @@ def test_a_secondary_follows_the_heat_map_and_its_attach_downloads_almost_nothin
             two.order(2, method, path)
     wait_until(lambda: two.order(1, "POST", "/heat_map") == {"has_changed": False}, what="an idle tenant's heat map to stay the same")
 
-    two.helium("timeline", "delete", "kid")
+    two.helium("timeline", "delete", "--yes", "kid")
     status = two.warm_up()
     assert not list(two.repo.glob(f"pageserver_2/secondaries/*/*/{kid}*"))
     two.kill("ps2")

@@ -85,7 +85,7 @@ def test_the_rules_of_defaults_children_expiry_and_protection(api, main):
     assert is_refused(copy, password=main.password) and copy.sql("TABLE t") == 1
     api("DELETE", copy.path)
     api("POST", f"{main.child(False, name='leaf').path}/set_as_default")
-    assert "default" in api.cluster.expect_error("timeline", "delete", "leaf", "--tenant-id", main.project_id)
+    assert "default" in api.cluster.expect_error("timeline", "delete", "--yes", "leaf", "--tenant-id", main.project_id)
     api("POST", f"{parent.path}/set_as_default")
     assert api("POST", branches)["branch"]["parent_id"] == parent.id and not main.get()["default"]
     api("POST", f"{main.path}/set_as_default")
@@ -126,7 +126,7 @@ def test_commands_and_the_api_see_one_state(api, main):
     cluster.helium("timeline", "reset", "retyped", *tenant)
     assert typed.sql("TABLE t") == 1 and typed.get()["name"] == "retyped"
     cluster.helium("endpoint", "stop", "typed")
-    cluster.helium("timeline", "delete", "retyped", *tenant)
+    cluster.helium("timeline", "delete", "--yes", "retyped", *tenant)
     api.expect_error(404, "GET", typed.endpoint)
     api("PATCH", main.project, {"project": {"history_retention_seconds": 7200}})
     assert json.loads(cluster.helium("tenant", "config", "--json", *tenant))["pitr_interval_seconds"] == 7200

@@ -277,7 +277,7 @@ def test_damaged_branches_can_be_skipped_and_do_not_spoil_later_backups(make_clu
     assert outcomes(output)["main"][1] == LOST + ", because an object of its WAL is missing or damaged"
     cluster.helium("start")
     assert main.sql("TABLE t") == [(1,)]
-    cluster.helium("timeline", "delete", "gone")
+    cluster.helium("timeline", "delete", "--yes", "gone")
     cluster.stop()
     assert "The backup is complete" in cluster.helium(*restore, "--dry-run")
     mistake = cluster.run("init", "--object-store", str(store), env={"HELIUM_REPO_DIR": str(temp_dir / "new")})

@@ -148,7 +148,7 @@ def test_the_next_command_finishes_a_killed_restore_or_deletion(cluster, size):
         cluster.branch(name)
         was_reset = finish_after_kill(step, "timeline", "reset", name)
         assert (f"{name}_old_1" in states(cluster)) == (step > 1)
-        was_deleted = finish_after_kill(step, "timeline", "delete", name)
+        was_deleted = finish_after_kill(step, "timeline", "delete", "--yes", name)
         assert (name in states(cluster)) == (step == 1)
         if was_reset and was_deleted:
             break

@@ -115,7 +115,7 @@ def test_control_dies_deleting(api, dev, when, step):
 
 def test_control_dies_resetting(api, main, dev, size):
     def check_commands_refused():
-        assert "not finished" in api.cluster.expect_error("timeline", "delete", dev.id, "--tenant-id", dev.project_id)
+        assert "not finished" in api.cluster.expect_error("timeline", "delete", "--yes", dev.id, "--tenant-id", dev.project_id)
         assert "swap" not in moment or "being restored" in api.cluster.expect_error("endpoint", "start", dev.endpoint_id)
     for moment in size(["before swap"], [f"{when} {step}" for when in ("before", "after")
                                          for step in ("create_timeline", "close", "stop_endpoints", "swap")]):

@@ -25,12 +25,12 @@ from s3_server import S3Server
 FROZEN = ["pageserver", "sk3", "storage_broker", "proxy", "control", "store"]
 COMMANDS = {
     "tenant_create": "tenant create --pageserver 1",
-    "tenant_delete": "tenant delete {spare_tenant}",
+    "tenant_delete": "tenant delete --yes {spare_tenant}",
     "tenant_attach": "tenant attach {tenant}",
     "tenant_migrate": "tenant migrate {tenant} --to 2",
     "branch": "timeline branch --branch-name {branch}-child --ancestor-branch-name {branch} --tenant-id {tenant}",
     "reset": "timeline reset {branch} --tenant-id {tenant}",
-    "delete": "timeline delete {branch} --tenant-id {tenant}",
+    "delete": "timeline delete --yes {branch} --tenant-id {tenant}",
     "promote": "timeline promote {branch} --tenant-id {tenant}",
     "endpoint_create": "endpoint create {branch}-2 --branch-name {branch} --tenant-id {tenant} -c work_mem=8MB",
     "endpoint_start": "endpoint start {branch}",

@@ -108,7 +108,7 @@ def test_branches_are_managed_by_name(remote):
     assert "list" in remote.names("branch", "list", "--deleted") and "list" not in remote.names("branch", "list")
     remote("branch", "recover", "list")
     assert remote("branch", "psql", "list", "-d", "neondb", "--", "-XAtc", "TABLE t") == "1"
-    remote("branch", "delete", "list", "--permanent")
+    remote("branch", "delete", "list", "--permanent", "--yes")
     assert "list" not in remote.names("branch", "list", "--deleted")
     error = remote.error("branch", "get", "mian")
     assert "did you mean 'main'" in error and "dev" in error
@@ -255,3 +255,13 @@ def test_every_command_uses_the_selected_project_and_a_permanent_deletion_asks(m
     assert "does not belong" in in_toy("endpoint", "stop", live.endpoint_id, "--destroy").stderr
     assert in_toy("endpoint", "stop", toy.endpoint_id).returncode == 0
     assert in_toy("psql", live.endpoint_id, "-c", "SELECT").returncode == 1
+
+    for command in ("timeline", "delete", "dev"), ("branch", "delete", "dev", "--permanent"), ("tenant", "delete", toy.project_id):
+        assert "would permanently delete" in in_toy(*command).stderr
+    for answer, status in (b"\n", 1), (b"y\n", 0):
+        keyboard, terminal = os.openpty()
+        os.write(keyboard, answer)
+        assert subprocess.run([BIN / "helium", "timeline", "delete", "dev"], stdin=terminal, stderr=terminal, timeout=180,
+                              env=cluster.environment | {"HELIUM_PROJECT": toy.project_id}).returncode == status
+        os.close(keyboard), os.close(terminal)
+    assert ["dev" in in_toy("timeline", "list", "--project", each.project_id).stdout for each in (live, toy)] == [True, False]

@@ -54,6 +54,6 @@ def test_the_backup_can_be_deleted_and_is_freed_when_no_child_needs_it(api):
     tenant = ("--tenant-id", main.project_id)
     cluster.helium("timeline", "restore", "main", "--lsn", main.sql("SELECT pg_current_wal_flush_lsn()::text"), *tenant)
     api("DELETE", younger.path)
-    assert "stays in storage" in cluster.helium("timeline", "delete", "main_old_1", *tenant)
+    assert "stays in storage" in cluster.helium("timeline", "delete", "--yes", "main_old_1", *tenant)
     wait_for_timelines(main, 2)
     assert parents(main) == {"main": None, "older": "main"} and (older.sql("TABLE t"), main.sql("TABLE t")) == (1, 2)

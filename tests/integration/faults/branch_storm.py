@@ -263,7 +263,7 @@ class Storm:
             return None
         leaf = self.rng.choice(leaves)
         self.destroy(leaf, "immediate")
-        self.cluster.helium("timeline", "delete", leaf.name)
+        self.cluster.helium("timeline", "delete", "--yes", leaf.name)
         self.branches.remove(leaf)
         return f"{leaf.name} is deleted"
 

@@ -121,7 +121,7 @@ def test_a_promoted_branch_keeps_its_history_and_older_siblings_without_its_ance
     main.stop()
     promoted, older = cluster.endpoint("heir"), cluster.endpoint("older")
     promoted.sql("CREATE TABLE own AS SELECT 7 AS x")
-    assert "timeline promote" in cluster.expect_error("timeline", "delete", "main")
+    assert "timeline promote" in cluster.expect_error("timeline", "delete", "--yes", "main")
 
     assert cluster.helium("timeline", "promote", "heir").endswith("now its children: older\n")
     assert "already" in cluster.helium("timeline", "promote", "heir")
@@ -129,7 +129,7 @@ def test_a_promoted_branch_keeps_its_history_and_older_siblings_without_its_ance
     assert largest.stat().st_nlink == 2, "nothing is copied"
     assert (promoted.value("SELECT sum(v) FROM t"), older.value("SELECT count(*) FROM t WHERE v = 0")) == (10_000, 5000)
     for name in ("younger", "main"):
-        cluster.helium("timeline", "delete", name)
+        cluster.helium("timeline", "delete", "--yes", name)
     assert "created from 'main', which no longer exists" in cluster.expect_error("timeline", "reset", "older")
     cluster.lose_pageserver_disk()
     cluster.helium("timeline", "branch", "--branch-name", "past", "--ancestor-branch-name", "heir", "--at", past)
@@ -177,20 +177,20 @@ def test_deletion_leaves_no_files(make_cluster, store):
     child.sql("CREATE TABLE t AS SELECT 1 AS x")
     child.sql("SELECT pg_switch_wal()")
     cluster.helium("tenant", "compact")
-    assert "leaf" in cluster.expect_error("timeline", "delete", "kid")
-    cluster.helium("timeline", "delete", "leaf")
-    assert "endpoint stop kid" in cluster.expect_error("timeline", "delete", "kid")
+    assert "leaf" in cluster.expect_error("timeline", "delete", "--yes", "kid")
+    cluster.helium("timeline", "delete", "--yes", "leaf")
+    assert "endpoint stop kid" in cluster.expect_error("timeline", "delete", "--yes", "kid")
     child.stop()
     if not store:
         wait_until(lambda: list(cluster.repo.glob(f"object_store/wal/*/{child_id}/*")), 60, "WAL in the object store")
     cluster.helium("safekeeper", "stop", "2")
-    assert "safekeeper 2" in cluster.run("timeline", "delete", "kid").stderr
+    assert "safekeeper 2" in cluster.run("timeline", "delete", "--yes", "kid").stderr
     cluster.stop("immediate")
     cluster.start()
     assert not files_of(cluster, child_id) and not child.dir.exists()
     assert len(cluster.pageserver("GET", f"/v1/tenant/{cluster.tenant_id}/timeline")) == 1
-    assert "tenant delete" in cluster.expect_error("timeline", "delete", "main")
-    assert "tenant id" in cluster.expect_error("tenant", "delete", " ")
-    cluster.helium("tenant", "delete", cluster.tenant_id)
+    assert "tenant delete" in cluster.expect_error("timeline", "delete", "--yes", "main")
+    assert "tenant id" in cluster.expect_error("tenant", "delete", "--yes", " ")
+    cluster.helium("tenant", "delete", "--yes", cluster.tenant_id)
     cluster.restart("pageserver")
     assert not files_of(cluster, cluster.tenant_id) and cluster.pageserver("GET", "/v1/tenant") == []

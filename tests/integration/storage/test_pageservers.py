@@ -68,7 +68,7 @@ def test_a_compute_leaves_the_old_pageserver_when_the_new_one_has_removed_its_la
     child = two.endpoint("kid", settings={"autovacuum": "off"})
     two.interrupt_move(2, once=lambda: two.placement()[2])
     two.helium("timeline", "promote", "kid")
-    two.helium("timeline", "delete", "main")
+    two.helium("timeline", "delete", "--yes", "main")
     for layer in two.repo.glob(f"pageserver_1/tenants/*/timelines/{two.main_id}/layers/*"):
         layer.unlink()  # as if evicted
     two.helium("pageserver", "stop")  # this empties its caches
@@ -121,7 +121,7 @@ def test_a_concurrently_deleted_branch_does_not_block_a_move(two):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         move = pool.submit(two.migrate, 2)
         wait_until(lambda: two.states(2), what="the attach")
-        two.helium("timeline", "delete", "kid")
+        two.helium("timeline", "delete", "--yes", "kid")
         move.result()
 
 
@@ -140,7 +140,7 @@ def test_an_attach_that_arrives_after_its_move_was_canceled_is_undone(two):
 def test_a_tenant_that_is_deleted_during_a_move_leaves_both_disks(two):
     two.interrupt_move(2, once=lambda: two.placement()[2])
     two.kill("sk3")  # prevents a second sweep of the pageservers
-    two.helium("tenant", "delete", two.tenant_id)
+    two.helium("tenant", "delete", "--yes", two.tenant_id)
     assert not list(two.repo.glob("pageserver_*/tenants/*"))
 
 
@@ -148,7 +148,7 @@ def test_a_deletion_ends_although_its_pageserver_has_died(two):
     two.request(1, "DELETE", f"/v1/tenant/{two.tenant_id}")
     two.kill("ps1")
     assert "has no tenant" in two.expect_error("pageserver", "drain", "1")
-    two.helium("tenant", "delete", two.tenant_id)
+    two.helium("tenant", "delete", "--yes", two.tenant_id)
     two.helium("pageserver", "remove", "1")
 
 

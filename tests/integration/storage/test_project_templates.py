@@ -110,7 +110,7 @@ def test_projects_are_deleted_moved_and_restored_independently(s3_server, make_c
     assert {placed[each.project_id] for each in others} == {1, 2}
     cluster.api("POST", deleted.endpoint + "/suspend")
     cluster.helium("endpoint", "stop", deleted.endpoint_id, "--destroy")
-    cluster.helium("tenant", "delete", deleted.project_id)
+    cluster.helium("tenant", "delete", "--yes", deleted.project_id)
     wait_until(lambda: not any(cluster.repo.glob(f"pageserver_*/tenants/{deleted.project_id}*")), what="the deletion")
     cluster.helium("tenant", "migrate", moved.project_id, "--to", str(3 - placed[moved.project_id]))
     for project in (moved, *others):

@@ -126,12 +126,12 @@ def begin_stuck_import(cluster):
 def test_an_import_survives_failed_uploads_and_blocks_nothing(cluster):
     obstacle, state = begin_stuck_import(cluster)
     cluster.branch("side")
-    for command in (["timeline", "delete", "side"], ["timeline", "promote", "side"], ["tenant", "config", "--pitr-interval", "0"]):
+    for command in (["timeline", "delete", "--yes", "side"], ["timeline", "promote", "side"], ["tenant", "config", "--pitr-interval", "0"]):
         assert "an import is running" in cluster.expect_error(*command)
     obstacle.unlink()
     wait_until(lambda: state() != "running", 120)
     assert state() == "done"
-    cluster.helium("timeline", "delete", "side")
+    cluster.helium("timeline", "delete", "--yes", "side")
 
 
 @pytest.mark.long

@@ -1,0 +1,42 @@
+#include "cli/prompt.h"
+
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <iostream>
+
+#include "common/base/output.h"
+
+namespace helium::cli {
+namespace {
+
+bool is_deletion_confirmed = false;
+
+}  // namespace
+
+std::optional<std::string> read_input_line(const std::string& prompt) {
+  print_to(stderr, "{} ", prompt);
+  std::string line;
+  return std::getline(std::cin, line) ? std::optional(line) : std::nullopt;
+}
+
+bool is_interactive() { return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0; }
+
+bool confirm(const std::string& question) {
+  const std::string typed = read_input_line(question + " [y/N]").value_or("");
+  return typed == "y" || typed == "Y" || typed == "yes";
+}
+
+void add_deletion_flag(CLI::App* command) {
+  command->add_flag("-y,--yes", is_deletion_confirmed, "Do not ask before a permanent deletion.");
+}
+
+Status confirm_permanent_deletion(const std::string& object) {
+  if (is_deletion_confirmed) return {};
+  if (!is_interactive())
+    return fail(ErrorCode::kInvalid, "this would permanently delete " + object, "Pass --yes to confirm that.");
+  if (confirm(fmt::format("Permanently delete {}? You cannot undo this.", object))) return {};
+  return fail(ErrorCode::kCanceled, "the command was canceled, and nothing was deleted");
+}
+
+}  // namespace helium::cli
