@@ -125,6 +125,7 @@ int run(int argc, char** argv) {
   add_postgres_commands(line);
   add_branch_commands(line);
   add_project_commands(line);
+  add_snapshot_commands(line);
   add_masking_commands(line);
   add_role_commands(line);
   add_database_commands(line);

@@ -21,11 +21,6 @@ struct BranchArguments {
 // The work of a command on the branch that its first argument names.
 using BranchAction = Status (*)(const ProjectClient&, const nlohmann::json& branch, const BranchArguments&);
 
-Result<nlohmann::json> api_time(const std::string& text) {
-  HELIUM_ASSIGN(const Timestamp time, parse_time(text, current_time()));
-  return nlohmann::json(format_rfc3339(time));
-}
-
 // Sets PREFIX_lsn or PREFIX_timestamp in a request.
 Status add_moment(nlohmann::json& request, const std::string& prefix, const clients::PointInTime& moment) {
   if (!moment.lsn.empty()) request[prefix + "_lsn"] = moment.lsn;

@@ -97,6 +97,11 @@ Result<nlohmann::json> ProjectClient::branches(Listing listing) const {
   return found;
 }
 
+Result<nlohmann::json> ProjectClient::snapshots() const {
+  HELIUM_ASSIGN(const nlohmann::json response, api.get(path + "/snapshots"));
+  return response.at("snapshots");
+}
+
 Result<nlohmann::json> ProjectClient::find_branch(const std::string& name) const {
   HELIUM_ASSIGN(const nlohmann::json all, branches());
   for (const nlohmann::json& each : all) {

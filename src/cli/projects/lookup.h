@@ -22,6 +22,7 @@ struct ProjectClient {
   std::string project_name;
 
   Result<nlohmann::json> branches(Listing listing = Listing::kExisting) const;
+  Result<nlohmann::json> snapshots() const;
   // An empty `name` selects the default branch.
   Result<nlohmann::json> find_branch(const std::string& name) const;
   std::string path_of(const nlohmann::json& branch) const { return path + "/branches/" + field_text(branch, "id"); }

@@ -32,6 +32,7 @@ Result<nlohmann::json> fetch_named_objects(const std::string& kind, const std::v
   HELIUM_ASSIGN(const ApiClient api, ApiClient::for_context(context));
   if (kind == "project") return fetch_projects(api, listing);
   HELIUM_ASSIGN(const ProjectClient project, open_project(api, typed_value(words, "--project")));
+  if (kind == "snapshot") return project.snapshots();
   if (kind == "branch") return project.branches(listing);
   HELIUM_ASSIGN(const nlohmann::json branch, project.find_branch(typed_value(words, "--branch")));
   return project.list_in(branch, kind + "s");
@@ -47,7 +48,7 @@ bool complete_api_names(const CLI::App& command, const std::vector<std::string>&
     const Contexts contexts = load_contexts().value_or(Contexts());
     print_line("{}", kLocalContext);
     for (const auto& [name, context] : contexts.contexts) print_line("{}", name);
-  } else if (kind == "project" || kind == "branch" || kind == "role" || kind == "database") {
+  } else if (kind == "project" || kind == "branch" || kind == "snapshot" || kind == "role" || kind == "database") {
     const bool is_deleted = command.get_name() == "recover" && kind == command.get_parent()->get_name();
     try {
       const auto objects = fetch_named_objects(kind, words, is_deleted ? Listing::kDeleted : Listing::kExisting);

@@ -1,4 +1,4 @@
-// Declares `helium project`, `branch`, `role`, `database` and `webhook`, and the helpers that these commands share.
+// Declares `helium project`, `branch`, `snapshot`, `role`, `database` and `webhook`, and the helpers that these commands share.
 #pragma once
 
 #include "cli/projects/lookup.h"
@@ -10,6 +10,7 @@ void add_project_commands(CommandLine& line);
 void add_branch_commands(CommandLine& line);
 void add_branch_connect_commands(CommandLine& line, CLI::App& group);
 void add_upgrade_command(CommandLine& line, CLI::App& group);
+void add_snapshot_commands(CommandLine& line);
 void add_role_commands(CommandLine& line);
 void add_database_commands(CommandLine& line);
 void add_webhook_commands(CommandLine& line);

@@ -82,6 +82,11 @@ Status print_fields(const nlohmann::json& value, const std::vector<std::pair<std
   return print_result(value, text);
 }
 
+Result<std::string> api_time(const std::string& text) {
+  HELIUM_ASSIGN(const Timestamp time, parse_time(text, current_time()));
+  return format_rfc3339(time);
+}
+
 std::string field_time(const nlohmann::json& object, const std::string& field) {
   const Result<Timestamp> time = parse_timestamp(field_text(object, field));
   return time ? format_timestamp(*time).substr(0, 19) + "+00" : "";

@@ -30,6 +30,8 @@ Status print_rows(const nlohmann::json& value, const std::vector<std::string>& h
                   const std::vector<std::vector<std::string>>& rows);
 // Prints one "name: value" line for each field that has a value.
 Status print_fields(const nlohmann::json& value, const std::vector<std::pair<std::string, std::string>>& fields);
+// Converts a time such as "in 2 days" to the API's form. Errors: those of parse_time().
+Result<std::string> api_time(const std::string& text);
 // Returns a time field as "2026-11-22 06:00:00+00", or an empty string if it is missing.
 std::string field_time(const nlohmann::json& object, const std::string& field);
 

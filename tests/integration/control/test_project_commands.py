@@ -229,6 +229,19 @@ def test_another_machine_needs_tls(api):
     wait_until(lambda: status(http.client.HTTPConnection(**address)) == 200, what="the new setting")
 
 
+def test_a_snapshot_is_taken_restored_and_deleted_by_name(remote):
+    sql(remote.uri, "CREATE TABLE kept AS SELECT 1 n")
+    assert remote.json("snapshot", "create", "a & b", "--expires", "in 2 days")["expires_at"]
+    sql(remote.uri, "DROP TABLE kept")
+    remote("snapshot", "rename", "a & b", "first")
+    assert "does not expire" in remote("snapshot", "expire", "first", "never")
+    restored = remote("snapshot", "restore", "first", "restored")
+    assert "snapshot 'first' of project 'shop'" in remote.error("snapshot", "delete", "first")
+    assert remote.names("snapshot", "list") == ["first"]
+    remote("snapshot", "delete", "first", "--yes")
+    assert remote.names("snapshot", "list") == [] and sql(restored, "TABLE kept") == 1
+
+
 def test_a_closed_pipe_aborts_nothing_and_a_full_disk_is_an_error(api):
     def status(output, *arguments):
         return subprocess.run([BIN / "helium", *arguments], env=api.cluster.environment, stdout=output, stderr=output).returncode
