@@ -45,8 +45,9 @@ struct Target {
 Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options) {
   Target target;
   std::optional<control::Endpoint> endpoint;
+  const Result<state::TenantConfig*> selected = clients::find_tenant(cluster.config, options.tenant_id);
   for (const control::Endpoint& each : control::load_endpoints(cluster))
-    if (each.name == options.name && options.tenant_id.empty()) endpoint = each;
+    if (each.name == options.name && (options.tenant_id.empty() || (selected && each.tenant == (*selected)->id))) endpoint = each;
   const state::TenantConfig* tenant = nullptr;
   const state::TimelineConfig* timeline = nullptr;
   if (endpoint) {
