@@ -15,6 +15,7 @@
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
 #include "diff/merge/risks/changed_keys.h"
+#include "diff/merge/risks/concurrent_ddl.h"
 #include "diff/merge/rows/conflict_log.h"
 #include "diff/merge/risks/dropped_tables.h"
 #include "diff/merge/merge_log.h"
@@ -59,6 +60,7 @@ struct MergeJob {
   schema::RawCatalog raw_base{}, raw_source{};
   std::string diff_digest{};
   bool locks_whole_tables = false;  // An attempt sets this if it could not get the locks of single rows.
+  bool has_outdated_plan = false;   // An attempt sets this if the target's schema has changed under it.
 };
 
 // One attempt to merge, which is one transaction.
@@ -114,6 +116,7 @@ class MergeAttempt {
   RelationsBefore relations_;
   std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
   MigrationEffects migrated_;
+  std::optional<std::string> ddl_transactions_;  // from before the schema was first read
   std::optional<schema::SchemaMerge> schema_;
   DataMoves moves_;
   schema::Migration migration_;
@@ -209,7 +212,9 @@ Status MergeAttempt::lock_tables(std::vector<Lock> locks) {
   }
   HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
   if (!locked_at_) locked_at_ = std::chrono::steady_clock::now();
-  return {};
+  if (!ddl_transactions_) return {};
+  HELIUM_ASSIGN(job_.has_outdated_plan, has_concurrent_ddl(session_, *ddl_transactions_));
+  return job_.has_outdated_plan ? fail(ErrorCode::kTimeout, "they changed the schema") : Status();
 }
 
 Status MergeAttempt::run_own_migration() {
@@ -249,6 +254,9 @@ schema::MigrationOptions MergeAttempt::migration_options() const {
 
 Status MergeAttempt::plan_schema() {
   activity_ = "read the target's schema";
+  if (!ddl_transactions_) {
+    HELIUM_ASSIGN(ddl_transactions_, read_ddl_transactions(session_));
+  }
   HELIUM_ASSIGN(schema::Catalog target, schema::read_catalog(session_));
   const schema::Scope scope{.tables = summary_.table_filters,
                             .is_merge = true,
@@ -362,14 +370,15 @@ Status MergeAttempt::lock_rows() {
   report_progress("lock", "locking the changed rows");
   std::vector<Lock> locks;
   for (const StagedTable& table : tables_) {
-    activity_ = "disable the triggers of table " + table.layout().display_name();
-    HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), locks));
-    if (!job_.locks_whole_tables) continue;
     locks.push_back({"table " + table.layout().display_name(),
-                     fmt::format("LOCK TABLE {} IN EXCLUSIVE MODE", table.sql().target())});
+                     fmt::format("LOCK TABLE {} IN {}EXCLUSIVE MODE", table.sql().target(), job_.locks_whole_tables ? "" : "ROW ")});
   }
   const bool has_run_sql = locked_at_.has_value();
   HELIUM_TRY(lock_tables(std::move(locks)));
+  activity_ = "disable the triggers";
+  std::vector<Lock> suspensions;
+  for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), suspensions));
+  HELIUM_TRY(take_locks(session_, std::move(suspensions), lock_deadline()));
   HELIUM_ASSIGN(const std::vector<RelationLock> held, relations_.held_locks(session_));
   const bool blocks_writers = !held.empty() && held.front().mode >= kShareLock;
   const bool holds_tables = (has_run_sql || blocks_writers) && !job_.locks_whole_tables;
@@ -549,7 +558,7 @@ Result<nlohmann::json> run_merge_job(const nlohmann::json& fields) {
     const Result<Outcome> outcome = MergeAttempt(*session, job, std::move(log)).run();
     if (outcome) return to_json(*outcome);
     // A script or a foreign key can need locks that the merge did not take in advance.
-    const bool was_in_the_way = outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error());
+    const bool was_in_the_way = std::exchange(job.has_outdated_plan, false) || (outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error()));
     if (!was_in_the_way && job.locks_whole_tables == locked_whole_tables) return fail(outcome.error());
     if (attempt == kMaxAttempts) {
       return fail(

@@ -140,6 +140,15 @@ def test_a_discarded_change_is_not_written_when_its_conflict_ends(fork, tmp_path
     f.merge(resolutions=[resolve(conflict, "source")])
 
 
+def test_a_migration_that_commits_while_the_merge_waits_is_noticed(fork):
+    f = fork(ACCOUNTS).change("INSERT INTO account VALUES (3, 'staff')")
+    with f.target.connect(autocommit=False) as application:
+        application.execute(BACKFILL)
+        job = start_job(f.job())
+        wait_for_waiter(f.target)
+    assert [each["kind"] for each in finish_job(job)["result"]["problems"]] == ["missed_rows"]
+
+
 def test_a_name_that_fits_two_tables_is_refused(fork):
     f = fork(ACCOUNTS + "CREATE SCHEMA other; CREATE TABLE other.account ()")
     with pytest.raises(AssertionError, match="fits both"):

@@ -1,0 +1,35 @@
+#include "diff/merge/risks/concurrent_ddl.h"
+
+namespace helium::diff::merge {
+namespace {
+
+constexpr const char* kPartsOfTables = R"(
+  WITH parts (relation, writer) AS (
+    SELECT attrelid, xmin FROM pg_attribute UNION ALL SELECT adrelid, xmin FROM pg_attrdef
+    UNION ALL SELECT conrelid, xmin FROM pg_constraint UNION ALL SELECT tgrelid, xmin FROM pg_trigger
+    UNION ALL SELECT ev_class, xmin FROM pg_rewrite) )";
+
+constexpr const char* kListDdlTransactions =
+    "SELECT ARRAY(SELECT DISTINCT writer::text::bigint FROM parts WHERE relation >= 16384)";
+
+// A new id is near the session's own, which gives it its epoch. The session's subtransactions are still in progress.
+constexpr const char* kFindConcurrentDdl = R"(
+  SELECT coalesce(bool_or(pg_xact_status((own + (id - own)::bit(32)::int)::text::xid8) = 'committed'), false)
+  FROM (SELECT writer::text::bigint FROM parts
+        WHERE relation >= 16384 AND relation IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid())
+        EXCEPT SELECT unnest($1::bigint[])) unknown (id),
+       (SELECT pg_current_xact_id()::text::bigint) session (own))";
+
+}  // namespace
+
+Result<std::string> read_ddl_transactions(Session& session) {
+  HELIUM_ASSIGN(const Row row, session.query_one(std::string(kPartsOfTables) + kListDdlTransactions));
+  return row.text(0);
+}
+
+Result<bool> has_concurrent_ddl(Session& session, const std::string& known) {
+  HELIUM_ASSIGN(const Row row, session.query_one(std::string(kPartsOfTables) + kFindConcurrentDdl, {known}));
+  return row.boolean(0);
+}
+
+}  // namespace helium::diff::merge
