@@ -132,7 +132,7 @@ Result<MergeRun> MergeRun::prepare(jobs::Job& job, const MergeRequest& request, 
   if (mode == Mode::kRehearse) input["mode"] = "rehearse";
   if (mode == Mode::kCommit) {
     input.update({{"expected_diff_digest", request.diff_digest},
-                  {"expected_code_digest", request.code_digest},
+                  {"expected_effects_digest", request.effects_digest},
                   {"locks", request.result.value("locks", json::array())}});
   }
   if (mode == Mode::kCommit) input["scripts"] = {{"before", request.scripts.before}, {"after", request.scripts.after}};

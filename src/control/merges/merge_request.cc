@@ -71,7 +71,7 @@ void keep_result(MergeRequest& request, json result, const std::string& job_id) 
     request.base_identities = result.value("base_identities", Identities());
   }
   for (const char* field :
-       {"scripts", "diff_digest", "code_digest", "identities", "base_identities", "unused_resolutions"})
+       {"scripts", "diff_digest", "effects_digest", "identities", "base_identities", "unused_resolutions"})
     result.erase(field);
   request.result = std::move(result);
   request.report_job_id = job_id;
@@ -84,7 +84,7 @@ void end_as_blocked(MergeRequest& request) {
   request.error = first.value("message", "the merge is blocked");
   const std::string kind = first.value("kind", "");
   const bool is_outdated =
-      kind == "base_changed" || kind == "diff_changed" || kind == "code_changed" || kind == "conflict_ended";
+      kind == "base_changed" || kind == "diff_changed" || kind == "effects_changed" || kind == "conflict_ended";
   end_run(request, is_outdated ? kFailed : kConflicts);
 }
 
@@ -111,7 +111,7 @@ bool MergeRequest::merges_rows() const {
 
 std::string MergeRequest::digest() const {
   json parts{diff_digest,
-             code_digest,
+             effects_digest,
              database,
              role,
              scripts.before,
@@ -255,9 +255,9 @@ Status record_rehearsal(MergeRequest& request, int64_t run, json result, const s
   const std::string diff_digest = result.value("diff_digest", "");
   has_changed |= std::exchange(request.diff_digest, diff_digest) != diff_digest;
   // A blocked rehearsal has not got as far as the code, and its revision cannot be approved.
-  if (const std::string code_digest = result.value("code_digest", ""); result.value("outcome", "") == "ready") {
-    const std::string previous = std::exchange(request.code_digest, code_digest);
-    has_changed |= previous != code_digest && !previous.empty();
+  if (const std::string effects_digest = result.value("effects_digest", ""); result.value("outcome", "") == "ready") {
+    const std::string previous = std::exchange(request.effects_digest, effects_digest);
+    has_changed |= previous != effects_digest && !previous.empty();
   }
   // The review shows a resolution only with its conflict. One that stayed could take effect unseen if the conflict
   // returned.

@@ -134,7 +134,7 @@ struct MergeRequest {
   std::string report_job_id{};  // The job whose directory has the conflicts of `result`.
   // The digests of the diff that the latest rehearsal has read, and of the code that it has stored. A merge accepts no
   // others.
-  std::string diff_digest{}, code_digest{};
+  std::string diff_digest{}, effects_digest{};
   std::string error{};
 
   int64_t approved_revision = 0;

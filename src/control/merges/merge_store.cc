@@ -125,7 +125,7 @@ void visit_fields(MergeRequest& request, auto& field) {
   field("result", request.result);
   field("report_job_id", request.report_job_id);
   field("diff_digest", request.diff_digest);
-  field("code_digest", request.code_digest);
+  field("effects_digest", request.effects_digest);
   field("error", request.error);
   field("approved_revision", request.approved_revision);
   field("approved_digest", request.approved_digest);

@@ -72,7 +72,7 @@ struct MergeInput {
   // saw none. If this is absent, the job does not check it.
   std::optional<std::string> expected_previous;
   // Those of the rehearsal. The job does not check one that is absent.
-  std::optional<std::string> expected_diff_digest, expected_code_digest;
+  std::optional<std::string> expected_diff_digest, expected_effects_digest;
   std::vector<RelationLock> locks;  // The rehearsal took these, so the job takes them first.
 
   std::optional<schema::Fork> fork;            // of the base and the target

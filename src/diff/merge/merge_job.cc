@@ -7,6 +7,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -89,7 +90,8 @@ class MergeAttempt {
   Status run_second_script();
   Status check_schema();
   Status record();
-  Status check_stored_code();
+  Status list_stored_code();
+  Status check_effects();
 
   schema::MigrationOptions migration_options() const;
   Status lock_tables(std::vector<Lock> locks);
@@ -163,7 +165,7 @@ Status MergeAttempt::run_steps() {
                           &MergeAttempt::check_changes, &MergeAttempt::commit_enum_values,
                           &MergeAttempt::run_first_script, &MergeAttempt::stage_tables, &MergeAttempt::lock_rows,
                           &MergeAttempt::decide, &MergeAttempt::write, &MergeAttempt::run_second_script,
-                          &MergeAttempt::check_schema, &MergeAttempt::record, &MergeAttempt::check_stored_code}) {
+                          &MergeAttempt::check_schema, &MergeAttempt::record, &MergeAttempt::check_effects}) {
     HELIUM_TRY((this->*step)());
     hit_merge_failpoint();
     const bool has_conflicts = step == &MergeAttempt::decide && log_.problem();
@@ -477,21 +479,30 @@ Status MergeAttempt::record() {
   return {};
 }
 
-// A migration could behave differently in the rehearsal, for example by asking for the time.
-Status MergeAttempt::check_stored_code() {
+Status MergeAttempt::list_stored_code() {
   if (!code_before_scripts_) return {};
   activity_ = "list the code that the merge stores";
   HELIUM_TRY(session_.execute("CLOSE ALL"));  // COMMIT would run the query of a cursor WITH HOLD.
   HELIUM_TRY(restore_writing_settings(session_));
   HELIUM_ASSIGN(const StoredCodeList code, read_stored_code(session_));
   outcome_.stored_code = changed_code(*code_before_scripts_, code);
-  outcome_.code_digest = digest_of(outcome_.stored_code);
-  if (const std::vector<std::string>& objects = migrated_.changed_objects; !objects.empty())
-    outcome_.code_digest += hash_values(Values(objects.begin(), objects.end()), 32);
-  if (input_.expected_code_digest.value_or(outcome_.code_digest) == outcome_.code_digest) return {};
+  return {};
+}
+
+// A migration could behave differently in the rehearsal, for example by asking for the time. An accepted kind of risk
+// could have a cause that nobody has reviewed.
+Status MergeAttempt::check_effects() {
+  HELIUM_TRY(list_stored_code());
+  std::set<std::string> effects(migrated_.changed_objects.begin(), migrated_.changed_objects.end());
+  for (const Problem& risk : outcome_.accepted) {
+    if (risk.causes.empty()) effects.insert(risk.kind + " " + risk.object);
+    for (const std::string& cause : risk.causes) effects.insert(risk.kind + " " + cause);
+  }
+  outcome_.effects_digest = digest_of(outcome_.stored_code) + hash_values(Values(effects.begin(), effects.end()), 32);
+  if (input_.expected_effects_digest.value_or(outcome_.effects_digest) == outcome_.effects_digest) return {};
   outcome_.problems.push_back(
-      {.kind = "code_changed",
-       .message = "the merge would store other code, or change other objects, than its rehearsal did",
+      {.kind = "effects_changed",
+       .message = "the merge would store other code, change other objects or accept other risks than its rehearsal did",
        .hint = "Update the merge request, and review it again."});
   return {};
 }

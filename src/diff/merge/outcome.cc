@@ -99,7 +99,7 @@ nlohmann::json to_json(const Outcome& outcome) {
     return nlohmann::json{{"object", entry.object}, {"reason", entry.reason}};
   });
   json["diff_digest"] = outcome.diff_digest;
-  json["code_digest"] = outcome.code_digest;
+  json["effects_digest"] = outcome.effects_digest;
   return json;
 }
 

@@ -19,6 +19,8 @@ namespace helium::diff::merge {
 struct Problem {
   std::string kind, message, hint, object, constraint, detail;
   bool is_acceptable = false;  // It is a risk, which the user may accept.
+  // What identifies a risk, if `object` does not. The target's ordinary writes must not change it.
+  std::vector<std::string> causes;
 };
 
 // Numbers of rows that the merge writes to the target.
@@ -47,7 +49,7 @@ struct StoredCode {
 struct Outcome {
   std::string_view name;  // "merged", "ready", "blocked" or "already_merged"
   std::optional<uint64_t> xid;
-  std::string diff_digest, code_digest;
+  std::string diff_digest, effects_digest;
   Scripts scripts;
   std::vector<std::string> enum_values;
   std::vector<TableOutcome> tables;

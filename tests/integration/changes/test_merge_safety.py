@@ -149,6 +149,15 @@ def test_a_migration_that_commits_while_the_merge_waits_is_noticed(fork):
     assert [each["kind"] for each in finish_job(job)["result"]["problems"]] == ["missed_rows"]
 
 
+def test_an_accepted_kind_of_risk_covers_only_what_the_rehearsal_has_found(fork):
+    f = fork(ACCOUNTS + TOKENS + VISITS).change(WRITES, BACKFILL)
+    reviewed = {"accept": ["missed_rows"], "expected_effects_digest": f.merge(mode="rehearse", accept=["missed_rows"])["effects_digest"]}
+    f.target.sql("INSERT INTO account VALUES (7, 'guest')")
+    f.merge(mode="rehearse", **reviewed)
+    f.target.sql(RETYPE)
+    f.blocked("effects_changed", **reviewed)
+
+
 def test_a_name_that_fits_two_tables_is_refused(fork):
     f = fork(ACCOUNTS + "CREATE SCHEMA other; CREATE TABLE other.account ()")
     with pytest.raises(AssertionError, match="fits both"):

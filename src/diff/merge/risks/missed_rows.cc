@@ -221,7 +221,7 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                                                     "wrote to {}",
                                                     list_briefly(texts_), list_briefly(names)),
             .hint = input_.is_undo ? "Pass SQL that converts them back with --migration FILE." : kUseMigration,
-            .object = names[0]});
+            .object = names[0], .causes = texts_});
 }
 
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.
@@ -278,8 +278,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
                                      "already have its own copies of rows that the source inserted",
                                      shared),
               .hint = "If the branch has no other rows to merge, the target is up to date. --schema-only merges only "
-                      "the remaining schema changes."});
-    return {};
+                      "the remaining schema changes.", .causes = {shared}});
   }
   const schema::CatalogIndex index(in_target.b);
   const std::set<schema::ObjectId> redefined = find_redefined_columns(in_target);
@@ -321,7 +320,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
            input_.is_undo
                ? "Check those rows after the undo."
                : "Run the target's migration on the source first, by merging in the other direction with --migration FILE. If that is a branch whose migration is not finished, start a new branch and run the migration there.",
-       .object = written[0]});
+       .object = written[0], .causes = texts});
   return {};
 }
 
