@@ -158,6 +158,16 @@ def test_an_accepted_kind_of_risk_covers_only_what_the_rehearsal_has_found(fork)
     f.blocked("effects_changed", **reviewed)
 
 
+def test_a_rewrite_in_the_target_is_found_in_late_rows_and_without_a_key(fork):
+    f = fork("""CREATE TABLE big (id int PRIMARY KEY, price int); INSERT INTO big SELECT generate_series(1, 12000), 1;
+                CREATE TABLE loose AS SELECT 1 net, 2 gross""")
+    f.change("INSERT INTO big VALUES (0, 1); INSERT INTO loose VALUES (1, 2)",
+             """ALTER TABLE big ALTER price SET DEFAULT 100; UPDATE big SET price = 100 WHERE id > 11900;
+                ALTER TABLE loose RENAME net TO cents; UPDATE loose SET cents = 100, gross = 200""")
+    message = f.blocked("missed_rows")["message"]
+    assert "big.price" in message and "loose.cents" in message
+
+
 def test_a_name_that_fits_two_tables_is_refused(fork):
     f = fork(ACCOUNTS + "CREATE SCHEMA other; CREATE TABLE other.account ()")
     with pytest.raises(AssertionError, match="fits both"):

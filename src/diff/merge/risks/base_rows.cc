@@ -20,13 +20,14 @@ constexpr const char* kTableSizes = R"(
          (SELECT oid FROM pg_database WHERE datname = current_database())
   FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
 
-// The arguments are a query of hashed_rows(), and for the second one also the two arrays that the first has returned.
-constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} LIMIT 10000) sample";
+// The arguments are a query of hashed_rows(), and for the second one also the two arrays that the first has returned,
+// and whether a missing row counts as changed.
+constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} ORDER BY key LIMIT 10000) sample";
 constexpr const char* kCompareSample = R"(
   WITH sample (key, whole) AS (SELECT * FROM unnest({1}::bigint[], {2}::bigint[])),
        present AS (SELECT DISTINCT * FROM ({0}) hashed WHERE key IN (SELECT key FROM sample))
   SELECT coalesce(avg((p.whole IS NULL)::int), 0) FROM sample s LEFT JOIN present p USING (key, whole)
-  WHERE s.key IN (SELECT key FROM present))";
+  WHERE {3} OR s.key IN (SELECT key FROM present))";
 
 std::string hash_expression(const schema::Catalog& catalog, const std::vector<schema::ObjectId>& columns) {
   std::vector<std::string> names;
@@ -183,11 +184,9 @@ Result<std::optional<int64_t>> BaseRows::count_changed_values(Session& target, c
 Result<double> BaseRows::share_of_changed_values(Session& target, const schema::Comparison& in_target,
                                                  schema::ObjectId column) {
   std::vector<schema::ObjectId> columns = with_primary_key(in_target, column);
-  if (columns.size() == 1 || std::ranges::count(columns, column) > 1) {
-    columns = shared_columns(in_target, in_target.a[column].parent);
-    std::erase(columns, column);
-    columns.insert(columns.begin(), column);
-  }
+  if (columns.size() == 1)
+    std::ranges::copy(shared_columns(in_target, in_target.a[column].parent), std::back_inserter(columns));
+  const bool is_in_key = std::ranges::count(columns, column) > 1;
   is_missed_ |= connection_.is_null();
   HELIUM_ASSIGN(const std::optional<std::string> sample,
                 read_in_base(fmt::format(kReadSample, hashed_rows(in_target.a, columns))));
@@ -197,7 +196,7 @@ Result<double> BaseRows::share_of_changed_values(Session& target, const schema::
   HELIUM_ASSIGN(
       const std::optional<std::string> share,
       try_read_line(target, fmt::format(kCompareSample, hashed_rows(in_target.b, counterparts(in_target, columns)),
-                                        quote_literal(sample->substr(0, tab)), quote_literal(sample->substr(tab + 1)))));
+                                        quote_literal(sample->substr(0, tab)), quote_literal(sample->substr(tab + 1)), is_in_key)));
   return share ? std::atof(share->c_str()) : 1;
 }
 

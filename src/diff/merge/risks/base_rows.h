@@ -47,8 +47,8 @@ class BaseRows {
   Result<std::optional<int64_t>> count_changed_values(Session& target, const schema::Comparison& in_target,
                                                       schema::ObjectId column);
 
-  // Compares a column in up to 10,000 rows of the base that the target still has. It pairs rows by their primary key, or
-  // else by their other columns. Returns the share of them with another value, from 0 to 1.
+  // Compares a column in a sample of 10,000 rows of the base, and returns the share with another value, from 0 to 1.
+  // Deleted rows count only if they cannot be told from changed ones: without a primary key, or for one of its columns.
   Result<double> share_of_changed_values(Session& target, const schema::Comparison& in_target, schema::ObjectId column);
   // Returns true if that function has returned 1 only because the job names no base.
   bool is_missed() const { return is_missed_; }
