@@ -97,8 +97,9 @@ inline CLI::Option* not_empty(CLI::Option* option) {
 // empty. `positional` is the name of an argument that means the same.
 inline CLI::Option* add_project_option(CLI::App* command, std::string& project, const std::string& positional = "") {
   if (const char* variable = std::getenv("HELIUM_PROJECT")) project = variable;
-  return not_empty(command->add_option("--project,--tenant-id" + (positional.empty() ? "" : "," + positional), project,
-                                       "Name or ID of the project. Default: $HELIUM_PROJECT, or else the default project."));
+  return not_empty(
+      command->add_option("--project,--tenant-id" + (positional.empty() ? "" : "," + positional), project,
+                          "Name or ID of the project. Default: $HELIUM_PROJECT, or else the default project."));
 }
 
 inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_option, clients::PointInTime& moment) {

@@ -38,7 +38,8 @@ void add_backpressure(CLI::App* command, std::vector<std::string>& limits) {
       ->allow_extra_args(false);
 }
 
-// The names of endpoints are unique in the cluster, so a project only restricts them. An empty name means all endpoints.
+// The names of endpoints are unique in the cluster, so a project only restricts them. An empty name means all
+// endpoints.
 Status check_endpoint_is_in(const std::string& project, const std::string& name) {
   if (project.empty()) return {};
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());

@@ -100,7 +100,7 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
   if (error.get_exit_code() == 0) return app.exit(error);
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
     print_to(stderr, "{} {} See '{} --help'\n", error_prefix(), unknown->ends_with('?') ? *unknown : *unknown + ".",
-               command_path(app));
+             command_path(app));
     return 2;
   }
   std::string what = error.what();

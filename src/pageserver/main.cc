@@ -97,9 +97,9 @@ Result<int> run_fsck(const Arguments& arguments) {
     return fail(ErrorCode::kNotFound,
                 fmt::format("{} has no timeline of tenant {}", store->describe(), arguments.fsck_tenant));
   for (const std::string& problem : report.problems) helium::print_to(stdout, "{}\n", problem);
-  helium::print_to(stdout, "timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n", report.timelines,
-             report.layers, format_size(report.layer_bytes), report.unreferenced_layers,
-             format_size(report.unreferenced_bytes), report.problems.size());
+  helium::print_to(stdout, "timelines: {}, layers: {} ({}), not in any index: {} ({}), problems: {}\n",
+                   report.timelines, report.layers, format_size(report.layer_bytes), report.unreferenced_layers,
+                   format_size(report.unreferenced_bytes), report.problems.size());
   return report.problems.empty() ? 0 : 1;
 }
 

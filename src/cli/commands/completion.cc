@@ -64,8 +64,7 @@ void print_completions(const CLI::App& app, const std::string& typed) {
   }
   const bool has_api_names = complete_api_names(*command, all_words);
   if (has_api_names && last.starts_with('-') && last != "--json") return;
-  if (last.ends_with("-branch-name"))
-    return print_name_completions(NameKind::kBranches);
+  if (last.ends_with("-branch-name")) return print_name_completions(NameKind::kBranches);
   if (last == "--tenant-id" || last == "--project") return print_name_completions(NameKind::kTenants);
   if (const CLI::Option* option = command->get_option_no_throw(last);
       last.starts_with('-') && option && option->get_expected_min() > 0)

@@ -154,8 +154,8 @@ Status show_sizes(const BranchSelector& selector, bool as_json) {
   if (as_json)
     print_line("{}", list.dump(2));
   else
-    print_to(stdout, 
-        "{}",
+    print_to(
+        stdout, "{}",
         format_table({"BRANCH", "LOGICAL", "PHYSICAL", "HISTORY", "ON DISK", "OLDEST LSN", "WAL", "HELD BY"}, rows));
   return done;
 }

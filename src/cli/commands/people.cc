@@ -66,7 +66,8 @@ Status list_users_command(state::Cluster& cluster, const PeopleOptions& options)
                     {"is_operator", user.is_operator},
                     {"roles", roles}});
   }
-  print_to(stdout, "{}", options.as_json ? list.dump(2) + "\n" : format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
+  print_to(stdout, "{}",
+           options.as_json ? list.dump(2) + "\n" : format_table({"ID", "EMAIL", "SIGN-IN", "ROLES"}, rows));
   return {};
 }
 

@@ -106,14 +106,16 @@ void print_timelines(const state::ClusterConfig& config, const json& timelines) 
                          field_text(reader, "apply_lsn")});
     }
   }
-  print_to(stdout, "{}", format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN",
-                                 "COMMIT LSN", "BACKUP LSN", "LOCAL FROM"},
-                                timeline_rows(config, timelines)));
+  print_to(stdout, "{}",
+           format_table({"TIMELINE", "BRANCH", "STATE", "GENERATION", "TERM", "LOG TERM", "FLUSH LSN", "COMMIT LSN",
+                         "BACKUP LSN", "LOCAL FROM"},
+                        timeline_rows(config, timelines)));
   if (!peers.empty()) {
     print_to(stdout, "\n{}", format_table({"TIMELINE", "PEER", "LOG TERM", "FLUSH LSN", "COMMIT LSN", "HEARD"}, peers));
   }
   if (!readers.empty()) {
-    print_to(stdout, "\n{}", format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
+    print_to(stdout, "\n{}",
+             format_table({"TIMELINE", "READER", "KIND", "SENT", "RECEIVED", "FLUSHED", "APPLIED"}, readers));
   }
   for (const json& t : timelines) {
     if (t.contains("reason")) print_line("\n{}: {}", field_text(t, "timeline_id"), field_text(t, "reason"));

@@ -47,7 +47,8 @@ Result<Target> find_target(state::Cluster& cluster, const VerifyOptions& options
   std::optional<control::Endpoint> endpoint;
   const Result<state::TenantConfig*> selected = clients::find_tenant(cluster.config, options.tenant_id);
   for (const control::Endpoint& each : control::load_endpoints(cluster))
-    if (each.name == options.name && (options.tenant_id.empty() || (selected && each.tenant == (*selected)->id))) endpoint = each;
+    if (each.name == options.name && (options.tenant_id.empty() || (selected && each.tenant == (*selected)->id)))
+      endpoint = each;
   const state::TenantConfig* tenant = nullptr;
   const state::TimelineConfig* timeline = nullptr;
   if (endpoint) {
@@ -101,7 +102,7 @@ void show_progress(const json& state) {
   const std::string phase = state.value("state", "");
   if (phase == "records")
     print_to(stderr, "records: {:.1f} of {:.1f} MB of WAL read, {} differ\n", static_cast<double>(done) / 1e6,
-               static_cast<double>(all) / 1e6, state.value("differences", uint64_t{0}));
+             static_cast<double>(all) / 1e6, state.value("differences", uint64_t{0}));
   if (phase == "pages") print_to(stderr, "pages: {} of {} rebuilt\n", done, all);
 }
 
@@ -139,8 +140,8 @@ Result<json> verify_compute(const state::Cluster& cluster, const control::Endpoi
       const json progress = response ? try_parse_json(*response) : json();
       if (!progress.is_object()) continue;
       print_to(stderr, "compute: {} of at most {} blocks compared, round {}\n",
-                 progress.value("blocks_done", uint64_t{0}), progress.value("blocks_all", uint64_t{0}),
-                 progress.value("round", uint64_t{0}));
+               progress.value("blocks_done", uint64_t{0}), progress.value("blocks_all", uint64_t{0}),
+               progress.value("round", uint64_t{0}));
     }
   });
   const auto response =

@@ -123,7 +123,7 @@ Status list_builds(bool as_json) {
                     build["source"].get<std::string>(), build["bin_dir"].get<std::string>()});
   }
   print_to(stdout, "{}",
-             format_table({"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
+           format_table({"VERSION", "RELEASE", "STATUS", "PROJECTS", "EXTENSIONS", "SOURCE", "DIRECTORY"}, rows));
   if (rows.empty()) print_line("No PostgreSQL server is installed. Run 'helium postgres install 18'.");
   return {};
 }

@@ -1,4 +1,5 @@
-// Declares `helium project`, `branch`, `snapshot`, `role`, `database` and `webhook`, and the helpers that these commands share.
+// Declares `helium project`, `branch`, `snapshot`, `role`, `database` and `webhook`, and the helpers that these
+// commands share.
 #pragma once
 
 #include "cli/projects/lookup.h"

@@ -77,8 +77,7 @@ void ExportReader::renew_lease_if_due() {
                                        to_string(source_.timeline.timeline));
   const std::string body = fmt::format(R"({{"lsn":"{}"}})", to_string(source_.renewal_lsn));
   const auto renewed = http::expect_ok(http::request(source_.http, "POST", path, body));
-  if (!renewed)
-    print_to(stderr, "Could not renew the lease, retrying in a minute: {}\n", renewed.error().full_text());
+  if (!renewed) print_to(stderr, "Could not renew the lease, retrying in a minute: {}\n", renewed.error().full_text());
   renewed_at_ = Clock::now();
 }
 

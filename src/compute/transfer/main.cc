@@ -230,7 +230,8 @@ Status export_to(const std::vector<std::string>& args) {
   HELIUM_ASSIGN(const ExportSource source, open_export_source(args));
   for (const int signal : {SIGINT, SIGTERM}) std::signal(signal, [](int) { interrupted = true; });
   HELIUM_ASSIGN(const std::string owner, export_timeline(source, args[1], interrupted));
-  helium::print_to(stdout, 
+  helium::print_to(
+      stdout,
       "Exported timeline '{0}' at Lsn {1} to '{2}'\n"
       "As user {3}, with PostgreSQL {4}: pg_ctl -D '{2}' -o '-k /tmp' start; psql -h /tmp -U cloud_admin postgres\n",
       args[5], to_string(source.lsn), args[1], owner, source.pg_version);

@@ -254,7 +254,7 @@ Result<std::vector<std::string>> prepare_cluster(const PostgresLauncher& postgre
   HELIUM_ASSIGN(const uint64_t wal_bytes, check_wal(control, segments, has_crashed, pg_version));
   HELIUM_TRY(write_durable("postgresql.conf", as_bytes(recovery_settings(control, pg_version))));
   print_to(stderr, "Starting PostgreSQL {} on the copy, with {} of WAL to replay ...\n", pg_version,
-             format_size(wal_bytes));
+           format_size(wal_bytes));
   HELIUM_ASSIGN(const CatalogFacts facts, recover_and_adopt(postgres));
   if (has_crashed) HELIUM_TRY(check_recovered_to(segments.rbegin()->first, pg_version));
   for (const auto& [kind, value] : facts) HELIUM_TRY(check_fact(kind, value, control, pg_version));

@@ -26,7 +26,7 @@ class Progress {
     if (Clock::now() - printed_at_ < std::chrono::seconds(2)) return;
     printed_at_ = Clock::now();
     print_to(stderr, "{}: {} of {} ...\n", what_, format_size(done_bytes_),
-               format_size(std::max(total_bytes_, done_bytes_)));
+             format_size(std::max(total_bytes_, done_bytes_)));
   }
 
  private:

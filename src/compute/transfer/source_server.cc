@@ -52,9 +52,9 @@ void create_temporary_slot(PGconn* server) {
   const ServerResult made(PQexec(server, command.c_str()), PQclear);
   if (PQresultStatus(made.get()) == PGRES_TUPLES_OK) return;
   print_to(stderr,
-             "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
-             "the whole backup ...\n",
-             first_line_of_error(server));
+           "Could not create a replication slot ({}). The server's wal_keep_size must be large enough for "
+           "the whole backup ...\n",
+           first_line_of_error(server));
 }
 
 class BaseBackup {

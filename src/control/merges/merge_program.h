@@ -56,7 +56,7 @@ class MergeRun {
   const jobs::Connection* target_;
   json input_;
   std::map<std::string, std::filesystem::path> files_;  // by their name in the job's directory
-  jobs::State base_state_;  // where the diff starts
+  jobs::State base_state_;                              // where the diff starts
   std::optional<jobs::StateCompute> base_compute_;
   std::optional<jobs::Connection> base_;
 };

@@ -69,7 +69,8 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   input.reverted_xid = job.value("reverted_xid", uint64_t{0});
   if (job.contains("expected_previous")) input.expected_previous = optional_text(job, "expected_previous");
   if (job.contains("expected_diff_digest")) input.expected_diff_digest = optional_text(job, "expected_diff_digest");
-  if (job.contains("expected_effects_digest")) input.expected_effects_digest = optional_text(job, "expected_effects_digest");
+  if (job.contains("expected_effects_digest"))
+    input.expected_effects_digest = optional_text(job, "expected_effects_digest");
   for (const nlohmann::json& entry : job.value("locks", nlohmann::json::array())) {
     const auto* found = std::ranges::find(kLockModes, entry.at("mode").get<std::string>(), &LockMode::name);
     if (found == std::end(kLockModes)) return fail(ErrorCode::kInvalid, "a lock has an unknown mode");

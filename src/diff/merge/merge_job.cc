@@ -373,13 +373,15 @@ Status MergeAttempt::lock_rows() {
   std::vector<Lock> locks;
   for (const StagedTable& table : tables_) {
     locks.push_back({"table " + table.layout().display_name(),
-                     fmt::format("LOCK TABLE {} IN {}EXCLUSIVE MODE", table.sql().target(), job_.locks_whole_tables ? "" : "ROW ")});
+                     fmt::format("LOCK TABLE {} IN {}EXCLUSIVE MODE", table.sql().target(),
+                                 job_.locks_whole_tables ? "" : "ROW ")});
   }
   const bool has_run_sql = locked_at_.has_value();
   HELIUM_TRY(lock_tables(std::move(locks)));
   activity_ = "disable the triggers";
   std::vector<Lock> suspensions;
-  for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), suspensions));
+  for (const StagedTable& table : tables_)
+    HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), suspensions));
   HELIUM_TRY(take_locks(session_, std::move(suspensions), lock_deadline()));
   HELIUM_ASSIGN(const std::vector<RelationLock> held, relations_.held_locks(session_));
   const bool blocks_writers = !held.empty() && held.front().mode >= kShareLock;
@@ -569,7 +571,8 @@ Result<nlohmann::json> run_merge_job(const nlohmann::json& fields) {
     const Result<Outcome> outcome = MergeAttempt(*session, job, std::move(log)).run();
     if (outcome) return to_json(*outcome);
     // A script or a foreign key can need locks that the merge did not take in advance.
-    const bool was_in_the_way = std::exchange(job.has_outdated_plan, false) || (outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error()));
+    const bool was_in_the_way = std::exchange(job.has_outdated_plan, false) ||
+                                (outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error()));
     if (!was_in_the_way && job.locks_whole_tables == locked_whole_tables) return fail(outcome.error());
     if (attempt == kMaxAttempts) {
       return fail(

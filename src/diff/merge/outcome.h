@@ -62,7 +62,7 @@ struct Outcome {
   std::vector<std::string> moves_left_out;      // by a merge of only the schema
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
-  bool needs_base = false;  // The merge is blocked, but may pass if the job names the base.
+  bool needs_base = false;                         // The merge is blocked, but may pass if the job names the base.
   schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source
 };
 

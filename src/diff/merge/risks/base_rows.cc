@@ -50,8 +50,9 @@ std::string hashed_rows(const schema::Catalog& catalog, const std::vector<schema
 // which the first of them is NULL.
 std::string checksum_query(const schema::Catalog& catalog, schema::ObjectId table,
                            const std::vector<schema::ObjectId>& columns, bool skips_nulls = false) {
-  return fmt::format("SELECT count(*), sum({}) FROM {}{}", hash_expression(catalog, columns), rows_of_table(catalog, table),
-                     skips_nulls ? " WHERE num_nulls(" + schema::identifier(catalog[columns.at(0)].name) + ") = 0" : "");
+  return fmt::format(
+      "SELECT count(*), sum({}) FROM {}{}", hash_expression(catalog, columns), rows_of_table(catalog, table),
+      skips_nulls ? " WHERE num_nulls(" + schema::identifier(catalog[columns.at(0)].name) + ") = 0" : "");
 }
 
 std::vector<schema::ObjectId> shared_columns(const schema::Comparison& in_target, schema::ObjectId table) {
@@ -196,7 +197,8 @@ Result<double> BaseRows::share_of_changed_values(Session& target, const schema::
   HELIUM_ASSIGN(
       const std::optional<std::string> share,
       try_read_line(target, fmt::format(kCompareSample, hashed_rows(in_target.b, counterparts(in_target, columns)),
-                                        quote_literal(sample->substr(0, tab)), quote_literal(sample->substr(tab + 1)), is_in_key)));
+                                        quote_literal(sample->substr(0, tab)), quote_literal(sample->substr(tab + 1)),
+                                        is_in_key)));
   return share ? std::atof(share->c_str()) : 1;
 }
 

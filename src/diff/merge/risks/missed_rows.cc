@@ -121,7 +121,8 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
       return table.a && table.a->oid == column.oid && table.inserted > 0;
     };
     if (column.kind == schema::Kind::kColumn && merge_.target().matching.to_b[id] != schema::kNone &&
-        (merge_.target().is_renamed(id) || redefined.contains(merge_.target().matching.to_b[id])) && std::ranges::any_of(summary_.tables, has_inserts))
+        (merge_.target().is_renamed(id) || redefined.contains(merge_.target().matching.to_b[id])) &&
+        std::ranges::any_of(summary_.tables, has_inserts))
       add_table_of(source.a, id);
   }
   if (changed.empty()) return {};
@@ -221,7 +222,8 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                                                     "wrote to {}",
                                                     list_briefly(texts_), list_briefly(names)),
             .hint = input_.is_undo ? "Pass SQL that converts them back with --migration FILE." : kUseMigration,
-            .object = names[0], .causes = texts_});
+            .object = names[0],
+            .causes = texts_});
 }
 
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.
@@ -278,7 +280,8 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
                                      "already have its own copies of rows that the source inserted",
                                      shared),
               .hint = "If the branch has no other rows to merge, the target is up to date. --schema-only merges only "
-                      "the remaining schema changes.", .causes = {shared}});
+                      "the remaining schema changes.",
+              .causes = {shared}});
   }
   const schema::CatalogIndex index(in_target.b);
   const std::set<schema::ObjectId> redefined = find_redefined_columns(in_target);
@@ -320,7 +323,8 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
            input_.is_undo
                ? "Check those rows after the undo."
                : "Run the target's migration on the source first, by merging in the other direction with --migration FILE. If that is a branch whose migration is not finished, start a new branch and run the migration there.",
-       .object = written[0], .causes = texts});
+       .object = written[0],
+       .causes = texts});
   return {};
 }
 

@@ -21,8 +21,8 @@ struct LoaderSymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(access_hook, "object_access_hook") &&
-           find_symbol(session_user, "GetSessionUserId") && find_symbol(is_superuser, "superuser_arg") &&
+    return find_symbol(access_hook, "object_access_hook") && find_symbol(session_user, "GetSessionUserId") &&
+           find_symbol(is_superuser, "superuser_arg") &&
            find_symbol(in_restricted_operation, "InSecurityRestrictedOperation") &&
            find_symbol(client_statement, "debug_query_string");
   }

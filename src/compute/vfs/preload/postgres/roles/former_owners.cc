@@ -38,9 +38,7 @@ struct FormerOwnerSymbols {
   char* (*format)(const char* format, ...);
   bool is_complete;
 
-  bool load() {
-    return find_symbol(format, "psprintf");
-  }
+  bool load() { return find_symbol(format, "psprintf"); }
 };
 
 UtilityHook g_utility_hook_after_owners = nullptr;

@@ -22,11 +22,10 @@ struct RowSecuritySymbols {
   bool is_complete;
 
   bool load() {
-    return find_symbol(row_security, "row_security") &&
-           find_symbol(subscription_worker, "MyLogicalRepWorker") && find_symbol(get_user, "GetUserIdAndSecContext") &&
-           find_symbol(set_user, "SetUserIdAndSecContext") && find_symbol(find_role, "get_role_oid") &&
-           find_symbol(has_privileges_of, "has_privs_of_role") && find_symbol(register_callback, "RegisterXactCallback") &&
-           find_symbol(setting, "GetConfigOption");
+    return find_symbol(row_security, "row_security") && find_symbol(subscription_worker, "MyLogicalRepWorker") &&
+           find_symbol(get_user, "GetUserIdAndSecContext") && find_symbol(set_user, "SetUserIdAndSecContext") &&
+           find_symbol(find_role, "get_role_oid") && find_symbol(has_privileges_of, "has_privs_of_role") &&
+           find_symbol(register_callback, "RegisterXactCallback") && find_symbol(setting, "GetConfigOption");
   }
 };
 
@@ -59,8 +58,7 @@ void on_utility_statement(void* statement, const char* text, bool is_read_only, 
   int flags = 0;
   pg.get_user(&role, &flags);
   const bool is_exempt = context == kUtilityFromClient && !*pg.row_security &&
-                         transfers_whole_table(command_tag(statement), text) &&
-                         is_owner_of_database(role);
+                         transfers_whole_table(command_tag(statement), text) && is_owner_of_database(role);
   if (is_exempt) pg.set_user(role, flags | kNoForceRowSecurity);
   g_utility_hook_after_exemption(statement, text, is_read_only, context, parameters, environment, receiver, completion);
   if (is_exempt) pg.set_user(role, flags);
