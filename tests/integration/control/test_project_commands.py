@@ -158,6 +158,19 @@ def test_the_commands_work_on_the_server_with_and_without_the_daemon(api, remote
     remote("context", "use", "prod", "--project", "shop")
 
 
+def test_a_snapshot_is_taken_restored_and_deleted_by_name(remote):
+    sql(remote.uri, "CREATE TABLE kept AS SELECT 1 n")
+    assert remote.json("snapshot", "create", "a & b", "--expires", "in 2 days")["expires_at"]
+    sql(remote.uri, "DROP TABLE kept")
+    remote("snapshot", "rename", "a & b", "first")
+    assert "does not expire" in remote("snapshot", "expire", "first", "never")
+    restored = remote("snapshot", "restore", "first", "restored")
+    assert "snapshot 'first' of project 'shop'" in remote.error("snapshot", "delete", "first")
+    assert remote.names("snapshot", "list") == ["first"]
+    remote("snapshot", "delete", "first", "--yes")
+    assert remote.names("snapshot", "list") == [] and sql(restored, "TABLE kept") == 1
+
+
 def test_a_wrong_setting_changes_nothing(api):
     cluster = api.cluster
     before = cluster.helium("config", "get", "--json")
@@ -229,22 +242,10 @@ def test_another_machine_needs_tls(api):
     wait_until(lambda: status(http.client.HTTPConnection(**address)) == 200, what="the new setting")
 
 
-def test_a_snapshot_is_taken_restored_and_deleted_by_name(remote):
-    sql(remote.uri, "CREATE TABLE kept AS SELECT 1 n")
-    assert remote.json("snapshot", "create", "a & b", "--expires", "in 2 days")["expires_at"]
-    sql(remote.uri, "DROP TABLE kept")
-    remote("snapshot", "rename", "a & b", "first")
-    assert "does not expire" in remote("snapshot", "expire", "first", "never")
-    restored = remote("snapshot", "restore", "first", "restored")
-    assert "snapshot 'first' of project 'shop'" in remote.error("snapshot", "delete", "first")
-    assert remote.names("snapshot", "list") == ["first"]
-    remote("snapshot", "delete", "first", "--yes")
-    assert remote.names("snapshot", "list") == [] and sql(restored, "TABLE kept") == 1
-
-
 def test_a_closed_pipe_aborts_nothing_and_a_full_disk_is_an_error(api):
     def status(output, *arguments):
-        return subprocess.run([BIN / "helium", *arguments], env=api.cluster.environment, stdout=output, stderr=output).returncode
+        return subprocess.run([BIN / "helium", *arguments], stdout=output, stderr=output,
+                              env=os.environ | {"HELIUM_REPO_DIR": api.cluster.repo}).returncode
 
     reader, writer = os.pipe()
     os.close(reader)
@@ -275,6 +276,6 @@ def test_every_command_uses_the_selected_project_and_a_permanent_deletion_asks(m
         keyboard, terminal = os.openpty()
         os.write(keyboard, answer)
         assert subprocess.run([BIN / "helium", "timeline", "delete", "dev"], stdin=terminal, stderr=terminal, timeout=180,
-                              env=cluster.environment | {"HELIUM_PROJECT": toy.project_id}).returncode == status
+                              env=os.environ | {"HELIUM_REPO_DIR": cluster.repo, "HELIUM_PROJECT": toy.project_id}).returncode == status
         os.close(keyboard), os.close(terminal)
     assert ["dev" in in_toy("timeline", "list", "--project", each.project_id).stdout for each in (live, toy)] == [True, False]

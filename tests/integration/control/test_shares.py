@@ -38,7 +38,7 @@ def test_every_route_to_more_objects_checks_the_limits(api, main):
                      (f"{main.project}/snapshots/{snapshot}/restore", {"finalize_restore": True})]
     more_projects = [("/projects", {"project": {}}), (f"{other.project}/recover", None)]
     commands = {"endpoints": ["endpoint", "create", "more", "--hot-standby", "--tenant-id", main.project_id],
-                "branches": ["branch", "more", "--tenant-id", main.project_id], "projects": ["tenant", "create"]}
+                "branches": ["timeline", "branch", "--branch-name", "more", "--tenant-id", main.project_id], "projects": ["tenant", "create"]}
     for kind, limit, requests in (("endpoints", 1, more_endpoints), ("branches", 2, more_branches), ("projects", 1, more_projects)):
         api.cluster.configure(**{f"{kind}_max": limit})
         for path, body in requests:
