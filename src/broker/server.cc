@@ -231,7 +231,7 @@ struct BrokerServer::Impl {
 };
 
 Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& address, Hub::Limits limits) {
-  redirect_grpc_log();
+  configure_grpc();
   Result<Fd> listener = tcp_listen(address);
   if (!listener) {
     return fail(ErrorCode::kIo, "could not listen on " + to_string(address) + ": the address is in use or is not local",
@@ -240,6 +240,7 @@ Result<std::unique_ptr<BrokerServer>> BrokerServer::start(const HostPort& addres
   auto impl = std::make_unique<Impl>(limits);
   impl->port = local_port(*listener);
   grpc::ServerBuilder builder;
+  builder.AddChannelArgument(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveMs);
   builder.AddChannelArgument(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, kKeepaliveMs / 2);

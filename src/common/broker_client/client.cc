@@ -49,6 +49,7 @@ grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& contex
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIME_MS, kKeepaliveIntervalMs);
   arguments.SetInt(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, kKeepaliveIntervalMs);
   arguments.SetInt(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);  // 0 removes the limit on keepalive pings.
+  arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);  // Small messages need no pings that measure the bandwidth.
   v1::Broker::Stub stub(grpc::CreateCustomInsecureChannelFromFd(to_string(broker), socket->release(), arguments));
   return run_stream(stub, context);
 }
@@ -59,7 +60,7 @@ struct BrokerLink {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
   explicit BrokerLink(const HostPort& broker) : address(broker) {
-    redirect_grpc_log();
+    configure_grpc();
     grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
   }
   ~BrokerLink() {

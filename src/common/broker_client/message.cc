@@ -1,5 +1,6 @@
 #include "common/broker_client/message.h"
 
+#include <absl/synchronization/mutex.h>
 #include <fmt/format.h>
 #include <grpc/support/log.h>
 
@@ -94,6 +95,9 @@ v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId
   return request;
 }
 
-void redirect_grpc_log() { gpr_set_log_function(log_grpc_line); }
+void configure_grpc() {
+  gpr_set_log_function(log_grpc_line);
+  absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
+}
 
 }  // namespace helium::broker

@@ -23,7 +23,7 @@ Result<std::optional<TenantTimelineId>> parse_subscription_filter(const v1::Subs
 v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId>& filter);
 
 // Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
-// Idempotent.
-void redirect_grpc_log();
+// It also stops Debian's build of Abseil from recording the order of all locks, which is slow. Idempotent.
+void configure_grpc();
 
 }  // namespace helium::broker
