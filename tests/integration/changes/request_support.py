@@ -97,7 +97,7 @@ class Pgbench:
         return self
 
     def __enter__(self):
-        self.process = subprocess.Popen([PG_BIN / "pgbench", "-n", "-c2", "-R40", "-T3600", self.branch.uri],
+        self.process = subprocess.Popen([PG_BIN / "pgbench", "-n", "-c2", "-R15", "-T3600", self.branch.uri],
                                         stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         self.wait_for_progress()
         return self
