@@ -181,7 +181,7 @@ Result<json> MergeRun::run(const json& more_input) {
   for (const char* name : {jobs::kDiffFileName, kReviewedReportFileName, kUnusedReportFileName})
     ::unlink((job_->dir() / name).c_str());
   // Only the job sees the target's changes of the schema, which can also make it need the base's rows.
-  if (!result || base_ || !result->contains("needs_base")) return result;
+  if (!result || base_ || result->value("/problems/0/kind"_json_pointer, "") != "needs_base") return result;
   HELIUM_TRY(start_base());
   return run();
 }

@@ -95,6 +95,7 @@ class MergeAttempt {
 
   schema::MigrationOptions migration_options() const;
   Status lock_tables(std::vector<Lock> locks);
+  Status check_plan_is_current();
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
   Status run_script(const std::string& script, std::string_view name);
   std::optional<schema::TargetRelation> target_names(const Relation& source,
@@ -155,7 +156,6 @@ Result<Outcome> MergeAttempt::run() {
                   : outcome_.problems.empty() ? "ready"
                                               : "blocked";
   if (outcome_.name == "ready") outcome_.unused_resolutions = log_.unused_resolutions();
-  outcome_.needs_base = outcome_.name == "blocked" && job_.base.is_missed();
   if (!commits) outcome_.xid = committed_xid_;
   return std::move(outcome_);
 }
@@ -214,6 +214,10 @@ Status MergeAttempt::lock_tables(std::vector<Lock> locks) {
   }
   HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
   if (!locked_at_) locked_at_ = std::chrono::steady_clock::now();
+  return check_plan_is_current();
+}
+
+Status MergeAttempt::check_plan_is_current() {
   if (!ddl_transactions_) return {};
   HELIUM_ASSIGN(job_.has_outdated_plan, has_concurrent_ddl(session_, *ddl_transactions_));
   return job_.has_outdated_plan ? fail(ErrorCode::kTimeout, "they changed the schema") : Status();
@@ -281,7 +285,10 @@ Status MergeAttempt::check_changes() {
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
-  return missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_).check(outcome_);
+  HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_).check(outcome_));
+  if (job_.base.is_missed())
+    outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
+  return {};
 }
 
 // A transaction cannot use an enum value that it has added. The values are harmless if the merge then fails.
@@ -392,7 +399,7 @@ Status MergeAttempt::lock_rows() {
     if (std::optional<Lock> lock = table.row_lock()) locks.push_back(std::move(*lock));
   const Status locked = take_locks(session_, std::move(locks), holds_tables ? Deadline() : lock_deadline());
   if (!locked && locked.error().code == ErrorCode::kTimeout && holds_tables) job_.locks_whole_tables = true;
-  return locked;
+  return locked ? check_plan_is_current() : locked;
 }
 
 Status MergeAttempt::decide() {

@@ -18,6 +18,15 @@ Result<MigrationEffects> migrate(Session& session, const std::string& sql, Outco
   HELIUM_ASSIGN(const CountsByTable counts, read_write_counts(session, counts_before));
   HELIUM_ASSIGN(const schema::RawCatalog schema_after, schema::read_raw_catalog(session));
 
+  HELIUM_ASSIGN(const std::vector<Row> filtered,
+                session.query("SELECT DISTINCT relation::regclass FROM pg_locks WHERE pid = pg_backend_pid() "
+                              "AND mode IN ('AccessShareLock', 'RowExclusiveLock') AND row_security_active(relation)"));
+  for (const Row& table : filtered) {
+    outcome.not_merged.push_back({"hidden rows of " + table.text(0),
+                                  "Row security applies to the migration, so it may not see all rows. If the policies "
+                                  "need a setting, add that SET to the file."});
+  }
+
   MigrationEffects effects;
   for (const auto& [key, fields] : schema_before)
     if (!schema_after.contains(key)) effects.changed_objects.push_back("dropped " + key.first + " " + key.second);

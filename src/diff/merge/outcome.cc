@@ -88,7 +88,6 @@ nlohmann::json to_json(const Outcome& outcome) {
   });
   if (!outcome.moves_left_out.empty()) json["moves_left_out"] = outcome.moves_left_out;
   if (!outcome.unused_resolutions.empty()) json["unused_resolutions"] = outcome.unused_resolutions;
-  if (outcome.needs_base) json["needs_base"] = true;
   json["locked_ms"] = outcome.locked_ms;
   json["identities"] = outcome.identities;
   json["base_identities"] = outcome.base_identities;

@@ -19,7 +19,7 @@ namespace helium::diff::merge {
 struct Problem {
   std::string kind, message, hint, object, constraint, detail;
   bool is_acceptable = false;  // It is a risk, which the user may accept.
-  // What identifies a risk, if `object` does not. The target's ordinary writes must not change it.
+  // What identifies a risk, if `object` does not. It leaves out what changes with each write of the target.
   std::vector<std::string> causes;
 };
 
@@ -62,7 +62,6 @@ struct Outcome {
   std::vector<std::string> moves_left_out;      // by a merge of only the schema
   std::vector<RelationLock> locks;
   int64_t locked_ms = 0;
-  bool needs_base = false;                         // The merge is blocked, but may pass if the job names the base.
   schema::Identities identities, base_identities;  // from the source to the target, and from the base to the source
 };
 

@@ -182,12 +182,13 @@ Result<std::optional<int64_t>> BaseRows::count_changed_values(Session& target, c
   return now && now == before ? std::nullopt : std::optional(count);
 }
 
-Result<double> BaseRows::share_of_changed_values(Session& target, const schema::Comparison& in_target,
-                                                 schema::ObjectId column) {
-  std::vector<schema::ObjectId> columns = with_primary_key(in_target, column);
-  if (columns.size() == 1)
-    std::ranges::copy(shared_columns(in_target, in_target.a[column].parent), std::back_inserter(columns));
-  const bool is_in_key = std::ranges::count(columns, column) > 1;
+Result<double> BaseRows::share_of_changed_rows(Session& target, const schema::Comparison& in_target,
+                                               schema::ObjectId id) {
+  const bool is_table = in_target.a[id].kind == schema::Kind::kTable;
+  std::vector<schema::ObjectId> columns = is_table ? shared_columns(in_target, id) : with_primary_key(in_target, id);
+  if (columns.empty()) return 0;
+  if (is_table || columns.size() == 1) columns.push_back(columns[0]);  // The compared values are their own key.
+  const bool is_in_key = std::ranges::count(columns, columns[0]) > 1;
   is_missed_ |= connection_.is_null();
   HELIUM_ASSIGN(const std::optional<std::string> sample,
                 read_in_base(fmt::format(kReadSample, hashed_rows(in_target.a, columns))));

@@ -47,9 +47,9 @@ class BaseRows {
   Result<std::optional<int64_t>> count_changed_values(Session& target, const schema::Comparison& in_target,
                                                       schema::ObjectId column);
 
-  // Compares a column in a sample of 10,000 rows of the base, and returns the share with another value, from 0 to 1.
-  // Deleted rows count only if they cannot be told from changed ones: without a primary key, or for one of its columns.
-  Result<double> share_of_changed_values(Session& target, const schema::Comparison& in_target, schema::ObjectId column);
+  // Takes a table or a column, and compares it in a sample of 10,000 rows of the base. Returns the share that differs,
+  // from 0 to 1. For a column, deleted rows count only if no primary key tells them from changed ones.
+  Result<double> share_of_changed_rows(Session& target, const schema::Comparison& in_target, schema::ObjectId id);
   // Returns true if that function has returned 1 only because the job names no base.
   bool is_missed() const { return is_missed_; }
 

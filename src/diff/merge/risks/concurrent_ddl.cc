@@ -3,20 +3,26 @@
 namespace helium::diff::merge {
 namespace {
 
+// Functions and new tables have no relation here, because they can concern any. 12 and 13 are the compiled languages.
 constexpr const char* kPartsOfTables = R"(
   WITH parts (relation, writer) AS (
     SELECT attrelid, xmin FROM pg_attribute UNION ALL SELECT adrelid, xmin FROM pg_attrdef
     UNION ALL SELECT conrelid, xmin FROM pg_constraint UNION ALL SELECT tgrelid, xmin FROM pg_trigger
-    UNION ALL SELECT ev_class, xmin FROM pg_rewrite) )";
+    UNION ALL SELECT ev_class, xmin FROM pg_rewrite
+    UNION ALL SELECT NULL, xmin FROM pg_proc
+              WHERE oid >= 16384 AND prolang NOT IN (12, 13) AND NOT pg_is_other_temp_schema(pronamespace)
+    UNION ALL SELECT NULL, t.xmin FROM pg_class c JOIN pg_type t ON t.oid = reltype
+              WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p' AND NOT relispartition) )";
 
 constexpr const char* kListDdlTransactions =
-    "SELECT ARRAY(SELECT DISTINCT writer::text::bigint FROM parts WHERE relation >= 16384)";
+    "SELECT ARRAY(SELECT DISTINCT writer::text::bigint FROM parts WHERE relation IS NULL OR relation >= 16384)";
 
 // A new id is near the session's own, which gives it its epoch. The session's subtransactions are still in progress.
 constexpr const char* kFindConcurrentDdl = R"(
   SELECT coalesce(bool_or(pg_xact_status((own + (id - own)::bit(32)::int)::text::xid8) = 'committed'), false)
   FROM (SELECT writer::text::bigint FROM parts
-        WHERE relation >= 16384 AND relation IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid())
+        WHERE relation IS NULL
+           OR relation >= 16384 AND relation IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid())
         EXCEPT SELECT unnest($1::bigint[])) unknown (id),
        (SELECT pg_current_xact_id()::text::bigint) session (own))";
 

@@ -9,12 +9,12 @@
 
 namespace helium::diff::merge {
 
-// Returns the ids of the transactions that have written the present columns, defaults, constraints, triggers and rules,
+// Returns the ids of the transactions that have written the present tables, their parts and the functions,
 // as the text of an array. Call it before reading the schema.
 Result<std::string> read_ddl_transactions(Session& session);
 
 // Returns true if a transaction that is neither in `known` nor the session's own has changed a table that the session
-// has locked.
+// has locked, has created a table, or has changed a function.
 Result<bool> has_concurrent_ddl(Session& session, const std::string& known);
 
 }  // namespace helium::diff::merge

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <map>
 
+#include "diff/merge/risks/migration_signs.h"
+
 namespace helium::diff::merge {
 namespace {
 
@@ -15,22 +17,22 @@ class MoveFinder {
   MoveFinder(const DiffReader& diff, const schema::SchemaMerge& merge)
       : diff_(diff),
         comparison_(merge.source()),
-        selection_(merge.selection()),
+        signs_(find_migration_signs(merge.source(), &merge.selection())),
         base_(comparison_.a),
         source_(comparison_.b),
         index_(source_) {}
 
   Result<DataMoves> run() && {
-    for (ObjectId id = 0; id < base_.size(); ++id)
-      if (selection_.a[id]) note_change_of_old_object(id);
+    result_.drops_data = signs_.drops_data;
+    for (const ObjectId column : signs_.columns_with_new_sequence)
+      add(DataMove::Kind::kConverted, in_base(source_[column].parent), "gave a new sequence to", column);
     std::map<uint32_t, ObjectId> tables;
     for (ObjectId id = 0; id < source_.size(); ++id) {
-      if (selection_.b[id] && in_base(id) == kNone) note_new_object(id);
       if (source_[id].kind == Kind::kTable) tables[source_[id].oid] = id;
     }
     for (const DiffTable& changes : diff_.summary().tables)
       if (changes.b && tables.contains(changes.b->oid)) HELIUM_TRY(examine_table(changes, tables[changes.b->oid]));
-    for (const ObjectId column : retyped_) {
+    for (const ObjectId column : signs_.retyped_columns) {
       const schema::Object& old = base_[in_base(column)];
       const bool is_converted = result_.converted_columns.contains(column);
       if (is_converted || !schema::converts_by_assignment(old.get("type"), source_[column].get("type")))
@@ -46,46 +48,6 @@ class MoveFinder {
     result_.moves.push_back({kind, base_table, verb + " " + source_.describe(id)});
   }
 
-  void note_change_of_old_object(ObjectId id) {
-    const schema::Object& object = base_[id];
-    const ObjectId now = comparison_.matching.to_b[id];
-    const bool is_column = object.kind == Kind::kColumn && base_[object.parent].kind == Kind::kTable;
-    if (now == kNone) {
-      const bool has_data = (object.kind == Kind::kTable && object.link == kNone) ||
-                            (is_column && comparison_.matching.to_b[object.parent] != kNone);
-      result_.drops_data |= has_data;
-      if (has_data || object.kind == Kind::kEnumValue) change_of_any_table_ = "dropped " + base_.describe(id);
-      has_replaced_enum_ |= object.kind == Kind::kEnumValue;
-      return;
-    }
-    if (is_column && !object.has("generated") && comparison_.differs(id, "type") &&
-        (object.dependencies.empty() || !comparison_.has_same_dependencies(id)))
-      retyped_.insert(now);
-    if (is_column && (retyped_.contains(now) || comparison_.differs(id, "not null"))) note_change_of_table(now);
-    if ((object.kind == Kind::kDefault || object.kind == Kind::kConstraint) && comparison_.differs(id, "definition"))
-      note_change_of_table(now);
-    if (schema::is_routine(object.kind) && comparison_.differs(id, "definition"))
-      change_of_any_table_ = "changed " + source_.describe(now);
-  }
-
-  void note_new_object(ObjectId id) {
-    const schema::Object& object = source_[id];
-    // The position of a new sequence may have been computed from the old values of its column.
-    if (object.kind == Kind::kSequence && object.link != kNone && in_base(object.link) != kNone)
-      add(DataMove::Kind::kConverted, in_base(source_[object.link].parent), "gave a new sequence to", object.link);
-    if (!schema::is_part(object.kind) || in_base(object.parent) == kNone) return;
-    if (object.kind == Kind::kEnumValue) change_of_any_table_ = "added " + source_.describe(id);
-    if (object.kind == Kind::kDefault || object.kind == Kind::kConstraint || object.kind == Kind::kTrigger ||
-        (object.kind == Kind::kColumn && object.has("not null")))
-      note_change_of_table(id);
-  }
-
-  void note_change_of_table(ObjectId part) {
-    ObjectId table = part;
-    while (schema::is_part(source_[table].kind)) table = source_[table].parent;
-    changes_of_tables_.emplace(table, "changed " + source_.describe(part));
-  }
-
   Status examine_table(const DiffTable& changes, ObjectId table) {
     if (!changes.a) {
       if (in_base(source_.root_of(table)) == kNone) add(DataMove::Kind::kNewTable, kNone, "filled", table);
@@ -97,7 +59,8 @@ class MoveFinder {
     for (size_t i = 0; i < changes.columns.size(); ++i) {
       const ObjectId id = index_.find_part(table, Kind::kColumn, changes.columns[i].name);
       if (id == kNone || changes.columns[i].is_generated) continue;
-      if (in_base(id) == kNone || retyped_.contains(id) || (has_replaced_enum_ && !source_[id].dependencies.empty()))
+      if (in_base(id) == kNone || signs_.retyped_columns.contains(id) ||
+          (signs_.has_replaced_enum && !source_[id].dependencies.empty()))
         watched[i] = id;
     }
     HELIUM_ASSIGN(const std::set<ObjectId> changed, find_changed_columns(changes, std::move(watched)));
@@ -105,9 +68,9 @@ class MoveFinder {
       if (in_base(column) == kNone) add(DataMove::Kind::kFilled, in_base(table), "filled", column);
       if (in_base(column) != kNone) result_.converted_columns.insert(column);
     }
-    const auto own_change = changes_of_tables_.find(table);
-    const std::string& change = own_change != changes_of_tables_.end() ? own_change->second : change_of_any_table_;
-    const bool is_converted = std::ranges::any_of(changed, [&](ObjectId id) { return retyped_.contains(id); });
+    const std::string& change = signs_.of(table);
+    const bool is_converted =
+        std::ranges::any_of(changed, [&](ObjectId id) { return signs_.retyped_columns.contains(id); });
     if (!change.empty() && result_.moves.size() == earlier_moves && !is_converted &&
         (changes.updated + changes.deleted > 0 || result_.drops_data))
       add(DataMove::Kind::kChangedRows, in_base(table), change + " and rows of", table);
@@ -164,15 +127,10 @@ class MoveFinder {
 
   const DiffReader& diff_;
   const schema::Comparison& comparison_;
-  const schema::Selection& selection_;
+  const MigrationSigns signs_;
   const schema::Catalog &base_, &source_;
   const schema::CatalogIndex index_;
   DataMoves result_;
-  std::set<ObjectId> retyped_;  // columns of the source
-  bool has_replaced_enum_ = false;
-  // These describe schema changes that a migration usually makes together with a change of rows.
-  std::map<ObjectId, std::string> changes_of_tables_;  // by the table of the source
-  std::string change_of_any_table_;
 };
 
 }  // namespace

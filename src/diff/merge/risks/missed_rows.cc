@@ -38,25 +38,6 @@ bool is_new_code(const schema::SchemaMerge& merge, schema::ObjectId id) {
          });
 }
 
-// Returns the target's columns whose type, default or constraints differ from the base.
-std::set<schema::ObjectId> find_redefined_columns(const schema::Comparison& in_target) {
-  std::set<schema::ObjectId> columns;
-  for (schema::ObjectId id = 0; id < in_target.b.size(); ++id) {
-    const schema::Object& object = in_target.b[id];
-    const schema::ObjectId old = in_target.matching.to_a[id];
-    if (object.kind == schema::Kind::kColumn && old != schema::kNone &&
-        (in_target.differs(old, "not null") || (object.dependencies.empty() && in_target.differs(old, "type"))))
-      columns.insert(id);
-    if (object.kind == schema::Kind::kDefault && (old == schema::kNone || in_target.differs(old, "definition")))
-      columns.insert(object.parent);
-    if (object.kind == schema::Kind::kConstraint && (old == schema::kNone || in_target.differs(old, "definition"))) {
-      for (const schema::ObjectId each : object.dependencies)
-        if (in_target.b[each].parent == object.parent) columns.insert(each);
-    }
-  }
-  return columns;
-}
-
 // Returns an object that both sides have created, or an empty string.
 std::string find_shared_addition(const schema::SchemaMerge& merge) {
   const schema::Comparison& source = merge.source();
@@ -111,19 +92,7 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
     if (merge_.selection().b[id] && source.matching.to_a[id] == schema::kNone) add_table_of(source.b, id);
   for (const DiffTable& changes : summary_.tables) {
     const schema::ObjectId id = changes.a ? source.a.find_relation(changes.a->oid) : schema::kNone;
-    if (id != schema::kNone && changes.updated + changes.deleted > 0) add_table_of(source.a, id);
-  }
-  // The target may have converted a few values of a column that it has renamed or redefined.
-  const std::set<schema::ObjectId> redefined = find_redefined_columns(merge_.target());
-  for (schema::ObjectId id = 0; id < source.a.size(); ++id) {
-    const schema::Object& column = source.a[id];
-    const auto has_inserts = [&](const DiffTable& table) {
-      return table.a && table.a->oid == column.oid && table.inserted > 0;
-    };
-    if (column.kind == schema::Kind::kColumn && merge_.target().matching.to_b[id] != schema::kNone &&
-        (merge_.target().is_renamed(id) || redefined.contains(merge_.target().matching.to_b[id])) &&
-        std::ranges::any_of(summary_.tables, has_inserts))
-      add_table_of(source.a, id);
+    if (id != schema::kNone) add_table_of(source.a, id);
   }
   if (changed.empty()) return {};
   HELIUM_ASSIGN(const auto written, base_.find_tables_with_changed_blocks(target_, merge_.target()));
@@ -179,7 +148,8 @@ Status MissedRows::check_moves_of_source(Outcome& outcome) {
   if (may_read_any_table) {
     HELIUM_ASSIGN(const std::vector<schema::ObjectId> written, base_.find_written_tables(target_, merge_.target()));
     report_moves_of_source(written, outcome);
-    if (!written.empty()) tables_.clear();
+    if (!outcome.problems.empty()) return {};
+    for (const schema::ObjectId table : written) tables_.erase(table);
     // The copy of a table that the source has dropped must not miss the last writes either.
     for (schema::ObjectId id = 0; id < merge_.source().a.size() && written.empty(); ++id) {
       if (merge_.source().a[id].kind == schema::Kind::kTable && merge_.selection().a[id] &&
@@ -212,8 +182,11 @@ Status MissedRows::check_locked_tables(Outcome& outcome) {
 
 void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const {
   if (written.empty()) return;
-  std::vector<std::string> names;
-  for (const schema::ObjectId table : written) names.push_back(merge_.target().a.full_name(table));
+  std::vector<std::string> names, causes = texts_;
+  for (const schema::ObjectId table : written) {
+    names.push_back(merge_.target().a.full_name(table));
+    if (tables_.contains(table)) causes.push_back(names.back());
+  }
   add_risk(input_, outcome,
            {.kind = kMissedRows,
             .message = input_.is_undo ? fmt::format("the undo would not convert the rows that were written later to {}",
@@ -223,7 +196,7 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
                                                     list_briefly(texts_), list_briefly(names)),
             .hint = input_.is_undo ? "Pass SQL that converts them back with --migration FILE." : kUseMigration,
             .object = names[0],
-            .causes = texts_});
+            .causes = causes});
 }
 
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.
@@ -251,15 +224,21 @@ Result<std::string> MissedRows::describe_move_of_target(const schema::CatalogInd
   return *is_filled ? "filled " + target.describe(id) : "";
 }
 
-// Takes a column of the target, and returns an empty string unless its values have changed along with its name or its
-// definition. After a rename, most of them must differ, because an application changes a few.
-Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId column, bool is_redefined) {
+// Takes a table that the source has written, or one of its columns, both in the target. Returns an empty string unless
+// the target has changed old rows there along with the schema.
+Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId id, const MigrationSigns& signs) {
   const schema::Comparison& in_target = merge_.target();
-  const schema::ObjectId old = in_target.matching.to_a[column];
-  if (old == schema::kNone || !(is_redefined || in_target.is_renamed(old))) return "";
-  HELIUM_ASSIGN(const double share, base_.share_of_changed_values(target_, in_target, old));
-  if (share <= (is_redefined ? 0 : 0.5)) return "";
-  return (is_redefined ? "changed and rewrote " : "renamed and rewrote ") + in_target.b.describe(column);
+  const schema::ObjectId old = in_target.matching.to_a[id];
+  if (in_target.b[id].kind == schema::Kind::kTable) {
+    if (signs.of(id).empty()) return "";
+    HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, old));
+    return share > 0 ? signs.of(id) + " and rows of " + in_target.b.describe(id) : "";
+  }
+  if (signs.columns_with_new_sequence.contains(id) && !input_.is_undo)
+    return "gave a new sequence to " + in_target.b.describe(id);
+  if (!in_target.is_renamed(old)) return "";
+  HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, old));
+  return share > 0.5 ? "renamed and rewrote " + in_target.b.describe(id) : "";  // An application changes a few rows.
 }
 
 Status MissedRows::check_moves_of_target(Outcome& outcome) {
@@ -284,13 +263,13 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
               .causes = {shared}});
   }
   const schema::CatalogIndex index(in_target.b);
-  const std::set<schema::ObjectId> redefined = find_redefined_columns(in_target);
+  std::set<schema::ObjectId> migrated_tables;  // of the target
   for (schema::ObjectId id = 0; id < in_target.b.size() && !written.empty(); ++id) {
     const schema::Object& object = in_target.b[id];
     if (object.kind == schema::Kind::kColumn) {
       const schema::ObjectId table = in_target.matching.to_a[object.parent];
       if (table == schema::kNone || in_target.a[table].kind != schema::Kind::kTable || object.has("generated") ||
-          schema::is_inherited(object) || (input_.is_undo && !written_oids.contains(in_target.a[table].oid)))
+          ((schema::is_inherited(object) || input_.is_undo) && !written_oids.contains(in_target.a[table].oid)))
         continue;
     } else if (object.kind == schema::Kind::kTrigger || object.kind == schema::Kind::kRule) {
       const schema::ObjectId table = in_target.matching.to_a[in_target.b.root_of(object.parent)];
@@ -302,10 +281,19 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
       continue;
     }
     HELIUM_ASSIGN(std::string text, describe_move_of_target(index, id));
-    if (text.empty() && object.kind == schema::Kind::kColumn &&
-        written_oids.contains(in_target.a[in_target.matching.to_a[object.parent]].oid)) {
-      HELIUM_ASSIGN(text, describe_rewrite_of_target(id, redefined.contains(id)));
-    }
+    if (text.empty()) continue;
+    texts.push_back(std::move(text));
+    migrated_tables.insert(object.parent);
+  }
+  const MigrationSigns signs = find_migration_signs(in_target);
+  for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
+    const schema::Object& object = in_target.a[old];
+    const schema::Object& table = object.kind == schema::Kind::kColumn ? in_target.a[object.parent] : object;
+    const schema::ObjectId id = in_target.matching.to_b[old];
+    if (id == schema::kNone || table.kind != schema::Kind::kTable || !written_oids.contains(table.oid) ||
+        migrated_tables.contains(&table == &object ? id : in_target.b[id].parent))
+      continue;
+    HELIUM_ASSIGN(std::string text, describe_rewrite_of_target(id, signs));
     if (!text.empty()) texts.push_back(std::move(text));
   }
   for (const PartialEffect& effect : input_.partial_effects)

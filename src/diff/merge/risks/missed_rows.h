@@ -11,6 +11,7 @@
 
 #include "diff/merge/risks/base_rows.h"
 #include "diff/merge/risks/data_moves.h"
+#include "diff/merge/risks/migration_signs.h"
 #include "diff/merge/locks.h"
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
@@ -37,7 +38,7 @@ class MissedRows {
   Status warn_of_statements(Outcome& outcome);
   void check_schema_without_rows(Outcome& outcome) const;
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);
-  Result<std::string> describe_rewrite_of_target(schema::ObjectId column, bool is_redefined);
+  Result<std::string> describe_rewrite_of_target(schema::ObjectId id, const MigrationSigns& signs);
   void report_moves_of_source(const std::vector<schema::ObjectId>& written, Outcome& outcome) const;
 
   Session& target_;

@@ -1,0 +1,70 @@
+#include "diff/merge/risks/migration_signs.h"
+
+namespace helium::diff::merge {
+namespace {
+
+using schema::Kind;
+using schema::kNone;
+using schema::ObjectId;
+
+struct SignFinder {
+  const schema::Comparison& comparison;
+  const schema::Catalog &base = comparison.a, &side = comparison.b;
+  MigrationSigns signs{};
+
+  ObjectId in_base(ObjectId id) const { return comparison.matching.to_a[id]; }
+
+  void note_change_of_old_object(ObjectId id) {
+    const schema::Object& object = base[id];
+    const ObjectId now = comparison.matching.to_b[id];
+    const bool is_column = object.kind == Kind::kColumn && base[object.parent].kind == Kind::kTable;
+    if (now == kNone) {
+      const bool has_data = (object.kind == Kind::kTable && object.link == kNone) ||
+                            (is_column && comparison.matching.to_b[object.parent] != kNone);
+      signs.drops_data |= has_data;
+      if (has_data || object.kind == Kind::kEnumValue) signs.of_any_table = "dropped " + base.describe(id);
+      signs.has_replaced_enum |= object.kind == Kind::kEnumValue;
+      return;
+    }
+    if (is_column && !object.has("generated") && comparison.differs(id, "type") &&
+        (object.dependencies.empty() || !comparison.has_same_dependencies(id)))
+      signs.retyped_columns.insert(now);
+    if (is_column && (signs.retyped_columns.contains(now) || comparison.differs(id, "not null")))
+      note_change_of_table(now);
+    if ((object.kind == Kind::kDefault || object.kind == Kind::kConstraint) && comparison.differs(id, "definition"))
+      note_change_of_table(now);
+    if (schema::is_routine(object.kind) && comparison.differs(id, "definition"))
+      signs.of_any_table = "changed " + side.describe(now);
+  }
+
+  void note_new_object(ObjectId id) {
+    const schema::Object& object = side[id];
+    // The position of a new sequence may have been computed from the old values of its column.
+    if (object.kind == Kind::kSequence && object.link != kNone && in_base(object.link) != kNone)
+      signs.columns_with_new_sequence.insert(object.link);
+    if (!schema::is_part(object.kind) || in_base(object.parent) == kNone) return;
+    if (object.kind == Kind::kEnumValue) signs.of_any_table = "added " + side.describe(id);
+    if (object.kind == Kind::kDefault || object.kind == Kind::kConstraint || object.kind == Kind::kTrigger ||
+        (object.kind == Kind::kColumn && object.has("not null")))
+      note_change_of_table(id);
+  }
+
+  void note_change_of_table(ObjectId part) {
+    ObjectId table = part;
+    while (schema::is_part(side[table].kind)) table = side[table].parent;
+    signs.of_tables.emplace(table, "changed " + side.describe(part));
+  }
+};
+
+}  // namespace
+
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, const schema::Selection* selection) {
+  SignFinder finder{comparison};
+  for (ObjectId id = 0; id < comparison.a.size(); ++id)
+    if (selection == nullptr || selection->a[id]) finder.note_change_of_old_object(id);
+  for (ObjectId id = 0; id < comparison.b.size(); ++id)
+    if ((selection == nullptr || selection->b[id]) && finder.in_base(id) == kNone) finder.note_new_object(id);
+  return std::move(finder.signs);
+}
+
+}  // namespace helium::diff::merge

@@ -1,0 +1,31 @@
+// Finds the schema changes that a migration usually makes together with a change of rows. The same rules apply to the
+// source and to the target. A plain nullable column, an index and a rename are no such signs. It is pure.
+
+#pragma once
+
+#include <map>
+#include <set>
+#include <string>
+
+#include "diff/schema/schema_merge.h"
+
+namespace helium::diff::merge {
+
+// The ids are those of the later schema, and the texts are like "dropped table public.t".
+struct MigrationSigns {
+  std::map<schema::ObjectId, std::string> of_tables;
+  std::string of_any_table;
+  std::set<schema::ObjectId> retyped_columns, columns_with_new_sequence;
+  bool drops_data = false;  // A table or a column was dropped.
+  bool has_replaced_enum = false;
+
+  // Returns an empty string if no sign concerns the table.
+  const std::string& of(schema::ObjectId table) const {
+    return of_tables.contains(table) ? of_tables.at(table) : of_any_table;
+  }
+};
+
+// `comparison` leads from the base to one side. If `selection` is null, all objects count.
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, const schema::Selection* selection = nullptr);
+
+}  // namespace helium::diff::merge
