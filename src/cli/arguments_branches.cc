@@ -35,7 +35,7 @@ void add_tenant_commands(CommandLine& line) {
   command = add_command(*group, "set-default",
                         "Set the default tenant, which commands use if --tenant-id is not "
                         "given.");
-  command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
+  command->add_option("--project,--tenant-id,tenant_id", id, "Name or ID of the project.")->required();
   command->callback([&line] { line.action = [] { return set_default_tenant(id); }; });
 }
 
@@ -228,7 +228,7 @@ void add_lifecycle_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return attach_tenant_and_take_store_over(id); }; });
   command = add_command(tenant, "delete", "Permanently delete a tenant with all of its branches and endpoints.");
   add_deletion_flag(command);
-  command->add_option("--tenant-id,tenant_id", id, "ID of the tenant.")->required();
+  command->add_option("--project,--tenant-id,tenant_id", id, "Name or ID of the project.")->required();
   command->callback([&line] { line.action = [] { return delete_tenant_command(id); }; });
 }
 

@@ -204,11 +204,12 @@ Status set_timeline_archived(const BranchSelector& selector, bool archived) {
 
 Status delete_tenant_command(const std::string& tenant_id) {
   // Reject an empty id, which would select the default tenant.
-  HELIUM_ASSIGN(const TenantId id, parse_tenant_id(tenant_id));
+  if (tenant_id.empty()) return fail(ErrorCode::kInvalid, "the tenant id is empty");
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(clients::find_tenant(cluster.config, tenant_id));
+  HELIUM_ASSIGN(const state::TenantConfig* named, clients::find_tenant(cluster.config, tenant_id));
+  const TenantId id = named->id;
   // If this fails, the tenant is gone: this command was interrupted earlier, and its operation has just been finished.
-  if (prepare_tenant(cluster, tenant_id)) {
+  if (prepare_tenant(cluster, to_string(id))) {
     HELIUM_TRY(control::wait_until_not_busy(cluster, id));
     const state::TenantConfig& tenant = *cluster.config.find_tenant(id);
     for (const state::TimelineConfig& timeline : tenant.timelines) HELIUM_TRY(control::check_unprotected(timeline));

@@ -72,7 +72,8 @@ Result<TenantId> resolve_tenant_id(const state::ClusterConfig& config, const std
   return fail(ErrorCode::kInvalid,
               matches.empty()
                   ? id.error().message + ", or the name of a project"
-                  : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text));
+                  : fmt::format("{} projects are named '{}', so the tenant ID is required", matches.size(), text),
+              "Run 'helium project list' to see the names and IDs.");
 }
 
 // Returns the tenant if there is exactly one that is not deleted.
@@ -100,7 +101,7 @@ Result<state::TenantConfig*> find_tenant(state::ClusterConfig& config, const std
   }
   if (!id) {
     return fail(ErrorCode::kNotFound, "no default tenant is set",
-                "Pass --tenant-id with a project's name or ID, or run 'helium tenant set-default PROJECT'.");
+                "Pass --project, set HELIUM_PROJECT, or run 'helium tenant set-default PROJECT'.");
   }
   state::TenantConfig* tenant = config.find_tenant(*id);
   if (tenant == nullptr) {
