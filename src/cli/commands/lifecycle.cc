@@ -134,6 +134,7 @@ Status delete_timeline_command(const BranchSelector& selector) {
     HELIUM_TRY(clients::check_pageserver(cluster.config, id.tenant));
     HELIUM_TRY(confirm_permanent_deletion(fmt::format("branch '{}' of project '{}'", branch->branch_name,
                                                       clients::project_label(cluster.config, id.tenant))));
+    HELIUM_TRY(stopped_endpoints(cluster, id.tenant, branch));  // One may have started during the question.
     const auto plan = [&](state::TenantConfig& current, control::Operation& operation, state::Instant now) -> Status {
       HELIUM_TRY(check_still_on(current, selector.name, id.timeline));
       state::TimelineConfig& timeline = *current.find_timeline(id.timeline);
@@ -222,6 +223,7 @@ Status delete_tenant_command(const std::string& tenant_id) {
     HELIUM_TRY(clients::check_pageserver(cluster.config, pageserver));
     HELIUM_TRY(confirm_permanent_deletion(
         fmt::format("project '{}' with all its branches", clients::project_label(cluster.config, id))));
+    HELIUM_TRY(stopped_endpoints(cluster, id));  // One may have started during the question.
     const auto plan = [](state::TenantConfig& current, control::Operation& operation, state::Instant) {
       return control::plan_immediate_deletion(current, operation, TimelineId());
     };

@@ -504,7 +504,7 @@ Status MergeAttempt::check_effects() {
   HELIUM_TRY(list_stored_code());
   std::set<std::string> effects(migrated_.changed_objects.begin(), migrated_.changed_objects.end());
   for (const Problem& risk : outcome_.accepted) {
-    if (risk.causes.empty()) effects.insert(risk.kind + " " + risk.object);
+    if (risk.causes.empty()) effects.insert(risk.kind + " " + risk.message);
     for (const std::string& cause : risk.causes) effects.insert(risk.kind + " " + cause);
   }
   outcome_.effects_digest = digest_of(outcome_.stored_code) + hash_values(Values(effects.begin(), effects.end()), 32);

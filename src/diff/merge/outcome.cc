@@ -103,7 +103,12 @@ nlohmann::json to_json(const Outcome& outcome) {
 }
 
 void add_risk(const MergeInput& input, Outcome& outcome, Problem problem) {
-  if (input.accepted.contains(problem.kind)) return outcome.accepted.push_back(std::move(problem));
+  if (input.accepted.contains(problem.kind)) {
+    for (const std::string& cause :
+         problem.causes)  // An approval covers all of them, but the message lists only a few.
+      if (!problem.message.contains(cause)) problem.message += "; also: " + cause;
+    return outcome.accepted.push_back(std::move(problem));
+  }
   std::string option = problem.kind;
   std::ranges::replace(option, '_', '-');
   problem.hint += fmt::format(" To accept the risk instead, pass --accept {}.", option);

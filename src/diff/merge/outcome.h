@@ -19,7 +19,7 @@ namespace helium::diff::merge {
 struct Problem {
   std::string kind, message, hint, object, constraint, detail;
   bool is_acceptable = false;  // It is a risk, which the user may accept.
-  // What identifies a risk, if `object` does not. It leaves out what changes with each write of the target.
+  // What identifies a risk, if its message does not. It leaves out what changes with each write of the target.
   std::vector<std::string> causes;
 };
 

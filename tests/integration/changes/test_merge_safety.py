@@ -63,6 +63,9 @@ def test_a_migration_runs_on_the_rows_of_the_target_and_a_merge_of_its_rows_stop
      """ALTER TABLE account RENAME role TO code; UPDATE account SET code = upper(code);
         ALTER TABLE visit ALTER at SET DEFAULT now(); UPDATE visit SET at = at + '5 hours'""",
      ["renamed and rewrote column public.account.code", "and rows of table public.visit"]),
+    # The target has computed an old column from the table that the source wrote.
+    ("DELETE FROM token", "UPDATE account SET role = (SELECT count(*) FROM token); ALTER TABLE account ALTER role SET NOT NULL",
+     ["and rows of table public.account", "wrote to public.token"]),
     # The target has moved values into an old column.
     ("INSERT INTO account VALUES (3, 'staff')", "UPDATE account SET role = role || at FROM visit; DROP TABLE visit",
      ["the target dropped table public.visit and rows of table public.account"]),

@@ -22,7 +22,8 @@ constexpr const char* kFindConcurrentDdl = R"(
   SELECT coalesce(bool_or(pg_xact_status((own + (id - own)::bit(32)::int)::text::xid8) = 'committed'), false)
   FROM (SELECT writer::text::bigint FROM parts
         WHERE relation IS NULL
-           OR relation >= 16384 AND relation IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid())
+           OR relation >= 16384 AND relation IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid()
+                UNION SELECT oid FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND NOT relispartition)
         EXCEPT SELECT unnest($1::bigint[])) unknown (id),
        (SELECT pg_current_xact_id()::text::bigint) session (own))";
 

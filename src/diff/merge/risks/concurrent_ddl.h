@@ -13,8 +13,8 @@ namespace helium::diff::merge {
 // as the text of an array. Call it before reading the schema.
 Result<std::string> read_ddl_transactions(Session& session);
 
-// Returns true if a transaction that is neither in `known` nor the session's own has changed a table that the session
-// has locked, has created a table, or has changed a function.
+// Returns true if a transaction that is neither in `known` nor the session's own has created or changed a table or a
+// function. A partition counts only if the session has locked it, because some applications create them all the time.
 Result<bool> has_concurrent_ddl(Session& session, const std::string& known);
 
 }  // namespace helium::diff::merge

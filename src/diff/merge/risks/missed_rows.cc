@@ -185,7 +185,8 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
   std::vector<std::string> names, causes = texts_;
   for (const schema::ObjectId table : written) {
     names.push_back(merge_.target().a.full_name(table));
-    if (tables_.contains(table)) causes.push_back(names.back());
+    if (std::ranges::count(moves_.moves, table, &DataMove::base_table) > 0 || tables_.contains(table))
+      causes.push_back(names.back());
   }
   add_risk(input_, outcome,
            {.kind = kMissedRows,
@@ -224,7 +225,7 @@ Result<std::string> MissedRows::describe_move_of_target(const schema::CatalogInd
   return *is_filled ? "filled " + target.describe(id) : "";
 }
 
-// Takes a table that the source has written, or one of its columns, both in the target. Returns an empty string unless
+// Takes a table or a column of the target. Returns an empty string unless
 // the target has changed old rows there along with the schema.
 Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId id, const MigrationSigns& signs) {
   const schema::Comparison& in_target = merge_.target();
@@ -239,6 +240,37 @@ Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId id, 
   if (!in_target.is_renamed(old)) return "";
   HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, old));
   return share > 0.5 ? "renamed and rewrote " + in_target.b.describe(id) : "";  // An application changes a few rows.
+}
+
+// Appends to `texts`. `written_oids` are the tables that the source has written. The others count too, because the
+// target may have computed their values from those.
+Status MissedRows::find_rewrites_of_target(const std::set<uint32_t>& written_oids,
+                                           const std::set<schema::ObjectId>& skipped_tables,
+                                           std::vector<std::string>& texts) {
+  const schema::Comparison& in_target = merge_.target();
+  const MigrationSigns signs = find_migration_signs(in_target);
+  for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
+    const schema::ObjectId table = in_target.a[old].kind == schema::Kind::kColumn ? in_target.a[old].parent : old;
+    const schema::ObjectId id = in_target.matching.to_b[old];
+    if (id == schema::kNone || in_target.a[table].kind != schema::Kind::kTable ||
+        skipped_tables.contains(in_target.matching.to_b[table]))
+      continue;
+    const bool has_own_sign = old == table ? signs.of_tables.contains(id) : in_target.is_renamed(old);
+    const bool is_other_table = !written_oids.contains(in_target.a[table].oid);
+    if (is_other_table && (input_.is_undo || !has_own_sign || in_target.a[table].has("unlogged"))) continue;
+    HELIUM_ASSIGN(std::string text, describe_rewrite_of_target(id, signs));
+    if (!text.empty()) texts.push_back(std::move(text));
+  }
+  if (signs.of_any_table.empty() || input_.is_undo || !texts.empty()) return {};
+  HELIUM_ASSIGN(const auto candidates, base_.find_tables_with_changed_blocks(target_, in_target));
+  for (const auto& [bytes, table] : candidates) {
+    if (in_target.matching.to_b[table] == schema::kNone || written_oids.contains(in_target.a[table].oid)) continue;
+    HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, table));
+    if (share == 0) continue;
+    texts.push_back(signs.of_any_table + " and changed rows of other tables");
+    break;
+  }
+  return {};
 }
 
 Status MissedRows::check_moves_of_target(Outcome& outcome) {
@@ -285,17 +317,7 @@ Status MissedRows::check_moves_of_target(Outcome& outcome) {
     texts.push_back(std::move(text));
     migrated_tables.insert(object.parent);
   }
-  const MigrationSigns signs = find_migration_signs(in_target);
-  for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
-    const schema::Object& object = in_target.a[old];
-    const schema::Object& table = object.kind == schema::Kind::kColumn ? in_target.a[object.parent] : object;
-    const schema::ObjectId id = in_target.matching.to_b[old];
-    if (id == schema::kNone || table.kind != schema::Kind::kTable || !written_oids.contains(table.oid) ||
-        migrated_tables.contains(&table == &object ? id : in_target.b[id].parent))
-      continue;
-    HELIUM_ASSIGN(std::string text, describe_rewrite_of_target(id, signs));
-    if (!text.empty()) texts.push_back(std::move(text));
-  }
+  if (!written.empty()) HELIUM_TRY(find_rewrites_of_target(written_oids, migrated_tables, texts));
   for (const PartialEffect& effect : input_.partial_effects)
     if (!effect.move.empty() && effect.branch_id == input_.target_branch_id && !written.empty())
       texts.push_back(effect.move);

@@ -35,6 +35,8 @@ class MissedRows {
  private:
   Status check_moves_of_source(Outcome& outcome);
   Status check_moves_of_target(Outcome& outcome);
+  Status find_rewrites_of_target(const std::set<uint32_t>& written_oids,
+                                 const std::set<schema::ObjectId>& skipped_tables, std::vector<std::string>& texts);
   Status warn_of_statements(Outcome& outcome);
   void check_schema_without_rows(Outcome& outcome) const;
   Result<std::string> describe_move_of_target(const schema::CatalogIndex& index, schema::ObjectId id);

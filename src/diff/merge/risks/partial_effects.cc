@@ -49,7 +49,8 @@ Status check_migrated_rows(Session& target, BaseRows& base, const MergeInput& in
                               "it has not run the same statements, merging its rows would revert their effect",
                               list_briefly({names.begin(), names.end()})),
        .hint = "Check that those differences are later changes, or values such as now(). Otherwise start a new branch.",
-       .object = *names.begin()});
+       .object = *names.begin(),
+       .causes = {names.begin(), names.end()}});
   return {};
 }
 

@@ -119,7 +119,8 @@ void check_raw_catalogs(const MergeInput& input, const Summary& summary, const s
            {.kind = kUnmergedChanges,
             .message = "the generated scripts do not give the source's schema: " + list_briefly(messages),
             .hint = "Make that change in the target first, or pass the statements with --migration FILE.",
-            .object = problems[0].object});
+            .object = problems[0].object,
+            .causes = messages});
 }
 
 void check_migrated_base(const schema::Comparison& comparison, const schema::RawCatalog& base,
