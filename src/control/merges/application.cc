@@ -28,8 +28,9 @@ Result<json> check_base(jobs::Job& job, state::Cluster& cluster, const MergeRequ
   HELIUM_ASSIGN(const jobs::State source, lease_source(cluster, plan));
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
   if (now.timeline != plan.target_timeline) return fail(target_was_replaced(request));
-  HELIUM_ASSIGN(const MergeBase base, choose_merge_base(job, {source, plan.in_source}, {now, log.request_ids()},
-                                                        target.login, request.choices));
+  HELIUM_ASSIGN(const MergeBase base,
+                choose_merge_base(job, {source, plan.in_source}, live_head(now, log.request_ids()), target.login,
+                                  request.choices));
   HELIUM_ASSIGN(const state::TenantConfig* tenant, find_project(cluster, request.tenant));
   if (lineage_of(*tenant, base.state) == lineage_of(*tenant, plan.base))
     return json{{"expected_previous", log.last_request_id}};

@@ -18,4 +18,10 @@ Result<Head> read_head(jobs::Job& job, const jobs::State& state, const jobs::Log
 Result<MergeBase> choose_merge_base(jobs::Job& job, const Head& source, const Head& target, const jobs::Login& login,
                                     const Choices& choices);
 
+// Returns a merge's target with all its WAL. `now` is its last commit, which can be earlier than the fork of a child.
+// The base would then move with the target's next commit.
+inline Head live_head(const jobs::State& now, std::set<std::string> contained) {
+  return {{now.tenant, now.timeline, Lsn::max()}, std::move(contained)};
+}
+
 }  // namespace helium::merges

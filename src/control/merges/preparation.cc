@@ -42,7 +42,7 @@ Status plan_merge(jobs::Job& job, state::Cluster& cluster, const MergeRequest& r
   HELIUM_ASSIGN(const MergeLog log, read_merge_log(job, target));
   HELIUM_ASSIGN(const jobs::State now, jobs::resolve_state(cluster, request.tenant, request.target_branch_id));
   HELIUM_ASSIGN(MergeBase base,
-                choose_merge_base(job, source, {now, log.request_ids()}, target.login, request.choices));
+                choose_merge_base(job, source, live_head(now, log.request_ids()), target.login, request.choices));
   plan.base = base.state;
   plan.target_lsn = now.lsn;
   plan.in_source = source.contained;

@@ -277,6 +277,20 @@ def test_triggers_and_forced_row_security_do_not_make_a_merge_lock_the_table(sho
     assert shop.sql("SELECT bool_and(tgenabled = 'O') FROM pg_trigger") and shop.sql("SELECT count(*) FROM note") == 1
 
 
+def test_the_base_stays_if_the_target_had_no_commit_after_the_fork(shop):
+    with shop.connect() as application:
+        application.execute("BEGIN; UPDATE product SET price = 31 WHERE id = 3")
+        written = shop.sql("SELECT pg_current_wal_insert_lsn()::text")
+        application.execute("SELECT pg_logical_emit_message(true, 'padding', repeat('x', 20000))")
+        wait_until(lambda: shop.sql(f"SELECT pg_current_wal_flush_lsn() >= '{written}'"), 120, "WAL after the last commit")
+        dev = shop.child()
+        set_price(dev, 1, 11)
+        request = open_merge(dev, shop).expect("ready")
+        application.execute("COMMIT")
+    request.post("merge").expect("merged")
+    assert rows(shop, PRICES) == [(1, 11), (2, 20), (3, 31)]
+
+
 def test_undo_while_pgbench_writes(shop):
     with Pgbench(shop).initialize():
         before = shop.sql("SELECT to_json(clock_timestamp()) #>> '{}'")
