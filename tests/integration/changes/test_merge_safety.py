@@ -197,11 +197,14 @@ def test_values_that_cannot_be_written_block_the_merge(fork):
                            ALTER TABLE hidden ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY""")
     f.change("INSERT INTO hidden VALUES (1); SELECT lo_from_bytea(0, 'x'); INSERT INTO account VALUES (3, 'staff')",
              "ALTER TABLE account DROP role")
-    assert [each["object"] for each in f.problems("unmerged_changes")] == ["public.hidden", "large objects"]
-    f.blocked("conflicts", accept=["unmerged_changes"], default_choice="source")
+    # Without the list of changed blocks, a table that cannot be read would count as written by the target.
+    f.blocks_file.write_text(f.blocks_file.read_text().replace('"all_blocks": true', '"all_blocks": false'))
+    blocks = {"changed_blocks": str(f.blocks_file)}
+    assert [each["object"] for each in f.problems("unmerged_changes", **blocks)] == ["public.hidden", "large objects"]
+    f.blocked("conflicts", accept=["unmerged_changes"], default_choice="source", **blocks)
     [conflict] = f.report()
     assert (conflict["kind"], conflict["conflicting_columns"]) == ("column_dropped_in_target", ["role"])
-    f.merge(accept=["unmerged_changes"], resolutions=[resolve(conflict, "target")])
+    f.merge(accept=["unmerged_changes"], resolutions=[resolve(conflict, "target")], **blocks)
 
 
 def test_a_property_that_the_generator_does_not_know_stops_the_merge(fork):
