@@ -255,6 +255,9 @@ def test_thousands_of_clients_share_fifty_backends(api, main, size):
                 sockets.enter_context(client.socket)
             for number, client in enumerate(crowd):
                 client.query(f"SELECT {number} || ' ' || pg_backend_pid() FROM t")
+            # The queue also passes through its final length while it grows, before all backends are open.
+            blocked = "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND NOT granted"
+            wait_until(lambda: gate.query(blocked).value() == "50", 180)
             wait_until(lambda: pool_metric(main, "waiting_clients") == len(crowd) - 50, 180)
             gate.query("COMMIT")
             numbers, backends = zip(*(client.value().split() for client in crowd))
