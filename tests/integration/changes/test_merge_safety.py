@@ -177,10 +177,10 @@ def test_the_review_names_the_tables_whose_rows_a_policy_hides_from_a_migration(
 
 
 def test_a_rewrite_in_the_target_is_found_in_late_rows_and_without_a_key(fork):
-    f = fork("""CREATE TABLE big (id int PRIMARY KEY, price int); INSERT INTO big SELECT generate_series(1, 12000), 1;
+    f = fork("""CREATE TABLE big (id int PRIMARY KEY, price int); INSERT INTO big SELECT generate_series(1, 60000), 1;
                 CREATE TABLE loose (net int, gross int, kept int); CREATE TABLE heir () INHERITS (loose); INSERT INTO heir VALUES (1, 2, 3)""")
     f.change("INSERT INTO big VALUES (0, 1); INSERT INTO heir VALUES (1, 2)",
-             """ALTER TABLE big ALTER price SET DEFAULT 100; UPDATE big SET price = 100 WHERE id > 11900;
+             """ALTER TABLE big ALTER price SET DEFAULT 100; UPDATE big SET price = 100 WHERE id = 60000;
                 ALTER TABLE loose RENAME net TO cents; ALTER TABLE loose RENAME kept TO same; UPDATE loose SET cents = 100, gross = 200""")
     message = f.blocked("missed_rows")["message"]
     assert "big.price" in message and "heir.cents" in message and "same" not in message

@@ -14,15 +14,16 @@ namespace helium::diff::merge {
 namespace {
 
 constexpr int64_t kLargeTableBytes = 16 << 20;
+constexpr int64_t kSampleRows = 10000;
 
 constexpr const char* kTableSizes = R"(
   SELECT coalesce(pg_partition_root(oid)::oid, oid), sum(relpages::bigint) * 8192,
          (SELECT oid FROM pg_database WHERE datname = current_database())
   FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
 
-// The arguments are a query of hashed_rows(), and for the second one also the two arrays that the first has returned,
+// The arguments are a query of hashed_rows(), and the sample's size or else the two arrays that the first has returned,
 // and whether a missing row counts as changed.
-constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} ORDER BY key LIMIT 10000) sample";
+constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} ORDER BY key LIMIT {}) sample";
 constexpr const char* kCompareSample = R"(
   WITH sample (key, whole) AS (SELECT * FROM unnest({1}::bigint[], {2}::bigint[])),
        present AS (SELECT DISTINCT * FROM ({0}) hashed WHERE key IN (SELECT key FROM sample))
@@ -191,10 +192,14 @@ Result<double> BaseRows::share_of_changed_rows(Session& target, const schema::Co
   const bool is_in_key = std::ranges::count(columns, columns[0]) > 1;
   is_missed_ |= connection_.is_null();
   HELIUM_ASSIGN(const std::optional<std::string> sample,
-                read_in_base(fmt::format(kReadSample, hashed_rows(in_target.a, columns))));
+                read_in_base(fmt::format(kReadSample, hashed_rows(in_target.a, columns), kSampleRows)));
   if (!sample) return 1;
   if (!sample->starts_with('{')) return 0;  // The base has no rows.
   const size_t tab = sample->find('\t');
+  if (is_table && std::ranges::count(sample->substr(0, tab), ',') + 1 >= kSampleRows) {
+    HELIUM_ASSIGN(const bool is_unchanged, is_table_unchanged(target, in_target, id));
+    return is_unchanged ? 0 : 1;
+  }
   HELIUM_ASSIGN(
       const std::optional<std::string> share,
       try_read_line(target, fmt::format(kCompareSample, hashed_rows(in_target.b, counterparts(in_target, columns)),

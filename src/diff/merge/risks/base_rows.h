@@ -49,6 +49,7 @@ class BaseRows {
 
   // Takes a table or a column, and compares it in a sample of 10,000 rows of the base. Returns the share that differs,
   // from 0 to 1. For a column, deleted rows count only if no primary key tells them from changed ones.
+  // A sample could miss the only changed row of a larger table, so any write to such a table gives 1.
   Result<double> share_of_changed_rows(Session& target, const schema::Comparison& in_target, schema::ObjectId id);
   // Returns true if that function has returned 1 only because the job names no base.
   bool is_missed() const { return is_missed_; }
