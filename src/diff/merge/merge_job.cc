@@ -386,13 +386,8 @@ Status MergeAttempt::lock_rows() {
   const bool has_run_sql = locked_at_.has_value();
   HELIUM_TRY(lock_tables(std::move(locks)));
   activity_ = "disable the triggers";
-  std::vector<Lock> suspensions;
-  for (const StagedTable& table : tables_)
-    HELIUM_TRY(suspensions_.plan_triggers_and_policies(table.layout(), suspensions));
-  HELIUM_TRY(take_locks(session_, std::move(suspensions), lock_deadline()));
-  HELIUM_ASSIGN(const std::vector<RelationLock> held, relations_.held_locks(session_));
-  const bool blocks_writers = !held.empty() && held.front().mode >= kShareLock;
-  const bool holds_tables = (has_run_sql || blocks_writers) && !job_.locks_whole_tables;
+  for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_triggers(table.layout()));
+  const bool holds_tables = has_run_sql && !job_.locks_whole_tables;
   activity_ = "lock the rows and sequences";
   HELIUM_ASSIGN(locks, find_sequence_locks(session_, wanted_sequences()));
   for (StagedTable& table : tables_)

@@ -1,5 +1,6 @@
 """A merge happens exactly once or not at all, if it is killed and while other sessions write to the target."""
 
+import concurrent.futures
 import itertools
 import re
 import signal
@@ -96,6 +97,19 @@ def test_the_merge_gives_way_to_a_transaction_that_locks_in_another_order_and_se
         application.execute("UPDATE a SET x = 5 WHERE id = 2")
     assert totals(finish_job(job)["result"]) == {"updated": 1, "conflicts": 1}
     assert f.target.sql("SELECT a.x, b.x FROM a JOIN b USING (id) ORDER BY id") == [(1, 5), (5, 0)]
+
+
+def test_an_update_that_waits_for_a_merge_of_exchanged_unique_values_is_not_lost(fork):
+    f = fork("CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE, sold int); INSERT INTO seat VALUES (1, 1, 0), (2, 2, 0)")
+    f.change("UPDATE seat SET place = -place; UPDATE seat SET place = 3 + place")
+    with concurrent.futures.ThreadPoolExecutor() as pool, f.target.connect() as blocker:
+        blocker.execute("SELECT pg_advisory_lock(1)")
+        job = start_job(f.job(scripts={"after": "SELECT pg_advisory_xact_lock(1)"}))
+        wait_for_waiter(f.target, "wait_event = 'advisory'")
+        pool.submit(f.target.sql, "UPDATE seat SET sold = 1")
+        wait_for_waiter(f.target, "wait_event_type = 'Lock' AND query LIKE 'UPDATE seat%'")
+    assert finish_job(job)["result"]["outcome"] == "merged"
+    assert f.target.sql("TABLE seat ORDER BY id") == [(1, 2, 1), (2, 1, 1)]
 
 
 def test_a_lock_timeout_and_a_cancel_change_nothing(fork):

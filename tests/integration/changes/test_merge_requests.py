@@ -8,6 +8,7 @@ import pty
 import signal
 import subprocess
 
+import psycopg
 import pytest
 
 from harness.cluster import PG_DISTRIB_DIR, wait_until
@@ -253,27 +254,46 @@ def check_merge_beside_an_open_transaction(main):
                 CREATE TABLE rest PARTITION OF note DEFAULT; INSERT INTO note VALUES (1, 0), (2, 0);
                 CREATE FUNCTION counted() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.edits = new.edits + 1; RETURN new; END';
                 CREATE TRIGGER counted BEFORE UPDATE ON note FOR EACH ROW EXECUTE FUNCTION counted();
-                ALTER TABLE note ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY second ON note USING (id = 2)""")
+                ALTER TABLE note ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY second ON note USING (id = 2);
+                CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE, issue int GENERATED ALWAYS AS IDENTITY,
+                                   EXCLUDE USING gist (int4range(place, place + 1) WITH &&));
+                INSERT INTO seat (id, place) VALUES (1, 1), (2, 2), (3, 3); CREATE TABLE moved (id int);
+                CREATE RULE moved AS ON UPDATE TO seat WHERE new.place < 0 DO ALSO INSERT INTO moved VALUES (old.id)""")
     dev = main.child()
-    dev.sql("UPDATE rest SET id = id WHERE id = 1")
+    dev.sql("""UPDATE rest SET id = id WHERE id = 1; UPDATE seat SET place = -place WHERE id < 3;
+               UPDATE seat SET place = 3 + place, issue = DEFAULT WHERE id < 3""")
     main.sql("ALTER TABLE note RENAME parent TO topic")  # The merge must ask for the base, to see that the values are the same.
     with main.connect() as application:
-        application.execute("BEGIN; UPDATE note SET id = id")
+        application.execute("BEGIN; UPDATE note SET id = id; UPDATE seat SET id = id WHERE id = 3")
         assert {each["mode"] for each in merge(dev, main)["result"]["locks"]} == {"ROW EXCLUSIVE"}
         application.execute("COMMIT; UPDATE note SET id = id")
     assert rows(main, "SELECT id, edits FROM rest ORDER BY id") == [(1, 1), (2, 2)]
+    for query in ("TABLE seat ORDER BY id", "TABLE moved ORDER BY id", "SELECT count(*) FROM pg_trigger",
+                  "SELECT ev_enabled, attidentity, indimmediate FROM pg_rewrite, pg_attribute, pg_index "
+                  "WHERE rulename = 'moved' AND attname = 'issue' AND indrelid = 'seat'::regclass"):
+        assert rows(main, query) == rows(dev, query)
 
 
-def test_triggers_and_forced_row_security_do_not_make_a_merge_lock_the_table(shop):
+def test_a_merge_of_rows_locks_no_table(shop):
     check_merge_beside_an_open_transaction(shop)
-    # The comment with which the merge asks for that switches off neither a foreign key nor another role's protection.
-    alter = "/* helium: without blocking: {} {} {} */ ALTER TABLE IF EXISTS missing FORCE ROW LEVEL SECURITY"
+
+    # The statements with which the merge asks for that switch off neither a constraint nor another role's protection.
+    def suspend(kind, name):
+        return "SET LOCAL helium_merge.suspend = '{} {}'".format(kind, shop.sql(f"SELECT '{name}'::regclass::oid"))
+
+    triggers, index = suspend("triggers", "rest"), suspend("index", "seat_place_key")
     with shop.connect() as session:
-        for table, trigger, is_internal in rows(shop, "SELECT tgrelid, oid, tgconstraint <> 0 FROM pg_trigger"):
-            session.execute("RESET ROLE" if is_internal else "SET ROLE pg_read_all_data")
-            session.execute(alter.format(table, trigger, "D"))
-            session.execute("SET ROLE pg_read_all_data")
-            session.execute(alter.format(table, 0, "f"))
+        for *statements, refused, error in [
+                (triggers, "INSERT INTO rest VALUES (7, 0, 99)", "foreign key"), (triggers, "COMMIT", "cannot commit"),
+                (triggers, "SAVEPOINT s", "SET LOCAL helium_merge.suspend = 'nothing'", "savepoint"),
+                (index, "INSERT INTO seat (id, place) VALUES (9, 1)", "duplicate key"),
+                (index, "DO 'BEGIN ALTER TABLE seat DISABLE TRIGGER ALL; END'", "cannot run"),
+                ("SET ROLE pg_read_all_data", triggers, "SELECT 1 / count(*) FROM pg_trigger WHERE tgenabled = 'D'", "by zero")]:
+            for statement in ["BEGIN", *statements]:
+                session.execute(statement)
+            with pytest.raises(psycopg.Error, match=error):
+                session.execute(refused)
+            session.execute("ROLLBACK")
     assert shop.sql("SELECT bool_and(tgenabled = 'O') FROM pg_trigger") and shop.sql("SELECT count(*) FROM note") == 1
 
 

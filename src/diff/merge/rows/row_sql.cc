@@ -288,24 +288,4 @@ std::string RowSql::insert_rows() const {
       stage_, table_.has_key ? "" : ", pg_catalog.generate_series(1::bigint, s.copies)");
 }
 
-std::string RowSql::delete_updated_rows() const {
-  std::vector<std::string> values;
-  for (size_t i = 0; i < table_.columns.size(); ++i) {
-    const Column& column = table_.columns[i];
-    if (!column.is_generated)
-      values.push_back(
-          fmt::format("{} AS c{}", column.is_written() ? updated_value(column, i) : target_value(column), i));
-  }
-  return fmt::format("DELETE FROM {} t USING {} s WHERE s.op = 'u' AND {} RETURNING {}", target(), stage_, keys_match(),
-                     fmt::join(values, ", "));
-}
-
-std::string RowSql::insert_updated_rows(const std::string& deleted) const {
-  std::vector<std::string> names;
-  for (const Column& column : table_.columns)
-    if (!column.is_generated) names.push_back(quote_identifier(column.name));
-  return fmt::format("INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM {}",
-                     quote_qualified(table_.schema, table_.name), fmt::join(names, ", "), deleted);
-}
-
 }  // namespace helium::diff::merge

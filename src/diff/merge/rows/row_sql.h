@@ -89,10 +89,6 @@ class RowSql {
   std::string delete_rows() const;
   std::string update_rows(const std::vector<bool>& is_updated) const;
   std::string insert_rows() const;
-  // Together these do the same as update_rows(). The first one deletes the rows and returns their new values, and the
-  // second one inserts the result of the CTE with that name.
-  std::string delete_updated_rows() const;
-  std::string insert_updated_rows(const std::string& deleted) const;
 
  private:
   std::string keys_match() const;

@@ -12,27 +12,29 @@
 namespace helium::diff::merge {
 namespace {
 
-// Returns pairs of statements that suspend and restore something. Version 14 marks a partition's copy of a trigger as
-// internal. With the comments, an endpoint takes only a ROW EXCLUSIVE lock
-// (compute/vfs/preload/postgres/tables/suspensions.h).
-constexpr const char* kFindSuspensions = R"(
+// Returns a table, and statements that suspend and restore something there. Version 14 marks a partition's copy of a
+// trigger as internal.
+constexpr const char* kFindTriggers = R"(
   WITH tree (oid) AS (SELECT $1::oid UNION SELECT relid::oid FROM pg_partition_tree($1::oid)),
-  hooks (relation, trigger, kind, name, state) AS (
-    SELECT tgrelid, oid, 'TRIGGER', tgname, tgenabled FROM pg_trigger
+  hooks (relation, kind, name, state) AS (
+    SELECT tgrelid, 'TRIGGER', tgname, tgenabled FROM pg_trigger
     WHERE tgconstraint = 0 AND (NOT tgisinternal OR tgparentid <> 0)
     UNION ALL
-    SELECT ev_class, NULL, 'RULE', rulename, ev_enabled FROM pg_rewrite WHERE ev_class = $1::oid),
-  changes (relation, trigger, off_state, off_clause, on_state, on_clause) AS (
-    SELECT relation, trigger, 'D', format('DISABLE %s %I', kind, name),
-           state::text, format('ENABLE %s %s %I', CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
+    SELECT ev_class, 'RULE', rulename, ev_enabled FROM pg_rewrite WHERE ev_class = $1::oid),
+  changes (relation, off_clause, on_clause) AS (
+    SELECT relation, format('DISABLE %s %I', kind, name),
+           format('ENABLE %s %s %I', CASE state WHEN 'A' THEN 'ALWAYS' END, kind, name)
     FROM hooks WHERE relation IN (TABLE tree) AND state IN ('O', 'A')
     UNION ALL
-    SELECT oid, 0::oid, 'f', 'NO FORCE ROW LEVEL SECURITY', 't', 'FORCE ROW LEVEL SECURITY'
+    SELECT oid, 'NO FORCE ROW LEVEL SECURITY', 'FORCE ROW LEVEL SECURITY'
     FROM pg_class WHERE oid = $1::oid AND relrowsecurity AND relforcerowsecurity)
-  SELECT concat(prefix || off_state || ' */ ', alter_table, off_clause),
-         concat(prefix || on_state || ' */ ', alter_table, on_clause)
-  FROM changes, LATERAL (SELECT '/* helium: without blocking: ' || relation || ' ' || trigger || ' ',
-                                format('ALTER TABLE ONLY %s ', relation::regclass)) texts (prefix, alter_table))";
+  SELECT relation, alter_table || off_clause, alter_table || on_clause
+  FROM changes, format('ALTER TABLE ONLY %s ', relation::regclass) alter_table)";
+
+constexpr const char* kFindIdentities = R"(
+  SELECT attrelid, alter_column || 'BY DEFAULT', alter_column || 'ALWAYS'
+  FROM pg_attribute, format('ALTER TABLE %s ALTER %I SET GENERATED ', attrelid::regclass, attname) alter_column
+  WHERE attrelid = $1::oid AND attidentity = 'a' AND NOT attisdropped)";
 
 // These are the counters of pg_stat_xact_user_tables, summed over each partition tree. They can include earlier
 // transactions of the session, so only their differences have a meaning.
@@ -56,12 +58,9 @@ constexpr const char* kUseApplicationSettings = R"(
   SELECT set_config('search_path', concat_ws(', ', 'pg_catalog', nullif(reset_val, ''), 'pg_temp'), true)
   FROM pg_settings WHERE name = 'search_path')";
 
-constexpr const char* kHasDeleteAction = R"(
-  SELECT EXISTS (SELECT FROM pg_constraint WHERE contype = 'f' AND confrelid = $1::oid AND confdeltype <> 'a'))";
-
-// Returns the statements that drop an index or its constraint, and those that create it again.
-constexpr const char* kRecreateIndex = R"(
-  SELECT coalesce(alter_table || ' DROP CONSTRAINT ' || quote_ident(conname), 'DROP INDEX ' || name),
+// Returns an index that is checked after each row, and the statements that drop it and create it again.
+constexpr const char* kFindImmediateIndex = R"(
+  SELECT indexrelid, coalesce(alter_table || ' DROP CONSTRAINT ' || quote_ident(conname), 'DROP INDEX ' || name),
          concat_ws('; ',
            coalesce(alter_table || ' ADD CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(k.oid),
                     pg_get_indexdef(indexrelid)),
@@ -74,9 +73,7 @@ constexpr const char* kRecreateIndex = R"(
   FROM pg_index JOIN pg_class c ON c.oid = indexrelid
   LEFT JOIN pg_constraint k ON conindid = indexrelid AND contype IN ('p', 'u', 'x'),
   LATERAL (SELECT indexrelid::regclass::text, 'ALTER TABLE ' || indrelid::regclass) texts (name, alter_table)
-  WHERE indexrelid = $1::regclass)";
-
-using TableSet = std::set<const StagedTable*>;
+  WHERE indexrelid = to_regclass($1) AND indimmediate)";
 
 void add_counts(WriteCounts& sum, const WriteCounts& counts, int sign) {
   sum.inserted += sign * counts.inserted;
@@ -87,25 +84,20 @@ void add_counts(WriteCounts& sum, const WriteCounts& counts, int sign) {
 // PostgreSQL runs a data-modifying CTE when the main query first reads it, and it evaluates an array's elements in
 // order. Deletes come first so that their unique values are free for the other rows. Returns an empty string if there
 // is nothing to write.
-std::string write_statement(const std::list<StagedTable>& tables, const TableSet& reinserted) {
+std::string write_statement(const std::list<StagedTable>& tables) {
   std::vector<std::string> steps, reads;
   std::string only_statement;
-  const auto add = [&](const std::string& statement, bool has_returning = false) {
+  const auto add = [&](const std::string& statement) {
     const std::string name = fmt::format("step_{}", steps.size());
-    steps.push_back(fmt::format("{} AS ({}{})", name, statement, has_returning ? "" : " RETURNING 1"));
+    steps.push_back(fmt::format("{} AS ({} RETURNING 1)", name, statement));
     reads.push_back(fmt::format("(SELECT pg_catalog.count(*) FROM {})", name));
     only_statement = statement;
-    return name;
   };
   for (const StagedTable& table : tables) {
     if (table.outcome().writes.deleted > 0) add(table.sql().delete_rows());
   }
   for (const StagedTable& table : tables) {
-    if (reinserted.contains(&table)) {
-      add(table.sql().insert_updated_rows(add(table.sql().delete_updated_rows(), true)));
-    } else if (table.outcome().writes.updated > 0) {
-      add(table.sql().update_rows(table.is_updated()));
-    }
+    if (table.outcome().writes.updated > 0) add(table.sql().update_rows(table.is_updated()));
   }
   for (const StagedTable& table : tables) {
     if (table.outcome().writes.inserted > 0) add(table.sql().insert_rows());
@@ -115,31 +107,27 @@ std::string write_statement(const std::list<StagedTable>& tables, const TableSet
 }
 
 // PostgreSQL checks a unique index after each row, so an update fails if it moves a value from one row to another. This
-// then prepares another way and returns false. It deletes and inserts the table's updated rows, unless that would fire
-// the action of a foreign key. In that case it drops the index until the rows are written.
-Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, TableSet& reinserted,
-                       Suspensions& suspensions) {
+// then defers that index and returns false. Deleting and inserting the rows instead would lose the update of a session
+// that is waiting for one of them.
+Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, std::set<std::string>& deferred,                        Suspensions& suspensions) {
   HELIUM_TRY(session.execute(std::string("SAVEPOINT write; ") + kUseApplicationSettings));
-  const Result<uint64_t> written = session.execute(write_statement(tables, reinserted));
+  const Result<uint64_t> written = session.execute(write_statement(tables));
   if (written) {
     HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE; RELEASE write"));
     HELIUM_TRY(session.execute("SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL TimeZone = 'UTC'"));
     return true;
   }
   const SqlError error = session.last_error();
-  const auto table = std::ranges::find_if(tables, [&](const StagedTable& each) {
+  const bool has_updates = std::ranges::any_of(tables, [&](const StagedTable& each) {
     const TableLayout& layout = each.layout();
-    return each.outcome().writes.updated > 1 && !reinserted.contains(&each) &&
+    return each.outcome().writes.updated > 1 &&
            (layout.is_partitioned || (layout.schema == error.schema && layout.name == error.table));
   });
-  if ((error.sqlstate != "23505" && error.sqlstate != "23P01") || table == tables.end()) return fail(written.error());
+  const std::string index = quote_qualified(error.schema, error.constraint);
+  if ((error.sqlstate != "23505" && error.sqlstate != "23P01") || !has_updates || !deferred.insert(index).second)
+    return fail(written.error());
   HELIUM_TRY(session.execute("ROLLBACK TO write; RELEASE write"));
-  HELIUM_ASSIGN(const Row has_action, session.query_one(kHasDeleteAction, {std::to_string(table->layout().oid)}));
-  if (has_action.boolean(0)) {
-    HELIUM_TRY(suspensions.suspend_unique_index(quote_qualified(error.schema, error.constraint)));
-  } else {
-    reinserted.insert(&*table);
-  }
+  HELIUM_TRY(suspensions.defer_index(index));
   return false;
 }
 
@@ -170,38 +158,41 @@ Result<Problem> describe_unplanned(Session& session, uint32_t oid, const WriteCo
 
 }  // namespace
 
-Status Suspensions::plan_triggers_and_policies(const TableLayout& table, std::vector<Lock>& locks) {
-  HELIUM_ASSIGN(const std::vector<Row> rows, session_.query(kFindSuspensions, {std::to_string(table.oid)}));
-  for (const Row& row : rows) {
-    locks.push_back({"table " + table.display_name(), row.text(0)});
-    undo_.push_back(row.text(1));
-  }
-  return {};
+Status Suspensions::suspend_triggers(const TableLayout& table) {
+  return suspend("triggers", kFindTriggers, std::to_string(table.oid));
 }
 
-Status Suspensions::suspend_unique_index(const std::string& quoted_name) {
-  HELIUM_ASSIGN(const Row statements, session_.query_one(kRecreateIndex, {quoted_name}));
-  return suspend(statements.text(0), statements.text(1));
+Status Suspensions::defer_index(const std::string& quoted_name) {
+  return suspend("index", kFindImmediateIndex, quoted_name);
 }
 
 Status Suspensions::suspend_identities(const StagedTable& table) {
   const TableLayout& layout = table.layout();
   for (size_t i = 0; i < layout.columns.size(); ++i) {
-    if (!layout.columns[i].is_identity_always || !table.is_updated()[i]) continue;
-    const std::string alter = fmt::format("ALTER TABLE {} ALTER COLUMN {} SET GENERATED ", table.sql().target(),
-                                          quote_identifier(layout.columns[i].name));
-    HELIUM_TRY(suspend(alter + "BY DEFAULT", alter + "ALWAYS"));
+    if (layout.columns[i].is_identity_always && table.is_updated()[i])
+      return suspend("identities", kFindIdentities, std::to_string(layout.oid));
   }
   return {};
 }
 
-Status Suspensions::suspend(const std::string& statement, std::string undo) {
-  HELIUM_TRY(session_.execute(statement));
-  undo_.push_back(std::move(undo));
+// On an endpoint, something remains only if the role is not its owner, and ALTER TABLE then reports that.
+Status Suspensions::suspend(const char* kind, const char* query, const std::string& relation) {
+  HELIUM_ASSIGN(const std::vector<Row> found, session_.query(query, {relation}));
+  if (found.empty()) return {};
+  std::set<uint32_t> oids;
+  for (const Row& row : found) oids.insert(row.oid(0));
+  for (const uint32_t oid : oids)
+    HELIUM_TRY(session_.execute(fmt::format("SET LOCAL helium_merge.suspend = '{} {}'", kind, oid)));
+  HELIUM_ASSIGN(const std::vector<Row> remaining, session_.query(query, {relation}));
+  for (const Row& row : remaining) {
+    HELIUM_TRY(session_.execute(row.text(1)));
+    undo_.push_back(row.text(2));
+  }
   return {};
 }
 
 Status Suspensions::restore() {
+  HELIUM_TRY(session_.execute("SET LOCAL helium_merge.suspend = 'nothing'"));
   for (; !undo_.empty(); undo_.pop_back()) HELIUM_TRY(session_.execute(undo_.back()));
   return {};
 }
@@ -217,26 +208,23 @@ Result<CountsByTable> read_write_counts(Session& session, const CountsByTable& e
 Result<std::vector<Problem>> write_rows(Session& session, const std::list<StagedTable>& tables,
                                         Suspensions& suspensions) {
   std::vector<Problem> problems;
-  if (write_statement(tables, {}).empty()) return problems;
+  if (write_statement(tables).empty()) return problems;
   HELIUM_ASSIGN(const Row tracking, session.query_one("SELECT current_setting('track_counts')::boolean"));
   if (!tracking.boolean(0)) {
     return fail(ErrorCode::kInvalid, "check the written rows: the target has track_counts = off",
                 "Set track_counts = on for the target's endpoint.");
   }
 
-  TableSet reinserted;
+  std::set<std::string> deferred;
   CountsByTable before;
   for (bool is_written = false; !is_written;) {
     HELIUM_ASSIGN(before, read_write_counts(session));
-    HELIUM_ASSIGN(is_written, try_write(session, tables, reinserted, suspensions));
+    HELIUM_ASSIGN(is_written, try_write(session, tables, deferred, suspensions));
   }
   HELIUM_ASSIGN(CountsByTable excess, read_write_counts(session, before));
   std::vector<std::string> written_oids;
   for (const StagedTable& table : tables) {
-    WriteCounts planned = table.outcome().writes;
-    if (reinserted.contains(&table))
-      planned = {planned.inserted + planned.updated, 0, planned.deleted + planned.updated};
-    add_counts(excess[table.layout().root_oid], planned, -1);
+    add_counts(excess[table.layout().root_oid], table.outcome().writes, -1);
     written_oids.push_back(std::to_string(table.layout().oid));
   }
   for (const auto& [oid, counts] : excess) {

@@ -16,23 +16,24 @@
 namespace helium::diff::merge {
 
 // Switches off what would change or hide the merge's rows, until restore(). The changes are part of the transaction, so
-// no other session sees them. Only a table's owner may make them.
+// no other session sees them. Only a table's owner may make them. An endpoint blocks no other session for that
+// (compute/vfs/preload/postgres/tables/suspensions.h), while stock PostgreSQL locks the table.
 class Suspensions {
  public:
   explicit Suspensions(Session& session) : session_(session) {}
 
-  // Adds statements to `locks` that disable triggers and rules, whose effects are already in the diff, and that stop
-  // forcing row security on the owner. The caller must run them. Foreign keys and constraint triggers stay enabled.
-  Status plan_triggers_and_policies(const TableLayout& table, std::vector<Lock>& locks);
-  // Drops the index of a unique or exclusion constraint. restore() creates it again, and thereby checks the rows.
-  Status suspend_unique_index(const std::string& quoted_name);
+  // Disables triggers and rules, whose effects are already in the diff, and stops forcing row security on the owner.
+  // Foreign keys and constraint triggers stay enabled.
+  Status suspend_triggers(const TableLayout& table);
+  // Lets the rows violate a unique index or an exclusion constraint until the statement has written all of them.
+  Status defer_index(const std::string& quoted_name);
   // Allows updates of the GENERATED ALWAYS identity columns that the source changed.
   Status suspend_identities(const StagedTable& table);
   // No trigger event may be pending.
   Status restore();
 
  private:
-  Status suspend(const std::string& statement, std::string undo);
+  Status suspend(const char* kind, const char* query, const std::string& relation);
 
   Session& session_;
   std::vector<std::string> undo_;

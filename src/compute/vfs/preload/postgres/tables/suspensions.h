@@ -1,15 +1,18 @@
-// Lets a merge switch off a table's triggers and forced row security without blocking its readers and writers.
+// Lets a merge switch off what would change or refuse its rows, without blocking the table's readers and writers.
 //
-// ALTER TABLE locks the table so that no other session works with its old definition. A merge restores the definition
-// before it commits, so it needs no such lock. It says so with a comment that repeats the statement in numbers:
+// ALTER TABLE locks a table so that no other session works with its old definition. A merge restores the definition
+// before it commits, so it needs no such lock. It sends these statements, which have no effect on stock PostgreSQL:
 //
-//   /* helium: without blocking: TABLE TRIGGER STATE */ ALTER TABLE ONLY t DISABLE TRIGGER audit
+//   SET LOCAL helium_merge.suspend = 'triggers OID'    the triggers, rules and forced row security of a table
+//   SET LOCAL helium_merge.suspend = 'identities OID'  GENERATED ALWAYS of a table's identity columns
+//   SET LOCAL helium_merge.suspend = 'index OID'       the check after each row; it moves to the end of the statement
+//   SET LOCAL helium_merge.suspend = 'nothing'         restores all of them
 //
-// TABLE and TRIGGER are OIDs, and STATE is the new pg_trigger.tgenabled. If TRIGGER is 0, STATE is the new
-// pg_class.relforcerowsecurity. This code then updates the catalog under a ROW EXCLUSIVE lock, instead of running the
-// statement. As for the statement, the role must own the table. It cannot change the triggers of constraints.
+// This code then updates the catalog under a ROW EXCLUSIVE lock. It does nothing unless the role owns the table, and it
+// never disables a constraint.
 //
-// Threads: Only the process's main thread. Source: PostgreSQL 14 to 19 trigger.c, tablecmds.c, inval.h, lmgr.h.
+// Errors: PostgreSQL's ERROR inside a savepoint, for DDL while an index is deferred, and at the commit of a transaction that has not restored everything.
+// Threads: Only the process's main thread. Source: PostgreSQL 14 to 19 constraint.c, pg_trigger.h, inval.h, xact.h.
 
 #pragma once
 
