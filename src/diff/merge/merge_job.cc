@@ -60,8 +60,10 @@ struct MergeJob {
   schema::Comparison comparison{};
   schema::RawCatalog raw_base{}, raw_source{};
   std::string diff_digest{};
-  bool locks_whole_tables = false;  // An attempt sets this if it could not get the locks of single rows.
-  bool has_outdated_plan = false;   // An attempt sets this if the target's schema has changed under it.
+  bool should_retry = false;  // An attempt sets this if it has failed only because of other transactions.
+  // An attempt sets these if it could not lock the rows and sequences while it held the locks of its SQL.
+  std::vector<std::pair<const DiffTable*, TableLayout>> busy_tables{};
+  std::vector<SequenceValue> busy_sequences{};
 };
 
 // One attempt to merge, which is one transaction.
@@ -95,6 +97,7 @@ class MergeAttempt {
 
   schema::MigrationOptions migration_options() const;
   Status lock_tables(std::vector<Lock> locks);
+  Status plan_locks_of_busy_rows(std::list<StagedTable>& staged, std::vector<Lock>& locks);
   Status check_plan_is_current();
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
   Status run_script(const std::string& script, std::string_view name);
@@ -206,21 +209,39 @@ Status MergeAttempt::begin() {
 // Takes the locks of the rehearsal together with `locks`, because take_locks() cannot release the locks of a script.
 Status MergeAttempt::lock_tables(std::vector<Lock> locks) {
   activity_ = "lock the tables";
+  std::list<StagedTable> busy;
   if (!locked_at_) {
-    std::vector<RelationLock> wanted = input_.locks;
-    for (RelationLock& lock : wanted)
-      if (job_.locks_whole_tables) lock.mode = std::max(lock.mode, kExclusiveLock);
-    std::ranges::move(relations_.statements_for(wanted), std::back_inserter(locks));
+    std::ranges::move(relations_.statements_for(input_.locks), std::back_inserter(locks));
+    HELIUM_TRY(plan_locks_of_busy_rows(busy, locks));
   }
   HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
+  for (const StagedTable& table : busy) HELIUM_TRY(session_.execute(table.sql().drop_stage()));
   if (!locked_at_) locked_at_ = std::chrono::steady_clock::now();
   return check_plan_is_current();
 }
 
+// Stages the changes only to find their rows. If they do not fit a table yet, the SQL will change it, and so lock it.
+Status MergeAttempt::plan_locks_of_busy_rows(std::list<StagedTable>& staged, std::vector<Lock>& locks) {
+  HELIUM_ASSIGN(std::vector<Lock> sequence_locks, find_sequence_locks(session_, job_.busy_sequences));
+  std::ranges::move(sequence_locks, std::back_inserter(locks));
+  for (const auto& [changes, layout] : job_.busy_tables) {
+    StagedTable& table = staged.emplace_back(session_, job_.diff, *changes, layout);
+    HELIUM_TRY(session_.execute("SAVEPOINT busy"));
+    const Result<uint64_t> fits = [&]() -> Result<uint64_t> {
+      HELIUM_TRY(table.stage());
+      return session_.execute("EXPLAIN " + table.sql().lock_rows());
+    }();
+    if (!fits && fits.error().code != ErrorCode::kInvalid) return fail(fits.error());
+    HELIUM_TRY(session_.execute(fits ? "RELEASE busy" : "ROLLBACK TO busy; RELEASE busy"));
+    if (fits && table.row_lock()) locks.push_back(*table.row_lock());
+  }
+  return {};
+}
+
 Status MergeAttempt::check_plan_is_current() {
   if (!ddl_transactions_) return {};
-  HELIUM_ASSIGN(job_.has_outdated_plan, has_concurrent_ddl(session_, *ddl_transactions_));
-  return job_.has_outdated_plan ? fail(ErrorCode::kTimeout, "they changed the schema") : Status();
+  HELIUM_ASSIGN(job_.should_retry, has_concurrent_ddl(session_, *ddl_transactions_));
+  return job_.should_retry ? fail(ErrorCode::kTimeout, "they changed the schema") : Status();
 }
 
 Status MergeAttempt::run_own_migration() {
@@ -374,26 +395,30 @@ Status MergeAttempt::stage_table(const DiffTable& changes, const schema::TargetR
 }
 
 // A transaction that holds one of the rows may be waiting for a table that the merge has locked, and take_locks()
-// cannot release that. So the merge then starts again, and locks whole tables in one step.
+// cannot release that. So the merge then starts again, and locks the tables and the rows in one step.
 Status MergeAttempt::lock_rows() {
   report_progress("lock", "locking the changed rows");
   std::vector<Lock> locks;
   for (const StagedTable& table : tables_) {
     locks.push_back({"table " + table.layout().display_name(),
-                     fmt::format("LOCK TABLE {} IN {}EXCLUSIVE MODE", table.sql().target(),
-                                 job_.locks_whole_tables ? "" : "ROW ")});
+                     fmt::format("LOCK TABLE {} IN ROW EXCLUSIVE MODE", table.sql().target())});
   }
   const bool has_run_sql = locked_at_.has_value();
   HELIUM_TRY(lock_tables(std::move(locks)));
   activity_ = "disable the triggers";
   for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_triggers(table.layout()));
-  const bool holds_tables = has_run_sql && !job_.locks_whole_tables;
   activity_ = "lock the rows and sequences";
   HELIUM_ASSIGN(locks, find_sequence_locks(session_, wanted_sequences()));
   for (StagedTable& table : tables_)
     if (std::optional<Lock> lock = table.row_lock()) locks.push_back(std::move(*lock));
-  const Status locked = take_locks(session_, std::move(locks), holds_tables ? Deadline() : lock_deadline());
-  if (!locked && locked.error().code == ErrorCode::kTimeout && holds_tables) job_.locks_whole_tables = true;
+  const Status locked = take_locks(session_, std::move(locks), has_run_sql ? Deadline() : lock_deadline());
+  if (!locked && locked.error().code == ErrorCode::kTimeout && has_run_sql) {
+    job_.should_retry = true;
+    job_.busy_sequences = wanted_sequences();
+    job_.busy_tables.clear();
+    for (StagedTable& table : tables_)
+      if (table.row_lock()) job_.busy_tables.emplace_back(&table.changes(), table.layout());
+  }
   return locked ? check_plan_is_current() : locked;
 }
 
@@ -405,7 +430,7 @@ Status MergeAttempt::decide() {
   for (StagedTable& table : tables_) {
     activity_ = "compare the rows of table " + table.layout().display_name();
     const Status decided = table.decide(log_, outcome_.problems);
-    if (!decided && decided.error().code == ErrorCode::kTimeout) job_.locks_whole_tables = true;
+    if (!decided && decided.error().code == ErrorCode::kTimeout) job_.should_retry = true;
     HELIUM_TRY(decided);
   }
   if (input_.is_rehearsal || log_.problem() || !outcome_.problems.empty()) return {};
@@ -569,13 +594,12 @@ Result<nlohmann::json> run_merge_job(const nlohmann::json& fields) {
   HELIUM_ASSIGN(const std::unique_ptr<Session> session, Session::connect(fields.at("target")));
   for (int attempt = 1;; ++attempt) {
     HELIUM_ASSIGN(ConflictLog log, ConflictLog::create(job.input));
-    const bool locked_whole_tables = job.locks_whole_tables;
     const Result<Outcome> outcome = MergeAttempt(*session, job, std::move(log)).run();
     if (outcome) return to_json(*outcome);
     // A script or a foreign key can need locks that the merge did not take in advance.
-    const bool was_in_the_way = std::exchange(job.has_outdated_plan, false) ||
+    const bool was_in_the_way = std::exchange(job.should_retry, false) ||
                                 (outcome.error().code == ErrorCode::kInvalid && is_lock_error(session->last_error()));
-    if (!was_in_the_way && job.locks_whole_tables == locked_whole_tables) return fail(outcome.error());
+    if (!was_in_the_way) return fail(outcome.error());
     if (attempt == kMaxAttempts) {
       return fail(
           ErrorCode::kTimeout,

@@ -99,6 +99,18 @@ def test_the_merge_gives_way_to_a_transaction_that_locks_in_another_order_and_se
     assert f.target.sql("SELECT a.x, b.x FROM a JOIN b USING (id) ORDER BY id") == [(1, 5), (5, 0)]
 
 
+def test_a_busy_row_does_not_make_a_merge_with_a_script_lock_its_table(fork):
+    f = fork(TWO_TABLES).change("ALTER TABLE a RENAME id TO key; UPDATE a SET x = 1; UPDATE b SET x = 1 WHERE id = 1")
+    locks = f.merge(mode="rehearse")["locks"]
+    with f.target.connect(autocommit=False) as application:
+        application.execute("SELECT FROM b WHERE id = 1 FOR UPDATE")
+        job = start_job(f.job(locks=locks))
+        assert any("waiting for transactions" in line for line in job.stdout)
+        application.execute("SELECT FROM a")
+    assert finish_job(job)["result"]["locks"] == locks
+    assert f.target.sql("SELECT x FROM b ORDER BY id") == [(1,), (0,)]
+
+
 def test_an_update_that_waits_for_a_merge_of_exchanged_unique_values_is_not_lost(fork):
     f = fork("CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE, sold int); INSERT INTO seat VALUES (1, 1, 0), (2, 2, 0)")
     f.change("UPDATE seat SET place = -place; UPDATE seat SET place = 3 + place")
