@@ -11,6 +11,11 @@
 namespace helium::diff::schema {
 namespace {
 
+bool is_unchanged_since(const Fork& fork, const Object& column) {
+  const auto xmin = static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
+  return fork.is_linear || static_cast<int32_t>(xmin - static_cast<uint32_t>(fork.next_xid)) < 0;
+}
+
 // Parents are matched before their parts.
 int level_of(Kind kind) { return kind == Kind::kSchema ? 0 : !is_part(kind) ? 1 : kind == Kind::kDefault ? 3 : 2; }
 
@@ -82,8 +87,7 @@ class Matcher {
   void match_columns_by_number() {
     std::vector<int32_t> last_at_fork(b_.size());  // by the table in B
     const auto note = [&](const Object& column, ObjectId table) {
-      const auto xmin = static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
-      if (fork_->is_linear || static_cast<int32_t>(xmin - static_cast<uint32_t>(fork_->next_xid)) < 0)
+      if (is_unchanged_since(*fork_, column))
         last_at_fork[table] = std::max(last_at_fork[table], column.number);
     };
     const auto has_old_table = [&](ObjectId a_table) { return a_table != kNone && result_.is_by_oid[a_table]; };
@@ -228,6 +232,22 @@ bool Comparison::is_renamed(ObjectId id) const {
 
 bool Comparison::is_moved(ObjectId id) const {
   return !is_same_reference(matching, a[id].parent, b[matching.to_b[id]].parent);
+}
+
+void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork) {
+  auto& [a, b, matching] = comparison;
+  std::set<ObjectId> tables;
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    const ObjectId old = matching.to_a[id];
+    if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != b[id].detail("file"))
+      tables.insert(b.root_of(id));
+  }
+  for (ObjectId id = 0; id < b.size() && fork; ++id) {
+    const ObjectId old = matching.to_a[id];
+    if (b[id].kind == Kind::kColumn && old != kNone && tables.contains(b[id].parent) &&
+        a[old].detail("xmin") != b[id].detail("xmin") && is_unchanged_since(*fork, a[old]))
+      b.objects[id].details["rewritten"] = "yes";
+  }
 }
 
 bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id) {

@@ -64,6 +64,10 @@ struct Comparison {
   Identities identities() const;  // of all objects that the fork did not match
 };
 
+// Sets the detail "rewritten" of each column of B that ALTER COLUMN ... TYPE may have converted, even to the same type.
+// That statement gives the column a new row in pg_attribute, and the table a new file.
+void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork);
+
 // Returns whether the columns or enum values that an object has on both sides are in a different order.
 bool is_reordered(const Comparison& comparison, const CatalogIndex& a_index, ObjectId id);
 

@@ -20,6 +20,7 @@ Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<F
   HELIUM_ASSIGN(comparison.a, read_catalog(a));
   HELIUM_ASSIGN(comparison.b, other.get());
   comparison.matching = match(comparison.a, comparison.b, fork, identities);
+  mark_rewritten_columns(comparison, fork);
   return comparison;
 }
 

@@ -127,7 +127,7 @@ class Fork:
             self.source.sql(statement)
         has_schema_changes = self.diff(**diff_options)["schema_change_count"]
         if target:
-            if has_schema_changes or re.search("ALTER|CREATE|DROP", target):  # Only then does a merge read the base.
+            if has_schema_changes or re.search("ALTER|CREATE|DROP", f"{source} {target}"):  # Only then does a merge read the base.
                 self.base = Database(self.target.server, self.target)
             self.target.sql(target)
         return self

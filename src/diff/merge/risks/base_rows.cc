@@ -131,6 +131,7 @@ Result<std::multimap<int64_t, schema::ObjectId>> BaseRows::find_tables_with_chan
 Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& target,
                                                                     const schema::Comparison& in_target) {
   HELIUM_ASSIGN(const auto candidates, find_tables_with_changed_blocks(target, in_target));
+  is_missed_ |= connection_.is_null() && !candidates.empty();
   std::vector<schema::ObjectId> written;
   for (const auto& [bytes, table] : candidates) {
     if (!written.empty() && bytes > kLargeTableBytes) break;
