@@ -122,7 +122,7 @@ class MergeAttempt {
   RelationsBefore relations_;
   std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
   MigrationEffects migrated_;
-  std::optional<std::string> ddl_transactions_;  // from before the schema was first read
+  std::optional<KnownDdl> known_ddl_;  // from before the schema was first read
   std::optional<schema::SchemaMerge> schema_;
   DataMoves moves_;
   schema::Migration migration_;
@@ -239,8 +239,8 @@ Status MergeAttempt::plan_locks_of_busy_rows(std::list<StagedTable>& staged, std
 }
 
 Status MergeAttempt::check_plan_is_current() {
-  if (!ddl_transactions_) return {};
-  HELIUM_ASSIGN(job_.should_retry, has_concurrent_ddl(session_, *ddl_transactions_));
+  if (!known_ddl_) return {};
+  HELIUM_ASSIGN(job_.should_retry, has_concurrent_ddl(session_, *known_ddl_));
   return job_.should_retry ? fail(ErrorCode::kTimeout, "they changed the schema") : Status();
 }
 
@@ -281,8 +281,8 @@ schema::MigrationOptions MergeAttempt::migration_options() const {
 
 Status MergeAttempt::plan_schema() {
   activity_ = "read the target's schema";
-  if (!ddl_transactions_) {
-    HELIUM_ASSIGN(ddl_transactions_, read_ddl_transactions(session_));
+  if (!known_ddl_) {
+    HELIUM_ASSIGN(known_ddl_, read_known_ddl(session_));
   }
   HELIUM_ASSIGN(schema::Catalog target, schema::read_catalog(session_));
   const schema::Scope scope{.tables = summary_.table_filters,

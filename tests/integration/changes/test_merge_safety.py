@@ -151,9 +151,11 @@ def test_a_discarded_change_is_not_written_when_its_conflict_ends(fork, tmp_path
     f.merge(resolutions=[resolve(conflict, "source")])
 
 
-@pytest.mark.parametrize("migration", [BACKFILL, "LOCK account IN SHARE MODE; CREATE TABLE person AS TABLE account"])
+@pytest.mark.parametrize("migration", [BACKFILL, "LOCK account IN SHARE MODE; CREATE TABLE person AS TABLE account",
+                                       "LOCK account IN SHARE MODE; UPDATE account SET role = name FROM token; DROP TABLE token"])
 def test_a_migration_that_commits_while_the_merge_waits_is_noticed(fork, migration):
-    f = fork(ACCOUNTS).change("INSERT INTO account VALUES (3, 'staff')")
+    f = fork(ACCOUNTS + TOKENS).change("INSERT INTO account VALUES (3, 'staff')")
+    f.base = Database(f.target.server, f.target)
     with f.target.connect(autocommit=False) as application:
         application.execute(migration)
         job = start_job(f.job())

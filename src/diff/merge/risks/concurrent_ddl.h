@@ -9,12 +9,17 @@
 
 namespace helium::diff::merge {
 
-// Returns the ids of the transactions that have written the present tables, their parts and the functions,
-// as the text of an array. Call it before reading the schema.
-Result<std::string> read_ddl_transactions(Session& session);
+// Both fields are the text of an array.
+struct KnownDdl {
+  std::string transactions;  // They have written the present tables, their parts, the enums and the functions.
+  std::string tables;        // OIDs
+};
 
-// Returns true if a transaction that is neither in `known` nor the session's own has created or changed a table or a
+// Call it before reading the schema.
+Result<KnownDdl> read_known_ddl(Session& session);
+
+// Returns true if a transaction that is neither in `known` nor the session's own has dropped a table, or has created or changed a table, an enum or a
 // function. A partition counts only if the session has locked it, because some applications create them all the time.
-Result<bool> has_concurrent_ddl(Session& session, const std::string& known);
+Result<bool> has_concurrent_ddl(Session& session, const KnownDdl& known);
 
 }  // namespace helium::diff::merge
