@@ -87,8 +87,7 @@ class Matcher {
   void match_columns_by_number() {
     std::vector<int32_t> last_at_fork(b_.size());  // by the table in B
     const auto note = [&](const Object& column, ObjectId table) {
-      if (is_unchanged_since(*fork_, column))
-        last_at_fork[table] = std::max(last_at_fork[table], column.number);
+      if (is_unchanged_since(*fork_, column)) last_at_fork[table] = std::max(last_at_fork[table], column.number);
     };
     const auto has_old_table = [&](ObjectId a_table) { return a_table != kNone && result_.is_by_oid[a_table]; };
     std::map<std::pair<ObjectId, int32_t>, ObjectId> candidates;

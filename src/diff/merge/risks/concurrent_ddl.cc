@@ -3,7 +3,8 @@
 namespace helium::diff::merge {
 namespace {
 
-// Functions, enums and new tables have no relation here, because they can concern any. 12 and 13 are the compiled languages.
+// Functions, enums and new tables have no relation here, because they can concern any. 12 and 13 are the compiled
+// languages.
 constexpr const char* kPartsOfTables = R"(
   WITH parts (relation, writer) AS (
     SELECT attrelid, xmin FROM pg_attribute UNION ALL SELECT adrelid, xmin FROM pg_attrdef
@@ -18,7 +19,7 @@ constexpr const char* kPartsOfTables = R"(
 
 constexpr const char* kListDdlTransactions =
     "SELECT ARRAY(SELECT DISTINCT writer::text::bigint FROM parts WHERE relation IS NULL OR relation >= 16384), "
- "ARRAY(TABLE tables)";
+    "ARRAY(TABLE tables)";
 
 // A new id is near the session's own, which gives it its epoch. The session's subtransactions are still in progress.
 // The session still has the lock on a table that it has dropped itself.
@@ -39,7 +40,8 @@ Result<KnownDdl> read_known_ddl(Session& session) {
 }
 
 Result<bool> has_concurrent_ddl(Session& session, const KnownDdl& known) {
-  HELIUM_ASSIGN(const Row row, session.query_one(std::string(kPartsOfTables) + kFindConcurrentDdl, {known.transactions, known.tables}));
+  HELIUM_ASSIGN(const Row row, session.query_one(std::string(kPartsOfTables) + kFindConcurrentDdl,
+                                                 {known.transactions, known.tables}));
   return row.boolean(0);
 }
 

@@ -18,8 +18,9 @@ struct KnownDdl {
 // Call it before reading the schema.
 Result<KnownDdl> read_known_ddl(Session& session);
 
-// Returns true if a transaction that is neither in `known` nor the session's own has dropped a table, or has created or changed a table, an enum or a
-// function. A partition counts only if the session has locked it, because some applications create them all the time.
+// Returns true if a transaction that is neither in `known` nor the session's own has dropped a table, or has created or
+// changed a table, an enum or a function. A partition counts only if the session has locked it, because some
+// applications create them all the time.
 Result<bool> has_concurrent_ddl(Session& session, const KnownDdl& known);
 
 }  // namespace helium::diff::merge

@@ -109,7 +109,8 @@ std::string write_statement(const std::list<StagedTable>& tables) {
 // PostgreSQL checks a unique index after each row, so an update fails if it moves a value from one row to another. This
 // then defers that index and returns false. Deleting and inserting the rows instead would lose the update of a session
 // that is waiting for one of them.
-Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, std::set<std::string>& deferred,                        Suspensions& suspensions) {
+Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, std::set<std::string>& deferred,
+                       Suspensions& suspensions) {
   HELIUM_TRY(session.execute(std::string("SAVEPOINT write; ") + kUseApplicationSettings));
   const Result<uint64_t> written = session.execute(write_statement(tables));
   if (written) {

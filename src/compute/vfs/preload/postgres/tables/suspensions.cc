@@ -73,9 +73,9 @@ struct SuspensionSymbols {
            find_symbol(invalidate_relation, "CacheInvalidateRelcacheByRelid") &&
            find_symbol(current_command, "GetCurrentCommandId") &&
            find_symbol(refuse_if_read_only, "PreventCommandIfReadOnly") && find_symbol(format, "psprintf") &&
-           find_symbol(is_in_savepoint, "IsSubTransaction") && find_symbol(transaction_memory, "TopTransactionContext") &&
-           find_symbol(allocate, "MemoryContextAlloc") && find_symbol(copy_text, "MemoryContextStrdup") &&
-           find_symbol(register_callback, "RegisterXactCallback");
+           find_symbol(is_in_savepoint, "IsSubTransaction") &&
+           find_symbol(transaction_memory, "TopTransactionContext") && find_symbol(allocate, "MemoryContextAlloc") &&
+           find_symbol(copy_text, "MemoryContextStrdup") && find_symbol(register_callback, "RegisterXactCallback");
   }
 };
 
@@ -116,7 +116,7 @@ void suspend(const char* kind, uint32_t relation) {
   if (restore == nullptr || statements == nullptr) return;
   auto* const suspension = static_cast<Suspension*>(pg.allocate(*pg.transaction_memory, sizeof(Suspension)));
   *suspension = {table, pg.copy_text(*pg.transaction_memory, restore), g_newest_suspension,
- relation != table || is_index_deferred()};
+                 relation != table || is_index_deferred()};
   g_newest_suspension = suspension;
   change_catalog_of(table, statements);
 }
@@ -134,7 +134,8 @@ void follow_request(const char* request) {
 
 // DDL could drop the trigger that checks a deferred index, or copy that index.
 bool is_allowed_while_deferred(const char* command) {
-  for (const char* const each : {"SET", "SET CONSTRAINTS", "RESET", "SHOW", "SAVEPOINT", "RELEASE", "ROLLBACK", "COMMIT"})
+  for (const char* const each :
+       {"SET", "SET CONSTRAINTS", "RESET", "SHOW", "SAVEPOINT", "RELEASE", "ROLLBACK", "COMMIT"})
     if (strcmp(command, each) == 0) return true;
   return false;
 }
