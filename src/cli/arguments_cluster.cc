@@ -42,8 +42,8 @@ void add_cluster_commands(CommandLine& line) {
   add_port_option(command, "--safekeeper-http-port", init.safekeeper_http_port,
                   "HTTP port of safekeeper 1. Further safekeepers use the following "
                   "ports.");
-  add_port_option(command, "--storage-broker-port", init.config.broker_port, "Port of the storage broker.");
-  add_port_option(command, "--storage-broker-http-port", init.config.broker_http_port,
+  add_port_option(command, "--storage-broker-port", init.config.storage_broker.port, "Port of the storage broker.");
+  add_port_option(command, "--storage-broker-http-port", init.config.storage_broker.http_port,
                   "HTTP port of the storage broker, for status and metrics.");
   add_port_option(command, "--endpoint-port", init.config.endpoint_port,
                   "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "

@@ -18,7 +18,7 @@ Result<TenantId> prepare_tenant(state::Cluster& cluster, const std::string& text
 
 void audit_operation(state::Cluster& cluster, const state::TenantConfig& tenant, const control::Operation& operation) {
   std::vector<std::string_view> steps;
-  for (const control::Step& step : operation.steps) steps.push_back(control::step_name(step.kind));
+  for (const control::Step& step : operation.steps) steps.push_back(enum_name(step.kind));
   people::AuditEntry entry =
       people::command_entry("helium command", {{"operation", operation.id},
                                                {"branch", operation.branch_id},

@@ -147,8 +147,8 @@ Status move_taken_broker_ports(state::Cluster& cluster) {
       return {};
     });
   };
-  HELIUM_TRY(move(config.broker_port, defaults.broker_port, "the storage broker"));
-  return move(config.broker_http_port, defaults.broker_http_port, "the storage broker's HTTP");
+  HELIUM_TRY(move(config.storage_broker.port, defaults.storage_broker.port, "the storage broker"));
+  return move(config.storage_broker.http_port, defaults.storage_broker.http_port, "the storage broker's HTTP");
 }
 
 // Starts the daemons of a node that has no control role.

@@ -152,7 +152,7 @@ Result<json> overview(const state::Cluster& cluster) {
     HELIUM_ASSIGN(const std::vector<control::Operation> open, control::open_operations(cluster, tenant.id));
     for (const control::Operation& each : open)
       page["operations"].push_back({{"id", each.id},
-                                    {"step", control::step_name(each.steps.at(each.next_step).kind)},
+                                    {"step", enum_name(each.steps.at(each.next_step).kind)},
                                     {"error", each.error.full_text()}});
   }
   return page;

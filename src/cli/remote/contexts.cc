@@ -8,11 +8,12 @@
 
 #include "common/io/durable_file.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::cli {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Context, url, api_key, ca, project)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Contexts, format_version, current, contexts)
+HELIUM_FIELDS(Context, url, api_key, ca, project)
+HELIUM_FIELDS(Contexts, format_version, current, contexts)
 
 namespace {
 

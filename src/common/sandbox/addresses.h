@@ -10,6 +10,7 @@
 
 #include "common/io/durable_file.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::sandbox {
 
@@ -21,7 +22,7 @@ struct ClusterAddresses {
   std::set<std::string> hosts;         // The names or addresses of the nodes.
   uint16_t proxy_port = 0;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ClusterAddresses, storage, storage_apis, hosts, proxy_port)
+HELIUM_REQUIRED_FIELDS(ClusterAddresses, storage, storage_apis, hosts, proxy_port)
 
 // Errors: those of read_text_file(), and kCorrupt.
 inline Result<ClusterAddresses> read_cluster_addresses(const std::filesystem::path& file) try {

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <optional>
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::wire {
 
@@ -55,10 +56,10 @@ bool Route::allows(const IpAddress& address) const {
          });
 }
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenIssuer, keys, audience, roles)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows,
-                                   extra_search_path, allows_aggregates)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(TokenAccess, issuers, data_apis, passwords)
+HELIUM_REQUIRED_FIELDS(TokenIssuer, keys, audience, roles)
+HELIUM_REQUIRED_FIELDS(DataApiSettings, schemas, anonymous_role, role_claim, origins, max_rows, extra_search_path,
+                       allows_aggregates)
+HELIUM_REQUIRED_FIELDS(TokenAccess, issuers, data_apis, passwords)
 
 std::string encode_route(const Route& route) {
   nlohmann::json out{{"folder", route.dir},

@@ -12,11 +12,7 @@ constexpr const char* kRestoreId = "restore";
 }  // namespace
 
 state::Document restore_document(const RestoreRecord& record) {
-  const nlohmann::json body{{"step", record.step},
-                            {"incarnation", record.incarnation},
-                            {"branches", record.branches},
-                            {"unknown_timelines", record.unknown_timelines},
-                            {"problems", record.problems}};
+  const nlohmann::json body = record;
   return {kBackupKind, kRestoreId, "", body.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace)};
 }
 
@@ -25,14 +21,7 @@ Result<RestoreRecord> load_restore_record(const state::Cluster& cluster) {
   if (!found && found.error().code == ErrorCode::kNotFound) return RestoreRecord();
   if (!found) return fail(found.error());
   try {
-    const nlohmann::json body = parse_json(found->body);
-    RestoreRecord record;
-    body.at("step").get_to(record.step);
-    body.at("incarnation").get_to(record.incarnation);
-    body.at("branches").get_to(record.branches);
-    body.at("unknown_timelines").get_to(record.unknown_timelines);
-    record.problems = body.value("problems", record.problems);
-    return record;
+    return parse_json(found->body).get<RestoreRecord>();
   } catch (const nlohmann::json::exception& error) {
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode the record of the restore: {}", error.what()));
   }

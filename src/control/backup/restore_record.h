@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "control/state/cluster.h"
+#include "common/base/text/fields.h"
 
 namespace helium::backup {
 
@@ -28,6 +29,7 @@ struct RestoreRecord {
   std::vector<std::vector<std::string>> branches{}, unknown_timelines{};
   std::vector<std::string> problems{};  // The missing and damaged objects that the restore was told to skip.
 };
+HELIUM_REQUIRED_FIELDS(RestoreRecord, step, incarnation, branches, unknown_timelines, problems)
 
 state::Document restore_document(const RestoreRecord& record);
 // Returns a default record if the cluster was never restored. Errors: kCorrupt, and those of the state.

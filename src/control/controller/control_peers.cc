@@ -18,6 +18,7 @@
 #include "control/node/leader/election.h"
 #include "control/node/leadership.h"
 #include "control/nodes/control_health.h"
+#include "common/base/text/fields.h"
 
 namespace helium::controller {
 
@@ -28,8 +29,7 @@ struct OpinionMessage {
   int64_t silence_ms = 0;
   bool is_held_back = false, has_wrong_clock = false;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(OpinionMessage, kind, state, id, silence_ms, is_held_back,
-                                                has_wrong_clock)
+HELIUM_FIELDS(OpinionMessage, kind, state, id, silence_ms, is_held_back, has_wrong_clock)
 
 namespace {
 

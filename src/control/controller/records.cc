@@ -5,11 +5,11 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/member_changes.h"
 #include "control/core/documents.h"
+#include "common/base/text/fields.h"
 
 namespace helium::controller {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Settings, replace_after_seconds, return_delay_seconds,
-                                                failover_window_seconds, is_paused)
+HELIUM_FIELDS(Settings, replace_after_seconds, return_delay_seconds, failover_window_seconds, is_paused)
 
 namespace {
 
@@ -36,7 +36,7 @@ struct StoredMove {
   uint64_t from = 0, to = 0;
   bool is_abort = false;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredMove, kind, reason, from, to, is_abort)
+HELIUM_REQUIRED_FIELDS(StoredMove, kind, reason, from, to, is_abort)
 
 state::Document owned_document(const char* kind, const TenantTimelineId& key, std::string body) {
   return {kind, key.timeline.is_valid() ? to_string(key.timeline) : to_string(key.tenant), to_string(key.tenant),

@@ -17,6 +17,8 @@ template <typename T>
 Result<T> decode_document(std::string_view what, std::string_view body) {
   try {
     return parse_json(body).get<T>();
+  } catch (const nlohmann::json::parse_error&) {  // Its text could quote a secret or a tenant's data.
+    return fail(ErrorCode::kCorrupt, fmt::format("could not decode the stored {}: it is not JSON", what));
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, fmt::format("could not decode the stored {}: {}", what, error.what()));
   }

@@ -8,6 +8,7 @@
 #include "control/clients/lost_safekeeper.h"
 #include "control/core/documents.h"
 #include "control/core/safekeeper_change.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 namespace {
@@ -23,7 +24,7 @@ struct Repair {
   uint64_t old_id = 0, new_id = 0;
   state::UnixMillis started_at = 0;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Repair, old_id, new_id, started_at)
+HELIUM_REQUIRED_FIELDS(Repair, old_id, new_id, started_at)
 
 // A replacement ends by retiring the old safekeeper, or the new one if the operator aborts it.
 bool is_unfinished(const state::ClusterConfig& config, const Repair& repair) {

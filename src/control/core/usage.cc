@@ -4,6 +4,7 @@
 #include "control/core/error_codes.h"
 #include "control/clients/pageserver_call.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
@@ -11,8 +12,8 @@ struct StoredUsage {
   state::UnixMillis keep_until = 0;
   UsageByBranch branches;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Usage, active_seconds, compute_seconds)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredUsage, keep_until, branches)
+HELIUM_REQUIRED_FIELDS(Usage, active_seconds, compute_seconds)
+HELIUM_REQUIRED_FIELDS(StoredUsage, keep_until, branches)
 
 namespace {
 

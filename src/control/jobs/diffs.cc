@@ -120,7 +120,7 @@ Result<std::filesystem::path> diff_file(const TenantId& tenant, const std::strin
   HELIUM_ASSIGN(const JobRecord record, find_job(tenant, id));
   if (record.status == JobStatus::kFinished) return output_file(tenant, id, kDiffFileName);
   return fail(control::kObjectConflict,
-              fmt::format("the diff has no result, because its status is '{}'", status_name(record.status)));
+              fmt::format("the diff has no result, because its status is '{}'", enum_name(record.status)));
 }
 
 Result<std::optional<std::filesystem::path>> diff_script(control::Engine& engine, const TenantId& tenant,

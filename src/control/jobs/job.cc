@@ -16,13 +16,9 @@
 #include "control/core/operations/named_lock.h"
 #include "control/core/public_error.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::jobs {
-
-NLOHMANN_JSON_SERIALIZE_ENUM(JobStatus, {{JobStatus::kFailed, "failed"},
-                                         {JobStatus::kRunning, "running"},
-                                         {JobStatus::kFinished, "finished"},
-                                         {JobStatus::kCanceled, "canceled"}})
 
 namespace {
 
@@ -60,15 +56,7 @@ JobTable& job_table() {
 // The record is not synced. After a power failure it may be unreadable, and open_jobs() then deletes the job. The
 // program has already synced its files.
 Status write_record(const fs::path& dir, const JobRecord& record) {
-  const std::string text = control::json_text({{"kind", record.kind},
-                                               {"request", record.request},
-                                               {"key_id", record.key_id},
-                                               {"status", record.status},
-                                               {"result", record.result},
-                                               {"error", record.error},
-                                               {"created_at", record.created_at},
-                                               {"ended_at", record.ended_at},
-                                               {"expires_at", record.expires_at}});
+  const std::string text = control::json_text(record);
   const fs::path temporary = dir / "job.json.new";
   HELIUM_ASSIGN(const Fd file, open_file(temporary, O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_TRY(pwrite_all(file, as_bytes(text), 0));
@@ -79,22 +67,10 @@ Status write_record(const fs::path& dir, const JobRecord& record) {
 
 Result<JobRecord> read_record(const TenantId& tenant, const fs::path& dir) {
   HELIUM_ASSIGN(const std::string text, read_text_file(dir / kRecordFileName));
-  try {
-    json in = parse_json(text);
-    return JobRecord{.tenant = tenant,
-                     .kind = in.at("kind").get<std::string>(),
-                     .id = dir.filename().string(),
-                     .request = std::move(in.at("request")),
-                     .key_id = in.at("key_id").get<int64_t>(),
-                     .status = in.at("status").get<JobStatus>(),
-                     .result = std::move(in.at("result")),
-                     .error = in.at("error").get<std::string>(),
-                     .created_at = in.at("created_at").get<state::UnixMillis>(),
-                     .ended_at = in.at("ended_at").get<state::UnixMillis>(),
-                     .expires_at = in.at("expires_at").get<state::UnixMillis>()};
-  } catch (const json::exception&) {  // The exception's text may quote the tenant's data.
-    return fail(ErrorCode::kCorrupt, "the record of a job is malformed");
-  }
+  HELIUM_ASSIGN(JobRecord record, control::decode_document<JobRecord>("job", text));
+  record.tenant = tenant;
+  record.id = dir.filename();
+  return record;
 }
 
 std::vector<fs::path> entries_of(const fs::path& dir) {
@@ -169,16 +145,6 @@ Result<json> run_catching(Job& job, const Job::Work& work) {
 }
 
 }  // namespace
-
-std::string_view status_name(JobStatus status) {
-  switch (status) {
-    case JobStatus::kRunning: return "running";
-    case JobStatus::kFinished: return "finished";
-    case JobStatus::kCanceled: return "canceled";
-    case JobStatus::kFailed: break;
-  }
-  return "failed";
-}
 
 Job::Job(control::Engine& engine, const JobRecord& record, fs::path dir, Job* parent)
     : engine_(engine),

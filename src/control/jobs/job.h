@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "control/core/operations/engine.h"
+#include "common/base/text/fields.h"
 
 namespace helium::jobs {
 
@@ -29,8 +30,7 @@ struct Progress {
   uint64_t done = 0, total = 0;  // In a unit that depends on the phase. `total` is 0 if it is unknown.
 };
 
-enum class JobStatus { kRunning, kFinished, kFailed, kCanceled };
-std::string_view status_name(JobStatus status);
+BOOST_DEFINE_ENUM_CLASS(JobStatus, kRunning, kFinished, kFailed, kCanceled)
 
 struct JobRecord {
   TenantId tenant;
@@ -44,6 +44,7 @@ struct JobRecord {
   std::string error{};  // Why the job has failed, in words that the tenant may read.
   state::UnixMillis created_at = 0, ended_at = 0, expires_at = 0;
 };
+HELIUM_REQUIRED_FIELDS(JobRecord, kind, request, key_id, status, result, error, created_at, ended_at, expires_at)
 
 // The handle through which the work of a running job reports its progress and notices a cancellation.
 class Job {

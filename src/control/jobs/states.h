@@ -8,6 +8,7 @@
 
 #include "control/clients/branch_point.h"
 #include "control/state/cluster.h"
+#include "common/base/text/fields.h"
 
 namespace helium::jobs {
 
@@ -17,6 +18,7 @@ struct State {
   Lsn lsn;
   friend bool operator==(const State&, const State&) = default;
 };
+HELIUM_REQUIRED_FIELDS(State, (tenant_id, tenant), (timeline_id, timeline), lsn)
 
 // Resolves a branch or snapshot, and a time or LSN in it. An empty `moment` includes every commit that was acknowledged
 // before the call. The state has a lease for ten minutes, and a StateCompute keeps it for as long as it runs. An LSN

@@ -18,6 +18,7 @@
 
 #include "control/jobs/states.h"
 #include "control/merges/identities.h"
+#include "common/base/text/fields.h"
 
 namespace helium::merges {
 
@@ -48,6 +49,10 @@ struct MergeRecord {
   Identities to_origin{};
   nlohmann::json partial_effects = nlohmann::json::array();  // for helium_diff (diff/merge/risks/partial_effects.h)
 };
+HELIUM_REQUIRED_FIELDS(MergeRecord, request_id, source_branch_id, target_branch_id, database,
+                       (target_timeline_id, target_timeline), merged_at, target_lsn, merged,
+                       (snapshot_timeline_id, snapshot), contained, to_target, origin, in_origin, partial_effects,
+                       to_origin)
 
 struct Head {
   jobs::State state;

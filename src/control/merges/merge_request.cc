@@ -18,10 +18,9 @@ Status refuse_in_status(const MergeRequest& request, std::string_view action) {
                      : request.status == kFailed ? "Update it to try again."
                      : request.is_open()         ? "Resolve its conflicts first."
                                                  : "Open a new merge request.";
-  return fail(
-      control::kObjectConflict,
-      fmt::format("cannot {} the merge request, because its status is '{}'", action, status_name(request.status)),
-      hint);
+  return fail(control::kObjectConflict,
+              fmt::format("cannot {} the merge request, because its status is '{}'", action, enum_name(request.status)),
+              hint);
 }
 
 Status check_ready(const MergeRequest& request, int64_t revision, std::string_view action) {
@@ -89,16 +88,6 @@ void end_as_blocked(MergeRequest& request) {
 }
 
 }  // namespace
-
-std::string_view kind_name(RequestKind kind) {
-  constexpr std::string_view kNames[] = {"merge", "restore_table", "revert_transaction", "revert_merge"};
-  return kNames[static_cast<size_t>(kind)];
-}
-
-std::string_view status_name(RequestStatus status) {
-  constexpr std::string_view kNames[] = {"preparing", "conflicts", "ready", "failed", "merging", "merged", "closed"};
-  return kNames[static_cast<size_t>(status)];
-}
 
 int64_t MergeRequest::conflict_count() const {
   return result.contains("totals") ? result["totals"].value("unresolved", int64_t{0}) : 0;

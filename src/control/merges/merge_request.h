@@ -21,16 +21,15 @@
 #include <vector>
 
 #include "control/merges/merge_base.h"
+#include "common/base/text/fields.h"
 
 namespace helium::merges {
 
 using nlohmann::json;
 
 // The names of these values are stored in control.db and used by the API.
-enum class RequestKind { kMerge, kRestoreTable, kRevertTransaction, kRevertMerge };
-enum class RequestStatus { kPreparing, kConflicts, kReady, kFailed, kMerging, kMerged, kClosed };
-std::string_view kind_name(RequestKind kind);
-std::string_view status_name(RequestStatus status);
+BOOST_DEFINE_ENUM_CLASS(RequestKind, kMerge, kRestoreTable, kRevertTransaction, kRevertMerge)
+BOOST_DEFINE_ENUM_CLASS(RequestStatus, kPreparing, kConflicts, kReady, kFailed, kMerging, kMerged, kClosed)
 
 // The base after the request's migration, or after the part of the source that the request merges.
 struct BaseCopy {
@@ -40,6 +39,7 @@ struct BaseCopy {
   json partial_effects = json::array();  // as in MergeRecord, including those of the base
   bool has_other_schema = false;         // The migration has changed the schema.
 };
+HELIUM_REQUIRED_FIELDS(BaseCopy, state, lineage, to_source, partial_effects, has_other_schema)
 
 // The states that a request merges.
 struct Plan {
@@ -65,6 +65,10 @@ struct Plan {
   std::string diff_id{};
   bool has_schema_changes = false;  // in that diff
 };
+HELIUM_REQUIRED_FIELDS(Plan, source, base, (target_timeline_id, target_timeline), (snapshot_timeline_id, snapshot),
+                       target_lsn, source_lineage, in_source, in_base, base_branch_id, base_request_id, reverted_xid,
+                       is_base_in_target, fork, to_source, to_target, partial_effects, rules, copy, diff_id,
+                       has_schema_changes)
 
 // The SQL that helium_diff has generated. It runs before and after the rows are written.
 struct Scripts {
@@ -78,6 +82,7 @@ struct Resolution {
   json values{};        // For "edit", an object with a string or null for each column.
   friend bool operator==(const Resolution&, const Resolution&) = default;
 };
+HELIUM_REQUIRED_FIELDS(Resolution, version, choice, values)
 
 // The risk that the control plane itself refuses unless it is accepted. helium_diff knows the others.
 inline constexpr const char* kUnclearBase = "unclear_base";
@@ -101,6 +106,7 @@ struct Signature {
   std::string user_id{};  // These are set for an approval, unless it came from the command line.
   int64_t key_id = 0;
 };
+HELIUM_REQUIRED_FIELDS(Signature, by, at, user_id, key_id)
 
 struct MergeRequest {
   TenantId tenant{};
@@ -156,6 +162,17 @@ struct MergeRequest {
   bool is_partial_merge() const { return kind == RequestKind::kMerge && (!tables.empty() || !merges_rows()); }
   int64_t conflict_count() const;  // The unresolved conflicts of rows.
 };
+HELIUM_REQUIRED_FIELDS(MergeRequest, (tenant_id, tenant), id, kind, title, description, source_branch_id,
+                       target_branch_id, source_name, target_name, database, role, tables, timestamp, lsn, xid,
+                       reverted_request_id, created, creator_key_id, status, revision, run, edit_count,
+                       may_copy_protected, rehearsed_revision, updated_at, plan, needs_new_plan,
+                       (before_script, scripts.before), (after_script, scripts.after), (migration, choices.migration),
+                       (schema_only, choices.is_schema_only), (no_scripts, choices.has_no_scripts),
+                       (planted_bug, choices.planted_bug), (with_rows, choices.has_rows_after_migration),
+                       (accept, choices.accepted), (resolutions, choices.resolutions),
+                       (default_choice, choices.default_choice), result, report_job_id, diff_digest, effects_digest,
+                       error, approved_revision, approved_digest, approved, merged, may_have_committed, wants_cancel,
+                       wants_close)
 
 // Returns the error for a request whose target is no longer on Plan::target_timeline.
 Error target_was_replaced(const MergeRequest& request);

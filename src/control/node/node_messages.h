@@ -10,6 +10,7 @@
 #include "control/state/nodes.h"
 #include "control/state/record_store.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 
@@ -18,7 +19,7 @@ struct DaemonReport {
   bool is_healthy = false;
   std::string error{};  // Why it is not healthy.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(DaemonReport, name, is_healthy, error)
+HELIUM_FIELDS(DaemonReport, name, is_healthy, error)
 
 // What a node sends to each control node once a second.
 struct NodeReport {
@@ -36,9 +37,8 @@ struct NodeReport {
   std::vector<std::string> outdated_daemons{};
   std::set<uint64_t> unreachable_pageservers{};  // The pageservers of other nodes that a compute node cannot reach.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node,
-                                                key, next_key, started_at_ms, cluster_version, outdated_daemons,
-                                                unreachable_pageservers)
+HELIUM_FIELDS(NodeReport, version, orders_digest, clock_ms, disk_error, daemons, node, key, next_key, started_at_ms,
+              cluster_version, outdated_daemons, unreachable_pageservers)
 
 // What a node needs to run its daemons, also after a reboot without the control plane.
 struct NodeOrders {
@@ -51,15 +51,14 @@ struct NodeOrders {
   // For a node with the role proxy: the content of the files in the directory "proxy", by their names.
   std::map<std::string, std::string> proxy_files{};
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodeOrders, revision, digest, config, credentials, takeover_key,
-                                                proxy_files)
+HELIUM_FIELDS(NodeOrders, revision, digest, config, credentials, takeover_key, proxy_files)
 
 struct ReportResponse {
   NodeOrders orders;           // Its digest is empty if the node's orders are current.
   std::string accepted_key{};  // The report's next_key, if all nodes accept it by now.
   bool is_removed = false;     // True if the node is no longer part of the cluster.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ReportResponse, orders, accepted_key, is_removed)
+HELIUM_FIELDS(ReportResponse, orders, accepted_key, is_removed)
 
 struct JoinRequest {
   std::string version;
@@ -72,8 +71,7 @@ struct JoinRequest {
   bool replaces = false;         // If set, a node with the same name and host is removed first.
   uint32_t cluster_version = 1;  // That of the release (state/release.h).
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinRequest, version, name, host, zone, port, roles, labels, node,
-                                                is_trial, replaces, cluster_version)
+HELIUM_FIELDS(JoinRequest, version, name, host, zone, port, roles, labels, node, is_trial, replaces, cluster_version)
 
 struct JoinResponse {
   state::NodeId node = 0;
@@ -81,13 +79,13 @@ struct JoinResponse {
   std::set<int> pg_versions{};  // The major versions of PostgreSQL that a pageserver of this cluster needs.
   std::map<std::string, std::string> etcd_files{};  // For a control node, the files of its etcd member, by name.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinResponse, node, orders, pg_versions, etcd_files)
+HELIUM_FIELDS(JoinResponse, node, orders, pg_versions, etcd_files)
 
 // A join request or response, with the proof that its sender knows the join token.
 struct ProvenMessage {
   std::string token_id, body, proof;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProvenMessage, token_id, body, proof)
+HELIUM_FIELDS(ProvenMessage, token_id, body, proof)
 
 // The keys that both ends have presented in the TLS handshake of a join.
 struct JoinKeys {

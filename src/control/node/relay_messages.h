@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "control/node/node_messages.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 
@@ -25,7 +26,7 @@ struct RoutesRequest {
   bool is_partial = false;  // True if the response that ended at `position` had `has_more`.
   bool is_probe = false;    // If set, the response comes at once and has only the latest position.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RoutesRequest, feed, position, is_partial, is_probe)
+HELIUM_FIELDS(RoutesRequest, feed, position, is_partial, is_probe)
 
 struct RoutesResponse {
   std::string feed;  // If it differs from the request's, the response begins a list of all routes.
@@ -33,18 +34,18 @@ struct RoutesResponse {
   bool has_more = false;
   std::map<std::string, std::string> routes{};  // The text of each changed route by its id. It is empty if removed.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RoutesResponse, feed, position, has_more, routes)
+HELIUM_FIELDS(RoutesResponse, feed, position, has_more, routes)
 
 struct LeaseRequest {
   state::NodeId node = 0;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(LeaseRequest, node)
+HELIUM_FIELDS(LeaseRequest, node)
 
 struct LeaseResponse {
   bool is_granted = false;
   uint64_t exclusions = 0;  // NodeConfig::exclusions, as the grantor has stored it.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(LeaseResponse, is_granted, exclusions)
+HELIUM_FIELDS(LeaseResponse, is_granted, exclusions)
 
 // Returns the response of a grantor that knows these nodes. It refuses a node that it does not know.
 inline LeaseResponse respond_to(const LeaseRequest& request, const std::vector<state::NodeConfig>& nodes) {

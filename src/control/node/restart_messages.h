@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "common/base/text/fields.h"
+
 namespace helium::node {
 
 inline constexpr const char* kPrepareStopPath = "/v1/node/prepare_stop";
@@ -17,6 +19,6 @@ struct RestartResponse {
   std::vector<std::string> blockers{};  // Why the node may not stop yet, or is not ready yet.
   std::vector<std::string> warnings{};  // What fails during the stop, because the cluster has too few nodes.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RestartResponse, blockers, warnings)
+HELIUM_FIELDS(RestartResponse, blockers, warnings)
 
 }  // namespace helium::node

@@ -2,10 +2,11 @@
 
 #include <algorithm>
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(StoppingNode, node, started_at_ms, expires_at)
+HELIUM_FIELDS(StoppingNode, node, started_at_ms, expires_at)
 
 namespace {
 

@@ -2,6 +2,7 @@
 
 #include "common/auth/signature.h"
 #include "common/base/sha256.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 namespace {
@@ -9,7 +10,7 @@ namespace {
 struct SignedTakeover {
   std::string body, signature;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SignedTakeover, body, signature)
+HELIUM_FIELDS(SignedTakeover, body, signature)
 
 }  // namespace
 

@@ -9,6 +9,7 @@
 #include <array>
 
 #include "control/node/node_messages.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 
@@ -21,7 +22,7 @@ struct Takeover {
   uint64_t store_id = 0;
   NodeOrders orders{};
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Takeover, node, incarnation, store_id, orders)
+HELIUM_FIELDS(Takeover, node, incarnation, store_id, orders)
 
 auth::SecretKey derive_takeover_key(const std::array<uint8_t, 32>& cluster_secret);
 

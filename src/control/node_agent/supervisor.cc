@@ -57,7 +57,7 @@ std::vector<std::string> find_outdated_daemons(const std::vector<node::Daemon>& 
 Status write_broker_list(const state::Cluster& cluster) {
   std::string text;
   for (const HostPort& control : cluster.config.control_addresses())
-    text += to_string(HostPort{control.host, cluster.config.broker_port}) + "\n";
+    text += to_string(HostPort{control.host, cluster.config.storage_broker.port}) + "\n";
   const std::filesystem::path file = cluster.dir() / "brokers";
   return read_text_file(file) == text ? Status() : write_durable(file, as_bytes(text));
 }

@@ -7,10 +7,11 @@
 #include "common/auth/random.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/releases.h"
+#include "common/base/text/fields.h"
 
 namespace helium::nodes {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(JoinToken, secret, roles, expires_at, is_reusable, used_by, name)
+HELIUM_FIELDS(JoinToken, secret, roles, expires_at, is_reusable, used_by, name)
 
 namespace {
 

@@ -88,7 +88,7 @@ Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeCo
   node.id = id;
   for (state::SafekeeperConfig& each : config.safekeepers) place_on(node, each);
   for (state::PageserverConfig& each : config.pageservers) place_on(node, each);
-  config.advertised_broker = HostPort{node.host, config.broker_port};
+  config.storage_broker.advertised = HostPort{node.host, config.storage_broker.port};
   config.cluster_version = state::own_release().cluster_version;
   // Other nodes rely on these ports, so they must not move to free ones any more.
   config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
@@ -129,7 +129,8 @@ std::vector<uint16_t> ports_of_node(const state::ClusterConfig& config, const st
   std::vector<uint16_t> ports{node.port};
   if (node::runs_relay(node)) ports.push_back(node::relay_address(node).port);
   if (node.has_role(NodeRole::kControl))
-    ports.insert(ports.end(), {node::etcd_peer_port(node), config.control.listen.http_port, config.broker_port});
+    ports.insert(ports.end(),
+                 {node::etcd_peer_port(node), config.control.listen.http_port, config.storage_broker.port});
   for (const state::SafekeeperConfig& each : config.safekeepers) {
     if (each.node == node.id) ports.insert(ports.end(), {each.pg_port, each.http_port});
   }
@@ -158,7 +159,7 @@ Status remove_node(state::ClusterConfig& config, state::NodeId id, const HasCopy
   }
   std::erase_if(config.nodes, [id](const state::NodeConfig& each) { return each.id == id; });
   if (const std::vector<HostPort> controls = config.control_addresses(); !controls.empty())
-    config.advertised_broker = HostPort{controls.front().host, config.broker_port};
+    config.storage_broker.advertised = HostPort{controls.front().host, config.storage_broker.port};
   return {};
 }
 

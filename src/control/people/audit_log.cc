@@ -7,11 +7,11 @@
 
 #include "common/base/log.h"
 #include "control/people/records.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(AuditEntry, id, time, kind, action, actor, user, key, address, project,
-                                                organizations, details)
+HELIUM_FIELDS(AuditEntry, id, time, kind, action, actor, user, key, address, project, organizations, details)
 
 namespace {
 

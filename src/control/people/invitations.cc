@@ -4,11 +4,11 @@
 
 #include "control/core/operations/operation_store.h"
 #include "control/people/records.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Invitation, id, email, organization, role, invited_by, invited_by_key,
-                                                created_at, expires_at)
+HELIUM_FIELDS(Invitation, id, email, organization, role, invited_by, invited_by_key, created_at, expires_at)
 
 namespace {
 

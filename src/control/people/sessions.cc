@@ -2,10 +2,11 @@
 
 #include "control/core/error_codes.h"
 #include "control/people/records.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Session, id, user, expires_at, resets_password_until)
+HELIUM_FIELDS(Session, id, user, expires_at, resets_password_until)
 
 namespace {
 

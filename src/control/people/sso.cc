@@ -7,12 +7,12 @@
 #include "control/people/invitations.h"
 #include "control/people/records.h"
 #include "control/people/sessions.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(GroupMapping, group, organization, role)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SsoSettings, issuer, client_id, client_secret, label, scopes,
-                                                groups_claim, mappings)
+HELIUM_FIELDS(GroupMapping, group, organization, role)
+HELIUM_FIELDS(SsoSettings, issuer, client_id, client_secret, label, scopes, groups_claim, mappings)
 
 namespace {
 

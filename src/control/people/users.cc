@@ -9,12 +9,13 @@
 #include "control/people/sessions.h"
 #include "control/state/names.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::people {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(User, id, email, name, password_hash, issuer, subject, is_operator,
-                                                roles, sso_roles, created_at, signed_in_at)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Organization, id, name, created_at)
+HELIUM_FIELDS(User, id, email, name, password_hash, issuer, subject, is_operator, roles, sso_roles, created_at,
+              signed_in_at)
+HELIUM_FIELDS(Organization, id, name, created_at)
 
 namespace {
 

@@ -9,6 +9,8 @@
 #include <string>
 #include <vector>
 
+#include "common/base/text/fields.h"
+
 namespace helium::placement {
 
 struct DaemonStatus {
@@ -16,7 +18,7 @@ struct DaemonStatus {
   uint64_t id = 0;
   std::string health;  // "up", "down" or "unknown".
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(DaemonStatus, role, id, health)
+HELIUM_FIELDS(DaemonStatus, role, id, health)
 
 struct NodePlacement {
   uint64_t id = 0;
@@ -30,9 +32,8 @@ struct NodePlacement {
   std::vector<DaemonStatus> daemons{};
   uint64_t endpoints = 0;  // Those that run, or are about to.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(NodePlacement, id, name, zone, health, silent_ms, is_draining,
-                                                takes_work, is_empty, timelines, tenants, secondaries, daemons,
-                                                endpoints)
+HELIUM_FIELDS(NodePlacement, id, name, zone, health, silent_ms, is_draining, takes_work, is_empty, timelines, tenants,
+              secondaries, daemons, endpoints)
 
 struct MoveStatus {
   std::string kind;  // Such as "change_member", "fail_over", "migrate" or "move_endpoint".
@@ -41,7 +42,7 @@ struct MoveStatus {
   std::string message;        // A line for the operator.
   std::string error{};        // Why the last attempt failed, if it did.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(MoveStatus, kind, tenant_id, timeline_id, from, to, message, error)
+HELIUM_FIELDS(MoveStatus, kind, tenant_id, timeline_id, from, to, message, error)
 
 // One rule, with everything that violates it.
 struct ViolationStatus {
@@ -50,7 +51,7 @@ struct ViolationStatus {
   bool is_error = false;      // True if something is unavailable. Otherwise only redundancy is reduced.
   std::string message, hint;  // The message names the first few objects.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ViolationStatus, rule, count, is_error, message, hint)
+HELIUM_FIELDS(ViolationStatus, rule, count, is_error, message, hint)
 
 struct PlacementStatus {
   // The revision of the state that this status describes. It is 0 until the first plan, and in a cluster without nodes.
@@ -60,6 +61,6 @@ struct PlacementStatus {
   std::vector<MoveStatus> moves{};
   std::vector<ViolationStatus> violations{};
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PlacementStatus, revision, is_settled, nodes, moves, violations)
+HELIUM_FIELDS(PlacementStatus, revision, is_settled, nodes, moves, violations)
 
 }  // namespace helium::placement

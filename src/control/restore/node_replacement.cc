@@ -24,7 +24,7 @@ uint64_t skip_unknown_ids(uint64_t highest, uint32_t incarnation) { return (high
 Status become_one_machine(state::ClusterConfig& config, uint64_t last_safekeeper_id) {
   config.host = state::ClusterConfig().host;
   config.own_node = 0;
-  config.advertised_broker.reset();
+  config.storage_broker.advertised.reset();
   const state::SafekeeperConfig first = config.safekeepers.front();
   for (state::SafekeeperConfig each : state::make_safekeepers(3, first.pg_port, first.http_port)) {
     each.id += last_safekeeper_id;
@@ -41,7 +41,7 @@ Status become_first_node(state::ClusterConfig& config, const Survivors& survivor
   own.roles = state::all_node_roles();
   HELIUM_ASSIGN(config.own_node, nodes::add_node(config, own));
   config.host = own.host;
-  config.advertised_broker = config.broker();
+  config.storage_broker.advertised = config.broker();
   config.safekeepers.back().id = last_safekeeper_id + 1;
   if (!survivors.safekeeper_dirs.empty()) config.safekeepers.pop_back();  // One of those may have its ports.
   for (const uint64_t id : survivors.safekeeper_dirs) {

@@ -13,7 +13,7 @@ namespace helium::restore {
 namespace {
 
 std::vector<uint16_t*> storage_daemon_ports(state::ClusterConfig& config) {
-  std::vector<uint16_t*> ports{&config.broker_port, &config.broker_http_port};
+  std::vector<uint16_t*> ports{&config.storage_broker.port, &config.storage_broker.http_port};
   for (state::PageserverConfig& each : config.pageservers) {
     if (each.node == config.own_node) ports.insert(ports.end(), {&each.port, &each.http_port});
   }
@@ -36,7 +36,7 @@ Status move_ports(state::ClusterConfig& config, int offset) {
     *port = static_cast<uint16_t>(*port + offset);
   }
   // These addresses lead to the original's daemons.
-  config.advertised_broker.reset();
+  config.storage_broker.advertised.reset();
   for (state::PageserverConfig& each : config.pageservers) each.advertised.reset();
   for (state::SafekeeperConfig& each : config.safekeepers) {
     if (each.node == 0) each.advertised.reset();
@@ -96,8 +96,8 @@ Status check_machine(const state::ClusterConfig& config) {
                       version));
   }
   state::ClusterConfig daemons{.host = config.host,
-                               .broker_port = config.broker_port,
-                               .broker_http_port = config.broker_http_port,
+                               .storage_broker.port = config.storage_broker.port,
+                               .storage_broker.http_port = config.storage_broker.http_port,
                                .pageservers = config.pageservers,
                                .safekeepers = config.safekeepers,
                                .own_node = config.own_node};

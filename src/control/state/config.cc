@@ -13,145 +13,45 @@
 #include "control/state/release.h"
 #include "control/state/releases/unknown_fields.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
+
+namespace helium {
+HELIUM_REQUIRED_FIELDS(HostPort, host, port)
+HELIUM_FIELDS(S3Access, endpoint, region, keys_file, ca_file)
+}  // namespace helium
 
 namespace helium::state {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FrontPorts, port, http_port, host, are_chosen)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ControlConfig, listen, recovery_seconds, projects_max, branches_max,
-                                                endpoints_max, allow_plain_http, replaces_safekeepers, jwks_networks,
-                                                webhook_networks)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers,
-                                                https_port, load_balancers, local_networks, public_address)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(IsolationConfig, enabled, disk_bytes, lag_limit_bytes)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(PostgresDefaults, settings, extensions, superuser)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max,
-                                                frozen_seconds)
+HELIUM_REQUIRED_FIELDS(FrontPorts, port, http_port, host, are_chosen)
+HELIUM_FIELDS(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max, allow_plain_http,
+              replaces_safekeepers, jwks_networks, webhook_networks)
+HELIUM_FIELDS(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers, https_port, load_balancers,
+              local_networks, public_address)
+HELIUM_FIELDS(IsolationConfig, enabled, disk_bytes, lag_limit_bytes)
+HELIUM_FIELDS(PostgresDefaults, settings, extensions, superuser)
+HELIUM_FIELDS(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max, frozen_seconds)
+HELIUM_REQUIRED_FIELDS(BrokerConfig, port, http_port, advertised)
+HELIUM_REQUIRED_FIELDS(SafekeeperAddress, host, pg_port, http_port)
+HELIUM_FIELDS(SafekeeperConfig, id, pg_port, http_port, advertised, role, node)
+HELIUM_FIELDS(PageserverConfig, id, port, http_port, advertised, disk_budget, memory_budget, job_budget, node)
+HELIUM_FIELDS(ClusterConfig, cluster_id, host, storage_broker, pageservers, last_pageserver_id, safekeepers,
+              endpoint_port, pg_distrib_dir, auth, pgpass, check_redo, object_store, s3, keep_wal_mb, evict_idle_after,
+              wal_upload_interval, disk_reserve_bytes, temp_limit_bytes, saved_cache_budget_bytes, control, proxy,
+              postgres, compute_limits, isolation, nodes, last_node_id, cluster_version)
 
 namespace {
 
 using nlohmann::json;
 
-// Reports malformed text within this file. It is an exception because the JSON library also throws. decode_config()
-// catches both.
-struct MalformedConfig : std::runtime_error {
-  using std::runtime_error::runtime_error;
-};
-
-// Decodes the optional field "advertised": {"host": …, "port": …}.
-std::optional<HostPort> decode_advertised(const json& daemon) {
-  if (!daemon.contains("advertised")) return std::nullopt;
-  const json& in = daemon.at("advertised");
-  return HostPort{in.at("host").get<std::string>(), in.at("port").get<uint16_t>()};
-}
-
-void encode_advertised(json& daemon, const std::optional<HostPort>& address) {
-  if (address) daemon["advertised"] = {{"host", address->host}, {"port", address->port}};
-}
-
-NodeId decode_node_of(const json& daemon) {
-  const NodeId node = daemon.value("node", NodeId{0});
-  if (node != 0 && !daemon.contains("advertised"))
-    throw MalformedConfig("a daemon on a node has no advertised address");
-  return node;
-}
-
-json encode_pageserver(const PageserverConfig& pageserver) {
-  json out{{"id", pageserver.id}, {"port", pageserver.port}, {"http_port", pageserver.http_port}};
-  encode_advertised(out, pageserver.advertised);
-  if (pageserver.node != 0) out["node"] = pageserver.node;
-  if (!pageserver.disk_budget.empty()) out["disk_budget"] = pageserver.disk_budget;
-  if (!pageserver.memory_budget.empty()) out["memory_budget"] = pageserver.memory_budget;
-  if (!pageserver.job_budget.empty()) out["job_budget"] = pageserver.job_budget;
-  return out;
-}
-
-void decode_pageservers(const json& in, ClusterConfig& config) {
-  config.pageservers.clear();
-  config.last_pageserver_id = in.value("last_pageserver_id", uint64_t{0});
-  for (const json& each : in.at("pageservers")) {
-    const auto id = each.at("id").get<uint64_t>();
-    if (config.find_pageserver(id)) throw MalformedConfig(fmt::format("pageserver {} is listed twice", id));
-    config.pageservers.push_back({id, each.at("port").get<uint16_t>(), each.at("http_port").get<uint16_t>(),
-                                  decode_advertised(each), each.value("disk_budget", ""),
-                                  each.value("memory_budget", ""), each.value("job_budget", ""), decode_node_of(each)});
-    config.last_pageserver_id = std::max(config.last_pageserver_id, id);
+Status check_daemon_list(const auto& daemons, std::string_view kind) {
+  std::set<uint64_t> ids;
+  for (const auto& each : daemons) {
+    if (!ids.insert(each.id).second)
+      return fail(ErrorCode::kCorrupt, fmt::format("{} {} is listed twice", kind, each.id));
+    if (each.node != 0 && !each.advertised)
+      return fail(ErrorCode::kCorrupt, "a daemon on a node has no advertised address");
   }
-  if (config.pageservers.empty()) throw MalformedConfig("no pageserver is configured");
-}
-
-constexpr std::pair<SafekeeperRole, const char*> kRoles[] = {
-    {SafekeeperRole::kActive, "active"}, {SafekeeperRole::kSpare, "spare"}, {SafekeeperRole::kRetired, "retired"}};
-
-const char* role_name(SafekeeperRole role) {
-  return std::ranges::find(kRoles, role, &std::pair<SafekeeperRole, const char*>::first)->second;
-}
-
-SafekeeperRole decode_role(const std::string& name) {
-  for (const auto& [role, its_name] : kRoles) {
-    if (name == its_name) return role;
-  }
-  throw MalformedConfig(fmt::format("invalid safekeeper role '{}': it must be active, spare or retired", name));
-}
-
-SafekeeperConfig decode_safekeeper(const json& in) {
-  SafekeeperConfig safekeeper{in.at("id").get<uint64_t>(), in.at("pg_port").get<uint16_t>(),
-                              in.at("http_port").get<uint16_t>()};
-  if (in.contains("advertised")) {
-    const json& advertised = in.at("advertised");
-    safekeeper.advertised = {advertised.at("host").get<std::string>(), advertised.at("pg_port").get<uint16_t>(),
-                             advertised.at("http_port").get<uint16_t>()};
-  }
-  safekeeper.role = decode_role(in.value("role", "active"));
-  safekeeper.node = decode_node_of(in);
-  return safekeeper;
-}
-
-json encode_safekeeper(const SafekeeperConfig& safekeeper) {
-  json out{{"id", safekeeper.id}, {"pg_port", safekeeper.pg_port}, {"http_port", safekeeper.http_port}};
-  if (safekeeper.role != SafekeeperRole::kActive) out["role"] = role_name(safekeeper.role);
-  if (safekeeper.node != 0) out["node"] = safekeeper.node;
-  if (const auto& advertised = safekeeper.advertised) {
-    out["advertised"] = {
-        {"host", advertised->host}, {"pg_port", advertised->pg_port}, {"http_port", advertised->http_port}};
-  }
-  return out;
-}
-
-ClusterConfig decode_or_throw(const json& in) {
-  ClusterConfig config;
-  config.cluster_id = in.at("cluster_id").get<std::string>();
-  config.host = in.at("host").get<std::string>();
-  config.broker_port = in.at("storage_broker").at("port").get<uint16_t>();
-  config.broker_http_port = in.at("storage_broker").at("http_port").get<uint16_t>();
-  config.advertised_broker = decode_advertised(in["storage_broker"]);
-  decode_pageservers(in, config);
-  for (const json& safekeeper : in.at("safekeepers")) config.safekeepers.push_back(decode_safekeeper(safekeeper));
-  config.endpoint_port = in.at("endpoint_port").get<uint16_t>();
-  config.pg_distrib_dir = in.at("pg_distrib_dir").get<std::string>();
-  config.auth = in.value("auth", false);
-  config.pgpass = in.value("pgpass", false);
-  config.check_redo = in.value("check_redo", false);
-  config.object_store = in.value("object_store", "");
-  if (const auto s3 = in.find("s3"); s3 != in.end()) {
-    config.s3 = {s3->value("endpoint", ""), s3->value("region", ""), s3->value("keys_file", ""),
-                 s3->value("ca_file", "")};
-  }
-  if (in.contains("keep_wal_mb")) config.keep_wal_mb = in["keep_wal_mb"].get<uint64_t>();
-  if (in.contains("wal_upload_interval")) config.wal_upload_interval = in["wal_upload_interval"].get<uint64_t>();
-  if (in.contains("evict_idle_after")) config.evict_idle_after = in["evict_idle_after"].get<uint64_t>();
-  if (in.contains("disk_reserve_bytes")) config.disk_reserve_bytes = in["disk_reserve_bytes"].get<uint64_t>();
-  if (in.contains("saved_cache_budget_bytes"))
-    config.saved_cache_budget_bytes = in["saved_cache_budget_bytes"].get<uint64_t>();
-  if (in.contains("temp_limit_bytes")) config.temp_limit_bytes = in["temp_limit_bytes"].get<uint64_t>();
-  config.control = in.value("control", config.control);
-  config.postgres = in.value("postgres", config.postgres);
-  config.compute_limits = in.value("compute_limits", config.compute_limits);
-  config.isolation = in.value("isolation", config.isolation);
-  config.proxy = in.value("proxy", config.proxy);
-  config.nodes = in.value("nodes", config.nodes);
-  config.cluster_version = in.value("cluster_version", 0u);
-  config.last_node_id = in.value("last_node_id", NodeId{0});
-  return config;
+  return {};
 }
 
 // Returns the index of the element with this id. A hash table that all lists share remembers where each id was last
@@ -336,8 +236,8 @@ std::vector<SafekeeperConfig> make_safekeepers(uint64_t count, uint16_t first_pg
 namespace {
 
 std::vector<std::pair<uint16_t, std::string>> storage_ports(const ClusterConfig& config) {
-  std::vector<std::pair<uint16_t, std::string>> ports{{config.broker_port, "the storage broker"},
-                                                      {config.broker_http_port, "the storage broker's HTTP"}};
+  std::vector<std::pair<uint16_t, std::string>> ports{{config.storage_broker.port, "the storage broker"},
+                                                      {config.storage_broker.http_port, "the storage broker's HTTP"}};
   for (const PageserverConfig& pageserver : config.pageservers) {
     if (pageserver.node != config.own_node) continue;
     ports.emplace_back(pageserver.port, config.pageserver_name(pageserver.id));
@@ -379,47 +279,16 @@ Status check_ports_differ(const ClusterConfig& config) {
 }
 
 std::string encode_config(const ClusterConfig& config) {
-  json out{{"format_version", kConfigFormatVersion},
-           {"cluster_id", config.cluster_id},
-           {"host", config.host},
-           {"storage_broker", {{"port", config.broker_port}, {"http_port", config.broker_http_port}}},
-           {"last_pageserver_id", config.last_pageserver_id},
-           {"safekeepers", json::array()},
-           {"endpoint_port", config.endpoint_port},
-           {"pg_distrib_dir", config.pg_distrib_dir},
-           {"auth", config.auth},
-           {"pgpass", config.pgpass},
-           {"check_redo", config.check_redo},
-           {"object_store", config.object_store},
-           {"control", config.control},
-           {"postgres", config.postgres},
-           {"proxy", config.proxy}};
-  encode_advertised(out["storage_broker"], config.advertised_broker);
-  for (const PageserverConfig& pageserver : config.pageservers)
-    out["pageservers"].push_back(encode_pageserver(pageserver));
-  for (const SafekeeperConfig& safekeeper : config.safekeepers)
-    out["safekeepers"].push_back(encode_safekeeper(safekeeper));
-  if (const S3Access& s3 = config.s3; s3 != S3Access()) {
-    out["s3"] = {
-        {"endpoint", s3.endpoint}, {"region", s3.region}, {"keys_file", s3.keys_file}, {"ca_file", s3.ca_file}};
-  }
-  if (!config.nodes.empty()) {
-    out.update({{"format_version", kConfigWithNodesFormatVersion}, {"host", ""}, {"nodes", config.nodes}});
-    out["cluster_version"] = config.cluster_version;
-  }
-  // A cluster that a restore has reduced to one machine must not reuse the ids of its former nodes.
-  if (config.last_node_id != 0) out["last_node_id"] = config.last_node_id;
-  if (config.keep_wal_mb) out["keep_wal_mb"] = *config.keep_wal_mb;
-  if (config.wal_upload_interval) out["wal_upload_interval"] = *config.wal_upload_interval;
-  if (config.evict_idle_after) out["evict_idle_after"] = *config.evict_idle_after;
-  if (config.compute_limits != ComputeLimitsConfig()) out["compute_limits"] = config.compute_limits;
-  if (config.isolation != IsolationConfig()) out["isolation"] = config.isolation;
-  if (config.isolation.enabled) out["format_version"] = kConfigWithIsolationFormatVersion;
-  if (config.disk_reserve_bytes) out["disk_reserve_bytes"] = *config.disk_reserve_bytes;
-  if (config.saved_cache_budget_bytes) out["saved_cache_budget_bytes"] = *config.saved_cache_budget_bytes;
-  if (config.temp_limit_bytes) out["temp_limit_bytes"] = *config.temp_limit_bytes;
-  if (!config.nodes.empty() && !config.unknown_fields.empty())
+  json out = config;
+  out["format_version"] = kConfigFormatVersion;
+  if (config.nodes.empty()) {
+    out.erase("nodes");
+    out.erase("cluster_version");
+  } else {
+    out.update({{"format_version", kConfigWithNodesFormatVersion}, {"host", ""}});
     add_unknown_fields(out, try_parse_json(config.unknown_fields));
+  }
+  if (config.isolation.enabled) out["format_version"] = kConfigWithIsolationFormatVersion;
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 
@@ -438,7 +307,12 @@ Result<ClusterConfig> decode_config(std::string_view text) {
     }
     if (const uint32_t version = in.value("cluster_version", 0u); version > own_release().cluster_version)
       HELIUM_TRY(check_release_fits(own_release(), version, "this machine"));
-    ClusterConfig config = decode_or_throw(in);
+    auto config = in.get<ClusterConfig>();
+    if (config.pageservers.empty()) return fail(ErrorCode::kCorrupt, "no pageserver is configured");
+    HELIUM_TRY(check_daemon_list(config.pageservers, "pageserver"));
+    HELIUM_TRY(check_daemon_list(config.safekeepers, "safekeeper"));
+    for (const PageserverConfig& each : config.pageservers)
+      config.last_pageserver_id = std::max(config.last_pageserver_id, each.id);
     if (config.nodes.empty()) return config;
     if (const json unknown = find_unknown_fields(in, parse_json(encode_config(config))); !unknown.is_null())
       config.unknown_fields = unknown.dump();

@@ -22,7 +22,7 @@ ClusterConfig sample() {
   config.evict_idle_after = 60;
   config.wal_upload_interval = 5;
   config.safekeepers[1].advertised = {"storage.example", 15455, 17677};
-  config.advertised_broker = {"10.0.0.7", 1};
+  config.storage_broker.advertised = {"10.0.0.7", 1};
   config.pageservers.push_back({3, 64002, 9900, HostPort{"10.0.0.8", 2}, "10GB", "2GB"});
   config.last_pageserver_id = 4;
   TenantConfig tenant{random_id<TenantId>(), {}, 3, 3, {1}};

@@ -3,11 +3,12 @@
 #include <fmt/format.h>
 
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::state {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Document, kind, id, owner, body, number, labels)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(RecordChanges, revision, is_complete, last_number, removed, written)
+HELIUM_REQUIRED_FIELDS(Document, kind, id, owner, body, number, labels)
+HELIUM_REQUIRED_FIELDS(RecordChanges, revision, is_complete, last_number, removed, written)
 
 namespace {
 

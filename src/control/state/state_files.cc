@@ -31,12 +31,7 @@ struct StoredFile {
   std::string replaces{};
 };
 
-template <typename Visit>
-void visit_columns(StoredFile& file, Visit&& column) {
-  column("path", file.path);
-  column("content", file.content);
-  column("replaces", file.replaces);
-}
+HELIUM_FIELD_LIST(StoredFile, path, content, replaces)
 
 std::string digest_of(std::string_view content) {
   const Sha256::Digest digest = Sha256().add(as_bytes(content)).finish();

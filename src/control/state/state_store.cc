@@ -20,7 +20,7 @@ bool is_cached(const Document& document) {
 // Applies one cached document, or its removal, to `config`. With `is_new`, `config` is known not to have it yet.
 Status apply_document(const Document& document, ClusterConfig& config, bool is_new = false) {
   if (document.kind == kClusterKind) {
-    HELIUM_ASSIGN(ClusterConfig decoded, decode_columns<ClusterConfig>(document.body));
+    HELIUM_ASSIGN(ClusterRecord decoded, decode_columns<ClusterRecord>(document.body));
     config.default_tenant = decoded.default_tenant;
     config.deletions = std::move(decoded.deletions);
     return {};
@@ -195,7 +195,8 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
     for_each_pair(stored_.tenants, config.tenants, diff);
   }
   if (config.default_tenant != stored_.default_tenant || config.deletions != stored_.deletions)
-    documents.push_back({kClusterKind, kClusterKind, "", encode_columns(config)});
+    documents.push_back(
+        {kClusterKind, kClusterKind, "", encode_columns(ClusterRecord{config.default_tenant, config.deletions})});
   if (derive && !changes.timelines.empty()) std::ranges::move(derive(changes), std::back_inserter(documents));
   HELIUM_ASSIGN(const Revision committed, records().commit(revision_, documents, kCachedKinds));
   revision_ = 0;

@@ -70,7 +70,7 @@ void cancel_or_delete(const jobs::JobRecord& record) {
 
 json job_view(const jobs::JobRecord& record) {
   json view{{"id", record.id},
-            {"status", jobs::status_name(record.status)},
+            {"status", enum_name(record.status)},
             {"created_at", rfc3339(record.created_at)},
             {"expires_at", rfc3339(record.expires_at)}};
   if (record.ended_at != 0) view["ended_at"] = rfc3339(record.ended_at);

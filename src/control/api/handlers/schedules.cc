@@ -4,11 +4,12 @@
 #include "common/base/log.h"
 #include "control/api/access/access.h"
 #include "control/api/views.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(control::ScheduleItem, frequency, hour, day, month, retention_seconds)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(control::Schedule, items, served_at, operation_id, served_before)
+HELIUM_REQUIRED_FIELDS(control::ScheduleItem, frequency, hour, day, month, retention_seconds)
+HELIUM_FIELDS(control::Schedule, items, served_at, operation_id, served_before)
 
 }  // namespace helium::control
 

@@ -209,7 +209,7 @@ json create_merge_request(Call& call) {
   request = or_throw(merges::create_request(call.cluster, std::move(request), call.key.is_restricted()));
   merges::advance_request(call.engine, request.tenant, request.id);
   call.audit_details = {{"merge_request", request.id},
-                        {"kind", std::string(kind_name(request.kind))},
+                        {"kind", std::string(enum_name(request.kind))},
                         {"source_branch", request.source_branch_id},
                         {"branch", request.target_branch_id}};
   return merge_request_response(call, request);

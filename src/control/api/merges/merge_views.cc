@@ -39,7 +39,7 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
     return branch != nullptr && branch->branch.is_listed() ? branch->branch_name : last_name;
   };
   json view{{"id", request.id},
-            {"kind", kind_name(request.kind)},
+            {"kind", enum_name(request.kind)},
             {"title", request.title},
             {"description", request.description},
             {"source_branch_id", request.source_branch_id},
@@ -53,7 +53,7 @@ json merge_request_summary(Call& call, const merges::MergeRequest& request) {
             {"schema_only", request.choices.is_schema_only},
             {"no_scripts", request.choices.has_no_scripts},
             {"accept", request.choices.accepted},
-            {"status", status_name(request.status)},
+            {"status", enum_name(request.status)},
             {"revision", request.revision},
             {"edit_count", request.edit_count},
             {"conflict_count", request.conflict_count()},

@@ -8,10 +8,11 @@
 #include "control/clients/storage_api.h"
 #include "control/node/stopping_nodes.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::clients {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(AvoidedDaemons, safekeepers, pageservers, down_safekeepers)
+HELIUM_FIELDS(AvoidedDaemons, safekeepers, pageservers, down_safekeepers)
 
 namespace {
 

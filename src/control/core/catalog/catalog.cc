@@ -11,18 +11,17 @@
 #include "control/state/history_timelines.h"
 #include "common/base/text/json_depth.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Role, can_login, verifier, sealed_password, created_at, updated_at, oid,
-                                                verifier_lsn, is_set_by_sql, is_pending, is_privileged)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(DatabaseLocale, provider, name)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Database, owner, created_at, oid, locale)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Catalog, roles, databases, creates, clears_passwords, sets_passwords,
-                                                cleared_lsn, seen_lsn, first_start_id, clears_secrets,
-                                                secrets_cleared_lsn, forbids_superusers, is_restricted)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CatalogChange, op, name, new_name, owner, role, oid, replaces, id,
-                                                locale)
+HELIUM_FIELDS(Role, can_login, verifier, sealed_password, created_at, updated_at, oid, verifier_lsn, is_set_by_sql,
+              is_pending, is_privileged)
+HELIUM_REQUIRED_FIELDS(DatabaseLocale, provider, name)
+HELIUM_FIELDS(Database, owner, created_at, oid, locale)
+HELIUM_FIELDS(Catalog, roles, databases, creates, clears_passwords, sets_passwords, cleared_lsn, seen_lsn,
+              first_start_id, clears_secrets, secrets_cleared_lsn, forbids_superusers, is_restricted)
+HELIUM_FIELDS(CatalogChange, op, name, new_name, owner, role, oid, replaces, id, locale)
 
 namespace {
 

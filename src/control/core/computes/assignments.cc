@@ -9,13 +9,12 @@
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/hidden_snapshots.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Assignment, name, tenant, timeline, node, first_start, last_start,
-                                                is_running, needs_start, is_moving)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeNodeRecord, is_up, is_down, takes_work, is_stopping, has_failed,
-                                                platforms)
+HELIUM_FIELDS(Assignment, name, tenant, timeline, node, first_start, last_start, is_running, needs_start, is_moving)
+HELIUM_FIELDS(ComputeNodeRecord, is_up, is_down, takes_work, is_stopping, has_failed, platforms)
 
 namespace {
 

@@ -2,17 +2,17 @@
 
 #include "control/node/node_messages.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::wire {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeUnits, min, max)
+HELIUM_FIELDS(ComputeUnits, min, max)
 }  // namespace helium::wire
 
 namespace helium::limits {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Capacity, cores, memory_bytes)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(GroupUsage, cpu_seconds, used_bytes, guaranteed_bytes, limit_bytes,
-                                                oom_kills)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RunningGroup, endpoint, at_start, usage)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(MachineLoad, capacity, groups)
+HELIUM_FIELDS(Capacity, cores, memory_bytes)
+HELIUM_FIELDS(GroupUsage, cpu_seconds, used_bytes, guaranteed_bytes, limit_bytes, oom_kills)
+HELIUM_FIELDS(RunningGroup, endpoint, at_start, usage)
+HELIUM_FIELDS(MachineLoad, capacity, groups)
 }  // namespace helium::limits
 
 namespace helium::control {
@@ -21,7 +21,7 @@ struct ComputeReplyError {
   uint16_t error_code = 0;
   std::string message{}, detail{}, hint{};
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeReplyError, error_code, message, detail, hint)
+HELIUM_FIELDS(ComputeReplyError, error_code, message, detail, hint)
 
 std::string encode_compute_reply(const Result<ComputeReply>& reply) {
   if (reply) return node::encode_message(*reply) + "\n" + reply->data;

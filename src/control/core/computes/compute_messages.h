@@ -10,39 +10,26 @@
 
 #include "common/base/result.h"
 #include "control/limits/endpoint_groups.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
 inline constexpr const char* kComputeOrderPath = "/v1/compute_order";
 
-enum class ComputeAction {
-  kUnknown,
-  kList,     // Lists the node's assignments.
-  kStart,    // Saves the assignment, and launches the agent unless it runs.
-  kUpdate,   // Replaces the registration or the credentials of the assignment.
-  kWait,     // Waits a short time for PostgreSQL to accept connections.
-  kFind,     // Returns the agent's pid.
-  kState,    // Returns the ComputeState and its description.
-  kCall,     // Forwards an HTTP request to the agent.
-  kRead,     // Returns the end of a file in the endpoint's directory.
-  kStop,     // Signals the agent. The assignment remains.
-  kEnd,      // Ends the assignment, and kills its processes.
-  kMeasure,  // Returns the node's capacity, and what its endpoints use.
-  kThaw,     // Makes a frozen endpoint serve again, or else stops it.
-};
-NLOHMANN_JSON_SERIALIZE_ENUM(ComputeAction, {{ComputeAction::kUnknown, nullptr},
-                                             {ComputeAction::kList, "list"},
-                                             {ComputeAction::kStart, "start"},
-                                             {ComputeAction::kUpdate, "update"},
-                                             {ComputeAction::kWait, "wait"},
-                                             {ComputeAction::kFind, "find"},
-                                             {ComputeAction::kState, "state"},
-                                             {ComputeAction::kCall, "call"},
-                                             {ComputeAction::kRead, "read"},
-                                             {ComputeAction::kStop, "stop"},
-                                             {ComputeAction::kEnd, "end"},
-                                             {ComputeAction::kMeasure, "measure"},
-                                             {ComputeAction::kThaw, "thaw"}})
+BOOST_DEFINE_ENUM_CLASS(ComputeAction, kUnknown,
+                        kList,     // Lists the node's assignments.
+                        kStart,    // Saves the assignment, and launches the agent unless it runs.
+                        kUpdate,   // Replaces the registration or the credentials of the assignment.
+                        kWait,     // Waits a short time for PostgreSQL to accept connections.
+                        kFind,     // Returns the agent's pid.
+                        kState,    // Returns the ComputeState and its description.
+                        kCall,     // Forwards an HTTP request to the agent.
+                        kRead,     // Returns the end of a file in the endpoint's directory.
+                        kStop,     // Signals the agent. The assignment remains.
+                        kEnd,      // Ends the assignment, and kills its processes.
+                        kMeasure,  // Returns the node's capacity, and what its endpoints use.
+                        kThaw      // Makes a frozen endpoint serve again, or else stops it.
+)
 
 // The comments name the actions that use each field.
 struct ComputeOrder {
@@ -63,10 +50,9 @@ struct ComputeOrder {
   bool removes_files = false;                 // kEnd
   bool is_complete = false;                   // kList. If false, only running endpoints are listed.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeOrder, action, name, start_number, first_start, registration,
-                                                credentials, system_settings, flags, pid, log_offset, method, path,
-                                                body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
-                                                is_complete)
+HELIUM_FIELDS(ComputeOrder, action, name, start_number, first_start, registration, credentials, system_settings, flags,
+              pid, log_offset, method, path, body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
+              is_complete)
 
 struct ListedCompute {
   std::string name;
@@ -76,8 +62,7 @@ struct ListedCompute {
   std::string token_digest{};
   int64_t settings_written_ns = 0;  // When ALTER SYSTEM last wrote its file, or 0.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ListedCompute, name, start_number, is_running, is_ended, token_digest,
-                                                settings_written_ns)
+HELIUM_FIELDS(ListedCompute, name, start_number, is_running, is_ended, token_digest, settings_written_ns)
 
 struct ComputeReply {
   int64_t pid = 0;                         // kStart, kUpdate, kFind, kStop. It is 0 if no agent runs.
@@ -91,8 +76,7 @@ struct ComputeReply {
   std::string instance{};                  // kList. Changes when the node restarts, or kills a compute by itself.
   std::string data{};                      // kState, kCall, kRead, kMeasure. Any bytes.
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms,
-                                                computes, platforms, instance)
+HELIUM_FIELDS(ComputeReply, pid, log_offset, state, status, file_bytes, written_ms, computes, platforms, instance)
 
 // A reply is one line of JSON, followed by `data`. An error keeps its code and all its texts.
 std::string encode_compute_reply(const Result<ComputeReply>& reply);

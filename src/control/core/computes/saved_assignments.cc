@@ -11,10 +11,11 @@
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(SavedAssignment, start_number, is_ended, registration)
+HELIUM_FIELDS(SavedAssignment, start_number, is_ended, registration)
 
 namespace {
 

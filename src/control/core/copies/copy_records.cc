@@ -4,13 +4,13 @@
 
 #include "control/core/documents.h"
 #include "control/core/error_codes.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CopyRecord, branch_id, branch_name, is_anonymized, awaits_rows,
-                                                source_project_id, source_branch_id, source_branch_name, source_lsn,
-                                                source_time, operation_id, started_by, outcome, is_cancel_requested,
-                                                error, progress, report, created_at, started_at, updated_at)
+HELIUM_FIELDS(CopyRecord, branch_id, branch_name, is_anonymized, awaits_rows, source_project_id, source_branch_id,
+              source_branch_name, source_lsn, source_time, operation_id, started_by, outcome, is_cancel_requested,
+              error, progress, report, created_at, started_at, updated_at)
 
 namespace {
 

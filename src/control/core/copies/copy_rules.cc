@@ -3,11 +3,12 @@
 #include "control/core/branch_rules.h"
 #include "control/core/documents.h"
 #include "control/core/upgrade/upgrade_rules.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CopyStep, source_project_id, source_branch_id, source_lsn, source_time,
-                                                has_rows, keeps_unlisted, process_id)
+HELIUM_FIELDS(CopyStep, source_project_id, source_branch_id, source_lsn, source_time, has_rows, keeps_unlisted,
+              process_id)
 
 Result<CopyStep> decode_copy_step(std::string_view text) { return decode_document<CopyStep>("copy", text); }
 

@@ -46,11 +46,12 @@
 #include "control/core/frozen/frozen_records.h"
 #include "control/core/units/isolation.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units,
-                                   max_units, is_disabled)
+HELIUM_REQUIRED_FIELDS(ApiSettings, label, created_at, updated_at, suspend_timeout_seconds, min_units, max_units,
+                       is_disabled)
 
 namespace {
 

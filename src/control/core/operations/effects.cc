@@ -36,7 +36,7 @@ namespace {
 constexpr Timeout kSuspendTimeout = std::chrono::seconds(30);
 
 void maybe_crash(std::string_view when, StepKind kind) {
-  hit_failpoint(Failpoint::kControlDiesAt, fmt::format("{} {}", when, step_name(kind)));
+  hit_failpoint(Failpoint::kControlDiesAt, fmt::format("{} {}", when, enum_name(kind)));
 }
 
 // Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a

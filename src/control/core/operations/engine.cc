@@ -129,7 +129,7 @@ Status Engine::resume(const state::Cluster& cluster) {
       if (state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))) continue;
       if (schedule(operation))
         log::info("resuming an unfinished operation",
-                  {{"operation", operation.id}, {"step", step_name(operation.steps.at(operation.next_step).kind)}});
+                  {{"operation", operation.id}, {"step", enum_name(operation.steps.at(operation.next_step).kind)}});
     }
   }
   return {};

@@ -81,27 +81,6 @@ void undo_rejected_command(state::ClusterConfig& config, state::TenantConfig& te
 
 }  // namespace
 
-std::string_view step_name(StepKind kind) {
-  constexpr std::string_view kNames[] = {"create_timeline",
-                                         "close",
-                                         "stop_endpoints",
-                                         "swap",
-                                         "remove_endpoints",
-                                         "purge",
-                                         "configure",
-                                         "attach",
-                                         "detach",
-                                         "promote",
-                                         "put_endpoint",
-                                         "start",
-                                         "suspend",
-                                         "remove_endpoint",
-                                         "change_catalog",
-                                         "upgrade",
-                                         "copy"};
-  return kNames[static_cast<size_t>(kind)];
-}
-
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open) {
   const auto excludes = [](const Operation& one, const Operation& other) {
     if (other.is_process_command()) return false;  // Like a wake, it is ordered by the lock of its timeline.

@@ -7,33 +7,30 @@
 
 #include "control/state/config.h"
 #include "control/core/error_codes.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-enum class StepKind {
-  // Creates the timeline at the pageserver. The first timeline of a project is also created at the safekeepers.
-  kCreateTimeline,
-  kClose,            // Prevents the timeline's endpoints from starting. Changes only control.db.
-  kStopEndpoints,    // Stops the timeline's endpoints, except user-created static ones (read-only at a fixed LSN).
-  kSwap,             // Gives the branch of Step::timeline to Step::other and vice versa. Changes only control.db.
-  kRemoveEndpoints,  // Removes the endpoints of the timeline, or of the project if `timeline` is unset.
-  kPurge,            // Deletes the data of the timeline, or of the project if `timeline` is unset.
-  kConfigure,        // Sends `input` to the pageserver as the tenant's configuration.
-  kAttach,           // Loads the tenant from the object store at its pageserver.
-  kDetach,           // Uploads the tenant, and removes it from its pageserver.
-  kPromote,          // Makes the timeline independent of its ancestor, and records which timelines became its children.
-  kPutEndpoint,      // Creates or updates an endpoint. `input` is the endpoint's encoded configuration.
-  kStart,
-  kSuspend,
-  kRemoveEndpoint,
-  kChangeCatalog,  // Changes a role or database. `input` is a CatalogChange.
-  // Creates the timeline as a copy of Step::other with a newer PostgreSQL. `input` holds the UpgradeOptions.
-  kUpgrade,
-  // Creates the timeline as a schema-only or anonymized copy. `input` is a CopyStep.
-  kCopy,
-};
-// Returns the name of a step kind. The names are stored in control.db, so they must not change.
-std::string_view step_name(StepKind kind);
+BOOST_DEFINE_ENUM_CLASS(
+    StepKind,
+    // Creates the timeline at the pageserver. The first timeline of a project is also created at the safekeepers.
+    kCreateTimeline,
+    kClose,            // Prevents the timeline's endpoints from starting. Changes only control.db.
+    kStopEndpoints,    // Stops the timeline's endpoints, except user-created static ones (read-only at a fixed LSN).
+    kSwap,             // Gives the branch of Step::timeline to Step::other and vice versa. Changes only control.db.
+    kRemoveEndpoints,  // Removes the endpoints of the timeline, or of the project if `timeline` is unset.
+    kPurge,            // Deletes the data of the timeline, or of the project if `timeline` is unset.
+    kConfigure,        // Sends `input` to the pageserver as the tenant's configuration.
+    kAttach,           // Loads the tenant from the object store at its pageserver.
+    kDetach,           // Uploads the tenant, and removes it from its pageserver.
+    kPromote,      // Makes the timeline independent of its ancestor, and records which timelines became its children.
+    kPutEndpoint,  // Creates or updates an endpoint. `input` is the endpoint's encoded configuration.
+    kStart, kSuspend, kRemoveEndpoint,
+    kChangeCatalog,  // Changes a role or database. `input` is a CatalogChange.
+    // Creates the timeline as a copy of Step::other with a newer PostgreSQL. `input` holds the UpgradeOptions.
+    kUpgrade,
+    // Creates the timeline as a schema-only or anonymized copy. `input` is a CopyStep.
+    kCopy)
 
 struct Step {
   StepKind kind = StepKind::kClose;
@@ -42,6 +39,7 @@ struct Step {
   std::string input{};
   friend bool operator==(const Step&, const Step&) = default;
 };
+HELIUM_FIELDS(Step, kind, timeline, other, endpoint, input)
 
 struct Operation {
   std::string id;      // A UUID.
@@ -71,6 +69,9 @@ struct Operation {
     return is_command && !steps.empty() && (steps[0].kind == StepKind::kSuspend || steps[0].kind == StepKind::kStart);
   }
 };
+HELIUM_FIELDS(Operation, id, action, (tenant_id, tenant), branch_id, endpoint_id, request_digest, holds, shares, steps,
+              next_step, failures, has_failed, error.code, error.message, error.detail, error.hint, created_at,
+              updated_at, is_command, progress, warnings)
 
 // Returns kObjectLocked, naming the other operation, if `operation` conflicts with an open one.
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open);

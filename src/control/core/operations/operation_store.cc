@@ -4,65 +4,20 @@
 #include "control/core/documents.h"
 #include "control/core/webhooks/events.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-void to_json(nlohmann::json& out, const Step& step) {
-  out["kind"] = step_name(step.kind);
-  if (step.timeline.is_valid()) out["timeline"] = to_string(step.timeline);
-  if (step.other.is_valid()) out["other"] = to_string(step.other);
-  if (!step.endpoint.empty()) out["endpoint"] = step.endpoint;
-  if (!step.input.empty()) out["input"] = step.input;
-}
-
-void from_json(const nlohmann::json& in, Step& step) {
-  const auto name = in.at("kind").get<std::string>();
-  for (step.kind = {}; step_name(step.kind) != name; step.kind = StepKind(static_cast<int>(step.kind) + 1)) {
-    if (step.kind == StepKind::kCopy)
-      throw std::runtime_error("unknown step kind, probably written by a newer release of Helium");
-  }
-  if (in.contains("timeline")) step.timeline = parse_timeline_id(in.value("timeline", "")).value();
-  if (in.contains("other")) step.other = parse_timeline_id(in.value("other", "")).value();
-  step.endpoint = in.value("endpoint", "");
-  step.input = in.value("input", "");
-}
-
-// An Operation with its tenant id as a string, for JSON serialization.
-struct StoredOperation : Operation {
-  std::string tenant_id;
-};
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(StoredOperation, id, action, tenant_id, branch_id, endpoint_id, request_digest,
-                                   holds, shares, steps, next_step, failures, has_failed, error.code, error.message,
-                                   created_at, updated_at)
-
 std::string encode_operation(const Operation& operation) {
-  nlohmann::json out = StoredOperation{operation, to_string(operation.tenant)};
+  nlohmann::json out = operation;
   if (!operation.is_open()) out["ended_at"] = operation.updated_at;
-  if (!operation.error.detail.empty()) out["error.detail"] = operation.error.detail;
-  if (!operation.error.hint.empty()) out["error.hint"] = operation.error.hint;
-  if (operation.is_command) out["is_command"] = true;
-  if (!operation.progress.empty()) out["progress"] = operation.progress;
-  if (!operation.warnings.empty()) out["warnings"] = operation.warnings;
   return json_text(out);
 }
 
 Result<Operation> decode_operation(std::string_view text) {
-  HELIUM_ASSIGN(StoredOperation stored, decode_document<StoredOperation>(kOperationKind, text));
-  HELIUM_ASSIGN(stored.tenant, parse_tenant_id(stored.tenant_id));
-  const nlohmann::json fields = try_parse_json(text);
-  const auto read_optional = [&](const char* key, std::string& value) {
-    if (const auto found = fields.find(key); found != fields.end() && found->is_string()) found->get_to(value);
-  };
-  read_optional("error.detail", stored.error.detail);
-  read_optional("error.hint", stored.error.hint);
-  read_optional("progress", stored.progress);
-  if (const auto warnings = fields.find("warnings"); warnings != fields.end()) {
-    for (const nlohmann::json& each : *warnings) {
-      if (each.is_string()) stored.warnings.push_back(each.get<std::string>());
-    }
-  }
-  stored.is_command = fields.contains("is_command");
-  return Operation(std::move(stored));
+  HELIUM_ASSIGN(Operation operation, decode_document<Operation>(kOperationKind, text));
+  if (operation.id.empty()) return fail(ErrorCode::kCorrupt, "a stored operation has no id");
+  return operation;
 }
 
 std::string uuid_from_seed(std::string_view seed) {

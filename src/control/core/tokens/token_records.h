@@ -7,6 +7,7 @@
 
 #include "common/wire/token_access.h"
 #include "control/state/cluster.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
@@ -22,7 +23,7 @@ struct FetchedKeys {
   std::string error;  // Why the last fetch failed, or empty. A tenant may read it.
   friend bool operator==(const FetchedKeys&, const FetchedKeys&) = default;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(FetchedKeys, keys, error)
+HELIUM_REQUIRED_FIELDS(FetchedKeys, keys, error)
 
 // Returns the JWKS of the project that apply to the branch.
 Result<std::vector<nlohmann::json>> jwks_of_branch(const state::Cluster& cluster, const TenantId& tenant,

@@ -6,10 +6,11 @@
 
 #include "control/core/branch_rules.h"
 #include "control/core/documents.h"
+#include "common/base/text/fields.h"
 
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(UpgradeOptions, pg_version, is_dry_run, is_forced, process_id)
+HELIUM_FIELDS(UpgradeOptions, pg_version, is_dry_run, is_forced, process_id)
 
 Result<UpgradeOptions> decode_upgrade_options(std::string_view text) {
   return decode_document<UpgradeOptions>("upgrade", text);

@@ -2,13 +2,14 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
+
 namespace helium::control {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Webhook, id, project, url, description, events, is_enabled,
-                                                sealed_secret, sealed_previous_secret, previous_secret_until,
-                                                created_at, updated_at, source)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(Delivery, id, webhook, project, event_type, payload, status, attempts,
-                                                response_status, error, created_at, last_attempt_at, next_attempt_at)
+HELIUM_FIELDS(Webhook, id, project, url, description, events, is_enabled, sealed_secret, sealed_previous_secret,
+              previous_secret_until, created_at, updated_at, source)
+HELIUM_FIELDS(Delivery, id, webhook, project, event_type, payload, status, attempts, response_status, error, created_at,
+              last_attempt_at, next_attempt_at)
 
 state::Document webhook_document(const Webhook& webhook) {
   state::Document document{kWebhookKind, webhook.id, webhook.project, json_text(webhook)};

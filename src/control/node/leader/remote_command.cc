@@ -13,10 +13,11 @@
 #include "control/node/node_messages.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
+#include "common/base/text/fields.h"
 
 namespace helium::node {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(RemoteCommand, arguments, input, project)
+HELIUM_FIELDS(RemoteCommand, arguments, input, project)
 
 namespace {
 
@@ -26,7 +27,7 @@ struct CommandResponse {
   int status = 1;
   std::string error, output;
 };
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(CommandResponse, status, error, output)
+HELIUM_FIELDS(CommandResponse, status, error, output)
 
 Result<std::string> serve_command(const std::string& body) {
   HELIUM_ASSIGN(const auto command, decode_message<RemoteCommand>(body));

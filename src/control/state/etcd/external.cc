@@ -21,10 +21,11 @@
 #include "common/io/durable_file.h"
 #include "control/state/etcd/client.h"
 #include "common/base/text/json.h"
+#include "common/base/text/fields.h"
 
 namespace helium::state::etcd {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE_WITH_DEFAULT(ExternalEtcd, urls, ca_file, cert_file, key_file, prefix)
+HELIUM_FIELDS(ExternalEtcd, urls, ca_file, cert_file, key_file, prefix)
 
 namespace {
 

@@ -1,7 +1,7 @@
 // Encodes tenants and timelines as the bodies of documents. Does no I/O.
 //
 // A body has one line "NAME VALUE" for each field that differs from its default. That is much faster to decode than
-// JSON, which matters because every command reads all timelines. To store a new field, add it to visit_columns().
+// JSON, which matters because every command reads all timelines. To store a new field, add it to its list below.
 #pragma once
 
 #include <fmt/format.h>
@@ -24,60 +24,23 @@ inline std::string escape_value(std::string_view text) {
 inline std::string branch_label(std::string_view branch_id) { return "branch/" + percent_encode(branch_id); }
 
 // The fields of ClusterConfig that are neither in config.json nor part of one tenant.
-template <typename Visit>
-void visit_columns(ClusterConfig& config, Visit&& column) {
-  column("default_tenant", config.default_tenant);
-  column("deletions", config.deletions);
-}
+struct ClusterRecord {
+  std::optional<TenantId> default_tenant;
+  std::vector<TenantTimelineId> deletions;
+};
+HELIUM_FIELD_LIST(ClusterRecord, default_tenant, deletions)
 
-template <typename Visit>
-void visit_columns(TenantConfig& tenant, Visit&& column) {
-  column("id", tenant.id);
-  column("pageserver", tenant.pageserver);
-  column("moving_to", tenant.moving_to);
-  column("left_at", tenant.left_at);
-  Project& project = tenant.project;
-  column("name", project.name);
-  column("created_at", project.created_at);
-  column("updated_at", project.updated_at);
-  column("deleted", project.deleted);
-  column("is_purging", project.is_purging);
-  column("default_branch", project.default_branch);
-  column("stores_passwords", project.stores_passwords);
-  column("settings", project.settings);
-  column("assignment", tenant.assignment);
-}
+HELIUM_FIELD_LIST(TenantConfig, id, pageserver, moving_to, left_at, (name, project.name),
+                  (created_at, project.created_at), (updated_at, project.updated_at), (deleted, project.deleted),
+                  (is_purging, project.is_purging), (default_branch, project.default_branch),
+                  (stores_passwords, project.stores_passwords), (settings, project.settings), assignment)
 
-template <typename Visit>
-void visit_columns(TimelineConfig& timeline, Visit&& column) {
-  column("id", timeline.id);
-  column("branch_name", timeline.branch_name);
-  column("ancestor_id", timeline.ancestor_id);
-  column("start_lsn", timeline.start_lsn);
-  column("pg_version", timeline.pg_version);
-  column("system_id", timeline.system_id);
-  column("generation", timeline.generation);
-  column("members", timeline.members);
-  column("confirmed_by", timeline.confirmed_by);
-  column("creation", timeline.creation);
-  column("parent_name", timeline.parent_name);
-  column("awaits_catalog", timeline.awaits_catalog);
-  column("forked_at", timeline.forked_at);
-  column("copy_root", timeline.copy_root);
-  Branch& branch = timeline.branch;
-  column("branch_id", branch.id);
-  column("label", branch.label);
-  column("created_at", branch.created_at);
-  column("updated_at", branch.updated_at);
-  column("reset_at", branch.reset_at);
-  column("expires_at", branch.expires_at);
-  column("deleted", branch.deleted);
-  column("is_purging", branch.is_purging);
-  column("is_protected", branch.is_protected);
-  column("is_closed", branch.is_closed);
-  column("annotation", branch.annotation);
-  column("meant_to_replace", branch.source_branch_id);
-}
+HELIUM_FIELD_LIST(TimelineConfig, id, branch_name, ancestor_id, start_lsn, pg_version, system_id, generation, members,
+                  confirmed_by, creation, parent_name, awaits_catalog, forked_at, copy_root, (branch_id, branch.id),
+                  (label, branch.label), (created_at, branch.created_at), (updated_at, branch.updated_at),
+                  (reset_at, branch.reset_at), (expires_at, branch.expires_at), (deleted, branch.deleted),
+                  (is_purging, branch.is_purging), (is_protected, branch.is_protected), (is_closed, branch.is_closed),
+                  (annotation, branch.annotation), (meant_to_replace, branch.source_branch_id))
 
 // Encodes fields as text. The parts of a compound value are separated by spaces. An absent optional value is empty.
 struct ColumnWriter {
@@ -188,18 +151,18 @@ class ColumnReader {
   std::string_view remaining_;
 };
 
-// Returns the body of the document for a TenantConfig (without its timelines), TimelineConfig or ClusterConfig. It is
+// Returns the body of the document for a TenantConfig (without its timelines), TimelineConfig or ClusterRecord. It is
 // empty if all fields have their defaults.
 template <typename T>
 std::string encode_columns(const T& object) {
   static const ColumnWriter defaults = [] {
     ColumnWriter writer;
     T initial{};
-    visit_columns(initial, writer);
+    visit_fields(initial, writer);
     return writer;
   }();
   ColumnWriter writer;
-  visit_columns(const_cast<T&>(object), writer);
+  visit_fields(object, writer);
   std::string body;
   for (size_t i = 0; i < writer.values.size(); ++i) {
     const auto& [name, value] = writer.values[i];
@@ -216,7 +179,7 @@ template <typename T>
 Result<T> decode_columns(std::string_view body) {
   T object{};
   ColumnReader reader(body);
-  visit_columns(object, reader);
+  visit_fields(object, reader);
   if constexpr (requires { object.unknown_columns; }) object.unknown_columns = reader.unknown_lines();
   if (reader.bad_column.empty()) return object;
   return fail(ErrorCode::kCorrupt, fmt::format("control.db has an invalid value in field '{}'", reader.bad_column));
