@@ -118,7 +118,10 @@ void add_cluster_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
   command = add_command(line.app, "stop", "Stop all endpoints and daemons of the cluster.");
   add_stop_mode_option(command, mode);
-  command->callback([&line] { line.action = [] { return stop_cluster_and_unit(mode); }; });
+  command->callback([&line] {
+    state::Cluster::ignores_invalid_edits = true;
+    line.action = [] { return stop_cluster_and_unit(mode); };
+  });
 }
 
 void add_safekeeper_commands(CommandLine& line) {

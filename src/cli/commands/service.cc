@@ -47,6 +47,7 @@ Status switch_to_upgraded_program() {
 // Restarts crashed daemons until a stop signal arrives, and then stops the cluster.
 Status supervise(const state::Cluster& cluster) {
   constexpr Timeout kPollInterval{500}, kFailureBackoff{10'000};
+  state::Cluster::ignores_invalid_edits = true;
   const DirWatch dir(cluster.dir());
   Status last;
   for (std::set<std::string> suspects; wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0;) {

@@ -370,6 +370,7 @@ Status serve_cluster() {
 
 Error run_daemon() {
   output_to_log = true;
+  state::Cluster::ignores_invalid_edits = true;
   state::Cluster::on_change = control::publish_changes;
   state::Cluster::documents_for_changes = control::branch_event_documents;
   return serve_cluster().error();

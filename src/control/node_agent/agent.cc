@@ -67,7 +67,7 @@ Status serve_node() {
 
 Error run_agent() {
   output_to_log = true;
-  state::Cluster::acts_as_node = true;
+  state::Cluster::acts_as_node = state::Cluster::ignores_invalid_edits = true;
   return serve_node().error();
 }
 

@@ -118,7 +118,7 @@ Status serve_relay() {
 
 Error run_relay() {
   output_to_log = true;
-  state::Cluster::acts_as_node = true;
+  state::Cluster::acts_as_node = state::Cluster::ignores_invalid_edits = true;
   return serve_relay().error();
 }
 

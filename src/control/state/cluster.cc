@@ -183,23 +183,26 @@ Status Cluster::read_config_file(bool is_first_read) {
     file_text_ = text;
     return {};
   };
-  if (is_first_read) {
+  if (is_first_read && !(ignores_invalid_edits && ::access((dir_ / "control.db").c_str(), F_OK) == 0)) {
     // Decode the file before control.db is opened, so that a directory in another format is left untouched.
-    if (const Result<std::string> text = read_text_file(config_file())) HELIUM_TRY(decode(*text));
+    const Status decoded = decode(read_text_file(config_file()).value_or(""));
+    if (!decoded && decoded.error().code == ErrorCode::kUnsupportedVersion) return decoded;
   }
   HELIUM_TRY(open_state(false));
   // Only a first read writes a missing file. A daemon would otherwise keep its directory from being removed.
-  HELIUM_ASSIGN(const std::string text,
-                StateFiles(dir_, *state_).load(kConfigFile, is_first_read ? IfMissing::kWrite : IfMissing::kSkip));
+  StateFiles files(dir_, *state_);
+  HELIUM_ASSIGN(const std::string text, files.load(kConfigFile, is_first_read ? IfMissing::kWrite : IfMissing::kSkip));
+  if (!files.config_edit() && is_first_read && !ignores_invalid_edits) {
+    const Error& error = files.config_edit().error();
+    return fail(error.code, fmt::format("'{}/config.json' is invalid: {}", display_path_, error.message),
+                "Correct the file, or delete it to get the previous one back. Running daemons ignore this edit.");
+  }
   return decode(text);
 }
 
 Status Cluster::identify_own_node() {
   if (config.nodes.empty()) return {};
   HELIUM_TRY(check_release_fits(own_release(), config.cluster_version, "this machine"));
-  if (!config.auth)
-    return fail(ErrorCode::kInvalid, "authentication cannot be turned off in a cluster with nodes",
-                fmt::format("Set \"auth\" to true again in '{}/config.json'.", display_path_));
   if (own_node_ == 0) {
     HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(keys_dir(*this)));
     own_node_ = identity ? identity->id : 0;

@@ -73,6 +73,9 @@ class Cluster {
   Status share_tenants_of(Cluster& source);
   // True in helium_node. The process then authenticates as its node, and may store the node's orders. Set it in main().
   static inline bool acts_as_node = false;
+  // If true, loading uses the stored configuration while config.json has an invalid edit. Otherwise it fails. Daemons
+  // use it, so that a typo stops nothing that is running. Set it before starting threads.
+  static inline bool ignores_invalid_edits = false;
   // Valid only after the cluster has been loaded or stored.
   StateStore& state() const { return *state_; }
   bool has_state() const { return state_ != nullptr; }

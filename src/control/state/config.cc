@@ -322,4 +322,28 @@ Result<ClusterConfig> decode_config(std::string_view text) {
   }
 }
 
+Status check_config_edit(std::string_view stored_text, std::string_view edited_text) {
+  HELIUM_ASSIGN(ClusterConfig edited, decode_config(edited_text));
+  const Result<ClusterConfig> stored = decode_config(stored_text);
+  if (!stored) return {};
+  edited.unknown_fields = stored->unknown_fields;
+  const json unknown = find_unknown_fields(parse_json(edited_text), parse_json(encode_config(edited)));
+  if (!unknown.is_null()) return fail(ErrorCode::kInvalid, "it has unknown keys: " + unknown.dump());
+  const auto are_same = [](const auto& a, const auto& b) { return a.id == b.id && a.node == b.node; };
+  for (const auto& [is_kept, rule] :
+       {std::pair{edited.cluster_id == stored->cluster_id, "cluster_id cannot change"},
+        {edited.auth == stored->auth, "authentication cannot be turned off, and 'helium auth enable' turns it on"},
+        {edited.isolation.enabled == stored->isolation.enabled,
+         "only 'helium cluster isolate' changes isolation.enabled"},
+        {edited.compute_limits.enabled || !edited.isolation.enabled, "sandboxes need compute_limits.enabled"},
+        {edited.nodes == stored->nodes && edited.cluster_version == stored->cluster_version,
+         "only 'helium node' and 'helium cluster' change the nodes and cluster_version"},
+        {std::ranges::equal(edited.pageservers, stored->pageservers, are_same) &&
+             std::ranges::equal(edited.safekeepers, stored->safekeepers, are_same),
+         "only 'helium admin' adds and removes pageservers and safekeepers"}}) {
+    if (!is_kept) return fail(ErrorCode::kInvalid, rule);
+  }
+  return check_ports_differ(*stored) ? check_ports_differ(edited) : Status();
+}
+
 }  // namespace helium::state

@@ -95,6 +95,7 @@ Status StateFiles::write_file(const std::string& path, const std::string& conten
 Result<std::string> StateFiles::load(const std::string& path, IfMissing if_missing) {
   // The first round takes no lock, and normally finds the file and its document equal.
   for (Fd lock;;) {
+    config_edit_ = {};
     HELIUM_ASSIGN(const std::optional<Document> document, unless_missing(store_.find(kFileKind, path)));
     HELIUM_ASSIGN(const StoredFile stored, decode_columns<StoredFile>(document ? document->body : ""));
     HELIUM_ASSIGN(const std::optional<std::string> text, unless_missing(read_text_file(dir_ / path)));
@@ -105,7 +106,12 @@ Result<std::string> StateFiles::load(const std::string& path, IfMissing if_missi
     // numbers is written before its document.
     const bool follows_document = document && path != kLastStartFile && etcd::is_replica(dir_);
     const bool is_outdated = !text || follows_document || digest_of(*text) == stored.replaces;
-    if (!is_outdated && !is_intact(path, *text)) return *text;
+    if (!is_outdated && document && path == kConfigFile) {
+      config_edit_ = check_config_edit(stored.content, *text);
+      if (!config_edit_ && lock.get() >= 0) return stored.content;  // Without the lock, a commit may be in progress.
+    } else if (!is_outdated && !is_intact(path, *text)) {
+      return *text;
+    }
     if (lock.get() < 0) {
       HELIUM_ASSIGN(lock, lock_files(dir_));
       continue;

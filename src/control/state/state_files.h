@@ -3,8 +3,8 @@
 // control.db holds a document for each of them, and a missing file is written again from it. A file that differs from
 // what was last written there has been edited or replaced. It is then imported, unless it is damaged.
 //
-// Paths are relative to the cluster directory. The functions block and are thread safe. Errors: those of file I/O and
-// of StateStore.
+// Paths are relative to the cluster directory. The functions block. Each thread needs its own StateFiles. Errors: those
+// of file I/O and of StateStore.
 #pragma once
 
 #include <functional>
@@ -31,6 +31,8 @@ class StateFiles {
   // disk, the content is returned anyway. So is the content of a damaged file, which the caller must report. Returns
   // kNotFound if neither exists.
   Result<std::string> load(const std::string& path, IfMissing if_missing = IfMissing::kWrite);
+  // If load() has refused an edit of config.json, it has returned the stored content, and this returns the reason.
+  const Status& config_edit() const { return config_edit_; }
   // Commits the content and then writes the file. After a crash between the two, load() writes it. If `commit` is set,
   // it must commit the document that it is given.
   Status store(const std::string& path, const std::string& content, const std::function<Status(Document)>& commit = {});
@@ -40,6 +42,7 @@ class StateFiles {
 
   const std::filesystem::path dir_;
   StateStore& store_;
+  Status config_edit_;
 };
 
 // Returns the document of a file that already has this content.

@@ -65,6 +65,24 @@ def test_alter_system_reaches_the_state_and_control_db_replaces_the_other_files(
     assert stored_settings(cluster, name) == ""
 
 
+def test_a_typo_in_the_configuration_is_reported_and_stops_no_wake(api):
+    main = api.project()
+    file = api.cluster.repo / "config.json"
+    text = file.read_text()
+    try:
+        for right, wrong, message in [('"auth": true', '"auht": true', "auht"), ('"auth": true,', "", "cannot be turned off"),
+                                      ('"https_port": 0', '"https_port": 70000', "proxy.https_port must be"),
+                                      ('"id": 1', '"id": 7', "adds and removes"), (",", "", "JSON")]:
+            file.write_text(text.replace(right, wrong, 1))
+            assert message in api.cluster.expect_error("restart")
+            api("GET", main.path)
+        assert main.child().sql("SELECT 1") == 1
+    finally:
+        file.unlink()
+    api.cluster.helium("config", "get")
+    assert file.read_text() == text
+
+
 def test_a_project_keeps_its_newest_1000_finished_operations(api):
     main = api.project()
     api.cluster.state_sql("""WITH RECURSIVE copies(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copies WHERE n < 1100)
