@@ -115,22 +115,6 @@ inline void add_point_in_time_options(CLI::App* command, const std::string& lsn_
       ->excludes(not_empty(lsn));
 }
 
-inline void add_budget_options(CLI::App* command, state::PageserverConfig& pageserver, const std::string& default_disk,
-                               const std::string& default_memory, const std::string& default_job) {
-  command->add_option("--disk-budget", pageserver.disk_budget,
-                      "Maximum size of the layer files on a pageserver's local disk, for example 100GB. Other layers "
-                      "are read from the object store when needed. Default: " +
-                          default_disk + ".");
-  command->add_option("--memory-budget", pageserver.memory_budget,
-                      "Memory that a pageserver uses for WAL that is not yet written to layer files, for example "
-                      "2GB. Default: " +
-                          default_memory + ".");
-  command->add_option("--job-budget", pageserver.job_budget,
-                      "Maximum amount of data that a pageserver's compaction writes per second, measured before "
-                      "compression. 0 means no limit. Default: " +
-                          default_job + ".");
-}
-
 void add_tenant_commands(CommandLine& line);
 void add_timeline_commands(CommandLine& line);
 void add_transfer_commands(CommandLine& line);
@@ -154,7 +138,6 @@ void add_safekeeper_commands(CommandLine& line);
 void add_pageserver_commands(CommandLine& line);
 void add_postgres_commands(CommandLine& line);
 void add_broker_commands(CommandLine& line);
-void add_front_options(CLI::App* init, state::ClusterConfig& config);
 void add_front_commands(CommandLine& line);
 
 }  // namespace helium::cli

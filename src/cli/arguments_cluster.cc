@@ -1,6 +1,7 @@
 // Declares the commands for the cluster and its daemons, and their options.
 #include "cli/arguments.h"
 #include "cli/commands/systemd.h"
+#include "cli/settings/config_commands.h"
 
 namespace helium::cli {
 
@@ -15,8 +16,6 @@ void add_cluster_commands(CommandLine& line) {
           "machine has full access.")
       ->check(CLI::IsMember({"on", "off"}))
       ->default_str("on");
-  command->add_flag_callback(
-      "--no-pgpass", [] { init.config.pgpass = false; }, "Do not write the password of cloud_admin to ~/.pgpass.");
   command
       ->add_option("--num-safekeepers", init.safekeeper_count,
                    "Number of safekeepers, which store the WAL, from 1 to 9. An odd "
@@ -27,13 +26,10 @@ void add_cluster_commands(CommandLine& line) {
                    "Number of pageservers. Each tenant is stored on one of them.")
       ->check(CLI::Range(1, 64))
       ->capture_default_str();
-  command->add_option("--pg-distrib-dir", init.config.pg_distrib_dir,
-                      "Directory with your own PostgreSQL builds, as vNN/bin/postgres. It is searched before "
-                      "Helium's downloads and the system's packages.");
-  add_port_option(command, "--pageserver-port", init.pageserver.port,
+  add_port_option(command, "--pageserver-port", init.config.pageservers[0].port,
                   "Page service port of pageserver 1. Further pageservers use the "
                   "following ports.");
-  add_port_option(command, "--pageserver-http-port", init.pageserver.http_port,
+  add_port_option(command, "--pageserver-http-port", init.config.pageservers[0].http_port,
                   "HTTP port of pageserver 1. Further pageservers use the following "
                   "ports.");
   add_port_option(command, "--safekeeper-port", init.safekeeper_port,
@@ -45,59 +41,20 @@ void add_cluster_commands(CommandLine& line) {
   add_port_option(command, "--storage-broker-port", init.config.storage_broker.port, "Port of the storage broker.");
   add_port_option(command, "--storage-broker-http-port", init.config.storage_broker.http_port,
                   "HTTP port of the storage broker, for status and metrics.");
-  add_port_option(command, "--endpoint-port", init.config.endpoint_port,
-                  "PostgreSQL port of the first endpoint. Its HTTP port is the next one. "
-                  "Further endpoints use the following pairs of ports.");
-  command->add_flag("--check-redo", init.config.check_redo,
-                    "Make the pageserver compare its WAL replay with the page images that wal_consistency_checking "
-                    "writes.");
   command->add_option("--object-store", init.config.object_store,
                       "Where layer files and committed WAL are stored: a directory, s3://BUCKET/PREFIX, or "
                       "'none' to keep everything on the daemons' local disks. Default: object_store in the cluster "
                       "directory.");
-  add_s3_options(*command, init.config.s3);
   command->add_flag("--only-first", init.is_only_first, "Fail if the object store already has a cluster.");
-  command->add_option("--keep-wal-mb", init.config.keep_wal_mb,
-                      "Megabytes of WAL that a safekeeper keeps on its disk for lagging readers after uploading it "
-                      "to the object store. Default: 1024.");
-  command
-      ->add_option("--wal-upload-interval", init.config.wal_upload_interval,
-                   "Seconds within which committed WAL reaches the object store. The loss of the machine can cost "
-                   "the commits of this period. Default: 60.")
-      ->check(CLI::Range(1, 86400).description(""));
-  command->add_option("--evict-idle-after", init.config.evict_idle_after,
-                      "Seconds after which an unused branch is evicted from the safekeepers' memory and disks. "
-                      "Default: 900.");
-  command
-      ->add_option(
-          "--disk-reserve", init.config.disk_reserve_bytes,
-          "Free disk space reserved for the safekeepers and the control plane, for example 5GB. Default: 20 % of the "
-          "disk, but at most 1GB.")
-      ->transform(CLI::AsSizeValue(false).description(""))
-      ->type_name("SIZE");
-  command
-      ->add_option("--temp-limit", init.config.temp_limit_bytes,
-                   "Maximum disk space for each endpoint's temporary files, for example 10GB. Default: 25 % of "
-                   "the available space.")
-      ->transform(CLI::AsSizeValue(false).description(""))
-      ->type_name("SIZE");
-  command->add_flag("--superuser", init.config.postgres.superuser,
-                    "Make the owners of all projects superusers, unless a project has its own setting. They can then "
-                    "run programs on the server. Without sandboxes, they can reach all projects.");
-  command->add_flag("--compute-limits", init.config.compute_limits.enabled,
-                    "Limit the processor time and memory of each endpoint to its compute units. Needs root.");
-  command->add_option("--compute-cgroup", init.config.compute_limits.cgroup,
-                      "The cgroup below which Helium creates those of the endpoints. Default: /.");
   command
       ->add_option(
           "--isolation", init.isolation,
           "With 'tenants', each endpoint runs in its own sandbox with compute limits, and owners are superusers. "
-          "Needs root, and cannot be changed later. Default: 'tenants' for the cluster of the Debian package, "
+          "Needs root. Default: 'tenants' for the cluster of the Debian package, "
           "otherwise 'none'.")
       ->envname("HELIUM_ISOLATION")
       ->check(CLI::IsMember({"none", "tenants"}));
-  add_front_options(command, init.config);
-  add_budget_options(command, init.pageserver, "no limit", "1GB", "256MB");
+  add_setting_options(*command, init.config);
   command->callback([&line] { line.action = [] { return init_cluster(init); }; });
 
   static bool without_endpoints = false;
@@ -218,8 +175,12 @@ void add_pageserver_commands(CommandLine& line) {
   CLI::App* command = add("add", "Create and start an additional pageserver.", [] { return add_pageserver(added); });
   command->add_option("--port", added.port, "Page service port of the new pageserver. Default: a free port.");
   command->add_option("--http-port", added.http_port, "HTTP port of the new pageserver. Default: a free port.");
-  const std::string inherited = "the value of the most recently added pageserver";
-  add_budget_options(command, added, inherited, inherited, inherited);
+  for (const auto& [name, budget] : {std::pair{"disk-budget", &added.disk_budget},
+                                     {"memory-budget", &added.memory_budget},
+                                     {"job-budget", &added.job_budget}}) {
+    command->add_option(fmt::format("--{}", name), *budget,
+                        "As for 'helium init'. Default: the value of the most recently added pageserver.");
+  }
   command = add("remove", "Stop a pageserver and remove it from the cluster. It must not have any tenants.",
                 [] { return remove_pageserver(*id); });
   command->add_option("id", id, "ID of the pageserver.")->required();

@@ -34,6 +34,7 @@
 #include "control/backup/restore_record.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/units/isolation.h"
+#include "cli/settings/config_commands.h"
 
 namespace helium::cli {
 namespace {
@@ -67,12 +68,9 @@ Status check_init_directory(const state::Cluster& cluster) {
   return {};
 }
 
-// Makes the configured paths absolute, because daemons run in a different working directory. Also opens or creates the
+// Makes the path absolute, because daemons run in a different working directory. Also opens or creates the
 // object store to report mistakes now, because daemons only log a warning if the store rejects them.
 Status prepare_object_store(state::ClusterConfig& config) {
-  for (std::string* file : {&config.s3.keys_file, &config.s3.ca_file, &config.proxy.tls_cert, &config.proxy.tls_key}) {
-    if (!file->empty()) *file = fs::absolute(*file).lexically_normal();
-  }
   if (const StoreLocation location{config.object_store, config.s3};
       !location.is_directory() || config.s3 != S3Access()) {
     HELIUM_TRY(open_store(location));
@@ -203,10 +201,10 @@ Status init_cluster(InitOptions options) {
   if (options.safekeeper_port + last > UINT16_MAX || options.safekeeper_http_port + last > UINT16_MAX) {
     return fail(ErrorCode::kInvalid, "the ports of the safekeepers would exceed 65535", "Choose lower ports.");
   }
-  config.pageservers.clear();
+  const state::PageserverConfig first_pageserver = std::exchange(config.pageservers, {}).at(0);
   config.last_pageserver_id = 0;
   for (uint64_t i = 0; i < options.pageserver_count; ++i) {
-    state::PageserverConfig pageserver = options.pageserver;
+    state::PageserverConfig pageserver = first_pageserver;
     if (std::max(pageserver.port, pageserver.http_port) + i > UINT16_MAX)
       return fail(ErrorCode::kInvalid, "the ports of the pageservers would exceed 65535", "Choose lower ports.");
     pageserver.port += i;
@@ -216,11 +214,9 @@ Status init_cluster(InitOptions options) {
   config.safekeepers =
       state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
-  if (!config.pg_distrib_dir.empty()) config.pg_distrib_dir = fs::absolute(config.pg_distrib_dir).lexically_normal();
+  HELIUM_TRY(check_new_certificate(config.proxy));
   if (options.isolation == "tenants" || (options.isolation.empty() && cluster.dir() == state::packaged_cluster_dir()))
     config.isolation.enabled = config.compute_limits.enabled = config.postgres.superuser = true;
-  if (!config.compute_limits.cgroup.starts_with('/') || config.compute_limits.cgroup.contains(".."))
-    return fail(ErrorCode::kInvalid, "--compute-cgroup must be a path like /helium.slice");
   Status supported = control::check_isolation_supported(config, cluster.dir());
   if (supported) supported = control::check_limits_supported(config);
   if (!supported && config.isolation.enabled)

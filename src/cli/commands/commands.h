@@ -18,12 +18,9 @@
 namespace helium::cli {
 
 struct InitOptions {
-  // The cluster's ports and PostgreSQL distribution. Its pageservers and safekeepers are generated from the other
-  // fields of InitOptions.
+  // It has the first pageserver, and no safekeeper. Further daemons use the next higher port numbers.
   state::ClusterConfig config;
   uint64_t pageserver_count = 1;
-  // The configuration of the first pageserver. Further pageservers use the next higher port numbers.
-  state::PageserverConfig pageserver;
   uint64_t safekeeper_count = 3;
   uint16_t safekeeper_port = 5454;
   uint16_t safekeeper_http_port = 7676;

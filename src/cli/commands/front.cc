@@ -255,37 +255,6 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
   return started ? state::sync_state_files(cluster) : started;
 }
 
-void add_front_options(CLI::App* init, state::ClusterConfig& config) {
-  const auto add = [&](const std::string& prefix, state::FrontPorts& front, const std::string& what) {
-    init->add_option(prefix + "-host", front.host,
-                     "Address on which " + what + " listens. Use 0.0.0.0 to accept connections from other machines.")
-        ->capture_default_str();
-    init->add_option_function<uint16_t>(
-            prefix + "-port",
-            [&front](uint16_t port) { front = {port, static_cast<uint16_t>(port + 1), front.host, true}; },
-            "Port of " + what + ". The next port serves its status and metrics.")
-        ->check(CLI::Range(1, 65534).description("PORT"))
-        ->default_str(std::to_string(front.port));
-  };
-  add("--api", config.control.listen, "the API");
-  add("--proxy", config.proxy.listen, "the proxy");
-  init->add_option("--https-port", config.proxy.https_port,
-                   "A second port of the proxy. Neon's serverless driver connects to port 443 unless it is configured "
-                   "otherwise. Default: none.")
-      ->check(CLI::Range(1, 65534).description("PORT"));
-  not_empty(init->add_option("--domain", config.proxy.domain,
-                             "DNS domain of the endpoints. The host name of an endpoint is "
-                             "ID.DOMAIN."))
-      ->capture_default_str();
-  CLI::Option* cert = init->add_option("--tls-cert", config.proxy.tls_cert,
-                                       "Path of the proxy's TLS certificate for *.DOMAIN. Default: a "
-                                       "certificate that the proxy generates.");
-  cert->check(CLI::ExistingFile)
-      ->needs(init->add_option("--tls-key", config.proxy.tls_key, "Path of the private key for --tls-cert.")
-                  ->check(CLI::ExistingFile)
-                  ->needs(cert));
-}
-
 void add_front_commands(CommandLine& line) {
   static bool as_json = false;
   add_action(line, line.app, "status",

@@ -96,21 +96,6 @@ Status check_new_address(const state::ClusterConfig& config, const state::FrontP
   return {};
 }
 
-Status check_new_certificate(const state::ProxyConfig& proxy) {
-  HELIUM_TRY(auth::check_domain(proxy.domain));
-  if (proxy.tls_cert.empty() != proxy.tls_key.empty())
-    return fail(ErrorCode::kInvalid, "tls-cert and tls-key belong together", "Set or unset both in one command.");
-  if (proxy.tls_cert.empty()) return {};
-  HELIUM_ASSIGN(const http::TlsContext context, http::server_tls(proxy.tls_cert, proxy.tls_key));
-  // This is only a warning, because clients can name an endpoint without its host name.
-  const std::string host = proxy.public_address.empty()
-                               ? "ep-example." + proxy.domain
-                               : proxy.public_address.substr(0, proxy.public_address.find(':'));
-  if (const Status valid = http::check_server_certificate(context, host); !valid)
-    print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
-  return {};
-}
-
 // Checks the changed settings against this machine and against each other.
 Status check_new_settings(const state::ClusterConfig& before, const state::ClusterConfig& after, bool affects_proxy) {
   HELIUM_TRY(check_new_address(after, before.control.listen, after.control.listen, after.proxy.listen));
@@ -127,8 +112,6 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");
   if (after.compute_limits != before.compute_limits) HELIUM_TRY(control::check_limits_supported(after));
   HELIUM_TRY(control::check_isolation_settings(after));
-  if (after.isolation.disk_bytes < uint64_t{1} << 30 || after.isolation.disk_bytes > uint64_t{1} << 40)
-    return fail(ErrorCode::kInvalid, "sandbox-disk must be between 1GB and 1TB");
   if (after.s3 != before.s3) HELIUM_TRY(open_store({after.object_store, after.s3}));
   if (after.pg_distrib_dir == before.pg_distrib_dir) return {};
   return check_pg_distrib_dir(after.pg_distrib_dir);
@@ -253,6 +236,23 @@ Status restart_cluster(node::StopMode mode) {
   return status;
 }
 
+}  // namespace
+
+Status check_new_certificate(const state::ProxyConfig& proxy) {
+  HELIUM_TRY(auth::check_domain(proxy.domain));
+  if (proxy.tls_cert.empty() != proxy.tls_key.empty())
+    return fail(ErrorCode::kInvalid, "tls-cert and tls-key belong together", "Set or unset both in one command.");
+  if (proxy.tls_cert.empty()) return {};
+  HELIUM_ASSIGN(const http::TlsContext context, http::server_tls(proxy.tls_cert, proxy.tls_key));
+  // This is only a warning, because clients can name an endpoint without its host name.
+  const std::string host = proxy.public_address.empty()
+                               ? "ep-example." + proxy.domain
+                               : proxy.public_address.substr(0, proxy.public_address.find(':'));
+  if (const Status valid = http::check_server_certificate(context, host); !valid)
+    print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
+  return {};
+}
+
 // Restarts the running daemons one at a time, so that a majority of the safekeepers keeps running. It stops at the
 // first failure, because a program that does not start would otherwise take all safekeepers down.
 Status restart_daemons() {
@@ -270,7 +270,23 @@ Status restart_daemons() {
   return node::find_daemon(front_daemon_named(cluster, "proxy")) ? restart_proxy(cluster) : Status();
 }
 
-}  // namespace
+void add_setting_options(CLI::App& command, state::ClusterConfig& config) {
+  for (const Setting& setting : all_settings()) {
+    const auto assign = [&](const std::string& text) {
+      if (const Status set = setting.set(config, text); !set)
+        throw CLI::ValidationError("--" + setting.name, set.error().message);
+    };
+    const std::string initial = setting.get(config), &text = setting.description;
+    if (initial == "false") {
+      command.add_flag_callback("--" + setting.name, std::bind_front(assign, "true"), text);
+    } else if (initial == "true") {
+      command.add_flag_callback("--no-" + setting.name, std::bind_front(assign, "false"),
+                                fmt::format("Do not {:c}{}", std::tolower(text[0]), text.substr(1)));
+    } else {
+      command.add_option_function<std::string>("--" + setting.name, assign, text)->default_str(initial);
+    }
+  }
+}
 
 Status restart_proxy(state::Cluster& cluster) {
   const node::Daemon proxy = front_daemon_named(cluster, "proxy");

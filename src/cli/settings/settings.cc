@@ -133,40 +133,50 @@ std::string format_exact_size(uint64_t bytes) {
 
 // `field` returns a reference to the setting's member of a ClusterConfig, which may be const.
 template <typename T>
-Setting make_setting(const char* name, Effect effect, Codec<T> codec, auto field) {
+Setting make_setting(const char* name, Effect effect, Codec<T> codec, auto field, const char* description) {
   return {name, effect, [=](const state::ClusterConfig& config) { return codec.format(field(config)); },
           [=](state::ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_ASSIGN(field(config), codec.parse(text));
             return {};
-          }};
+          },
+          description};
 }
 
-// As in `helium init`, the next port serves the daemon's status and metrics.
-Setting port_setting(const char* name, Effect effect, auto front) {
+// The next port serves the daemon's status and metrics.
+Setting port_setting(const char* name, Effect effect, auto front, const char* description) {
   return {name, effect, [=](const state::ClusterConfig& config) { return std::to_string(front(config).port); },
           [=](state::ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_ASSIGN(const uint16_t port, number_codec<uint16_t>(1, 65534).parse(text));
             state::FrontPorts& ports = front(config);
-            if (port != ports.port) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
+            const bool is_init = config.cluster_id.empty();  // There, even the default port is a choice.
+            if (port != ports.port || is_init) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
             return {};
-          }};
+          },
+          description};
 }
 
 // Shows the budget of the most recently added pageserver, and sets that of all pageservers.
-Setting budget_setting(const char* name, std::string state::PageserverConfig::* budget) {
+Setting budget_setting(const char* name, std::string state::PageserverConfig::* budget, const char* description) {
   return {name, Effect::kPageserverRestart,
           [=](const state::ClusterConfig& config) { return config.pageservers.back().*budget; },
           [=](state::ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_TRY(parse_budget(text));
             for (state::PageserverConfig& pageserver : config.pageservers) pageserver.*budget = text;
             return {};
-          }};
+          },
+          description};
 }
 
 Result<std::string> parse_cgroup(const std::string& text) {
   if (text.starts_with('/') && !text.contains("..") && !text.starts_with("/sys/")) return text;
   return fail(ErrorCode::kInvalid, fmt::format("'{}' is not the name of a cgroup", text),
               "Write it as in /proc/self/cgroup, for example /helium.slice, without the mount point.");
+}
+
+Result<uint64_t> parse_sandbox_disk(const std::string& text) {
+  HELIUM_ASSIGN(const uint64_t bytes, parse_size(text));
+  if (bytes >= uint64_t{1} << 30 && bytes <= uint64_t{1} << 40) return bytes;
+  return fail(ErrorCode::kInvalid, "it must be between 1GB and 1TB");
 }
 
 std::vector<Setting> make_settings() {
@@ -188,54 +198,102 @@ std::vector<Setting> make_settings() {
                                                    }};
 #define FIELD(member) [](auto& config) -> auto& { return config.member; }
   return {
-      make_setting("api-host", kApiRestart, text, FIELD(control.listen.host)),
-      port_setting("api-port", kApiRestart, FIELD(control.listen)),
-      make_setting("api-allow-plain-http", kImmediate, flag, FIELD(control.allow_plain_http)),
-      make_setting("proxy-host", kProxyRestart, text, FIELD(proxy.listen.host)),
-      port_setting("proxy-port", kProxyRestart, FIELD(proxy.listen)),
-      make_setting("https-port", kProxyRestart, number_codec<uint16_t>(0, 65535), FIELD(proxy.https_port)),
-      make_setting("load-balancers", kProxyRestart, networks, FIELD(proxy.load_balancers)),
-      make_setting("local-networks", kProxyRestart, networks, FIELD(proxy.local_networks)),
-      make_setting("public-address", kProxyRestart, text_codec(parse_public_address), FIELD(proxy.public_address)),
-      make_setting("domain", kProxyRestart, text, FIELD(proxy.domain)),
-      make_setting("tls-cert", kProxyRestart, path, FIELD(proxy.tls_cert)),
-      make_setting("tls-key", kProxyRestart, path, FIELD(proxy.tls_key)),
-      make_setting("allow-superusers", kProxyRestart, flag, FIELD(proxy.allow_superusers)),
-      make_setting("projects-max", kImmediate, limit, FIELD(control.projects_max)),
-      make_setting("branches-max", kImmediate, limit, FIELD(control.branches_max)),
-      make_setting("endpoints-max", kImmediate, limit, FIELD(control.endpoints_max)),
-      make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds)),
-      make_setting("replaces-safekeepers", kImmediate, flag, FIELD(control.replaces_safekeepers)),
-      make_setting("jwks-networks", kImmediate, networks, FIELD(control.jwks_networks)),
-      make_setting("webhook-networks", kImmediate, networks, FIELD(control.webhook_networks)),
-      make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port)),
-      make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass)),
-      make_setting("saved-cache-budget", kImmediate, size, FIELD(saved_cache_budget_bytes)),
-      make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes)),
-      make_setting("extensions", kEndpointRestart, extensions, FIELD(postgres.extensions)),
-      make_setting("superuser", kEndpointRestart, flag, FIELD(postgres.superuser)),
-      make_setting("compute-limits", kEndpointRestart, flag, FIELD(compute_limits.enabled)),
-      make_setting("compute-cgroup", kEndpointRestart, text_codec(parse_cgroup), FIELD(compute_limits.cgroup)),
-      make_setting("compute-memory", kImmediate, size_or_zero, FIELD(compute_limits.memory_bytes)),
-      make_setting("compute-units-max", kImmediate, number_codec<uint32_t>(1, 1024), FIELD(compute_limits.units_max)),
+      make_setting("api-host", kApiRestart, text, FIELD(control.listen.host),
+                   "Address on which the API listens. Use 0.0.0.0 to accept connections from other machines."),
+      port_setting("api-port", kApiRestart, FIELD(control.listen),
+                   "Port of the API. The next port serves its status and metrics."),
+      make_setting("api-allow-plain-http", kImmediate, flag, FIELD(control.allow_plain_http),
+                   "Accept API requests without TLS from other machines."),
+      make_setting("proxy-host", kProxyRestart, text, FIELD(proxy.listen.host),
+                   "Address on which the proxy listens. Use 0.0.0.0 to accept connections from other machines."),
+      port_setting("proxy-port", kProxyRestart, FIELD(proxy.listen),
+                   "Port of the proxy. The next port serves its status and metrics."),
+      make_setting("https-port", kProxyRestart, number_codec<uint16_t>(0, 65535), FIELD(proxy.https_port),
+                   "A second port of the proxy, or 0 for none. Neon's serverless driver connects to port 443."),
+      make_setting("load-balancers", kProxyRestart, networks, FIELD(proxy.load_balancers),
+                   "Networks whose connections begin with a header of the PROXY protocol."),
+      make_setting("local-networks", kProxyRestart, networks, FIELD(proxy.local_networks),
+                   "Networks that may connect to the proxy without TLS, as loopback addresses may."),
+      make_setting("public-address", kProxyRestart, text_codec(parse_public_address), FIELD(proxy.public_address),
+                   "HOST or HOST:PORT that connection strings have instead of an endpoint's host name."),
+      make_setting("domain", kProxyRestart, text, FIELD(proxy.domain),
+                   "DNS domain of the endpoints. The host name of an endpoint is ID.DOMAIN."),
+      make_setting("tls-cert", kProxyRestart, path, FIELD(proxy.tls_cert),
+                   "Path of the proxy's TLS certificate for *.DOMAIN. Default: one that the proxy generates."),
+      make_setting("tls-key", kProxyRestart, path, FIELD(proxy.tls_key),
+                   "Path of the private key of that certificate."),
+      make_setting("allow-superusers", kProxyRestart, flag, FIELD(proxy.allow_superusers),
+                   "Let superusers other than cloud_admin log in through the proxy."),
+      make_setting("projects-max", kImmediate, limit, FIELD(control.projects_max), "Maximum number of projects."),
+      make_setting("branches-max", kImmediate, limit, FIELD(control.branches_max),
+                   "Maximum number of branches and snapshots in a project."),
+      make_setting("endpoints-max", kImmediate, limit, FIELD(control.endpoints_max),
+                   "Maximum number of endpoints in a project."),
+      make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds),
+                   "How long a deleted branch or project can be recovered."),
+      make_setting("replaces-safekeepers", kImmediate, flag, FIELD(control.replaces_safekeepers),
+                   "Replace a safekeeper that has lost WAL automatically."),
+      make_setting("jwks-networks", kImmediate, networks, FIELD(control.jwks_networks),
+                   "Private networks from which a JWKS may be fetched, also without TLS."),
+      make_setting("webhook-networks", kImmediate, networks, FIELD(control.webhook_networks),
+                   "Private networks to which webhooks may be sent, also without TLS."),
+      make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port),
+                   "Lowest port for endpoints that have their own pair of TCP ports."),
+      make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass), "Write the password of cloud_admin to ~/.pgpass."),
+      make_setting("saved-cache-budget", kImmediate, size, FIELD(saved_cache_budget_bytes),
+                   "Disk space for the caches of stopped endpoints. Default: 25 % of the disk."),
+      make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes),
+                   "Disk space for each endpoint's temporary files, such as 10GB. Default: 25 % of the free space."),
+      make_setting("extensions", kEndpointRestart, extensions, FIELD(postgres.extensions),
+                   "Extensions that ordinary roles may create besides the trusted ones."),
+      make_setting("superuser", kEndpointRestart, flag, FIELD(postgres.superuser),
+                   "Make the owners of all projects superusers, unless a project has its own setting. They can then "
+                   "run programs on the server. Without sandboxes, they can reach all projects."),
+      make_setting("compute-limits", kEndpointRestart, flag, FIELD(compute_limits.enabled),
+                   "Limit the processor time and memory of each endpoint to its compute units. Needs root."),
+      make_setting("compute-cgroup", kEndpointRestart, text_codec(parse_cgroup), FIELD(compute_limits.cgroup),
+                   "The cgroup below which Helium creates those of the endpoints."),
+      make_setting("compute-memory", kImmediate, size_or_zero, FIELD(compute_limits.memory_bytes),
+                   "Memory for all endpoints of a machine. Default: 75 % of the machine."),
+      make_setting("compute-units-max", kImmediate, number_codec<uint32_t>(1, 1024), FIELD(compute_limits.units_max),
+                   "Largest size of an endpoint, in compute units."),
       make_setting("compute-frozen-seconds", kImmediate, number_codec<uint32_t>(0, 86400),
-                   FIELD(compute_limits.frozen_seconds)),
-      make_setting("sandbox-disk", kEndpointRestart, size_or_zero, FIELD(isolation.disk_bytes)),
-      make_setting("sandbox-lag-limit", kClusterRestart, size_or_zero, FIELD(isolation.lag_limit_bytes)),
-      budget_setting("disk-budget", &state::PageserverConfig::disk_budget),
-      budget_setting("memory-budget", &state::PageserverConfig::memory_budget),
-      budget_setting("job-budget", &state::PageserverConfig::job_budget),
-      make_setting("check-redo", kPageserverRestart, flag, FIELD(check_redo)),
-      make_setting("pg-distrib-dir", kImmediate, path, FIELD(pg_distrib_dir)),
-      make_setting("disk-reserve", kClusterRestart, size, FIELD(disk_reserve_bytes)),
+                   FIELD(compute_limits.frozen_seconds),
+                   "How long an idle endpoint stays frozen before it is stopped."),
+      make_setting("sandbox-disk", kEndpointRestart, Codec<uint64_t>{parse_sandbox_disk, format_exact_size},
+                   FIELD(isolation.disk_bytes), "Size of the disk of a sandbox, for each compute unit."),
+      make_setting("sandbox-lag-limit", kClusterRestart, size_or_zero, FIELD(isolation.lag_limit_bytes),
+                   "With sandboxes, the lag of the pageserver at which the safekeepers slow a branch."),
+      budget_setting("disk-budget", &state::PageserverConfig::disk_budget,
+                     "Maximum size of the layer files on a pageserver's disk, such as 100GB. Default: no limit."),
+      budget_setting("memory-budget", &state::PageserverConfig::memory_budget,
+                     "Memory of a pageserver for WAL that is not yet in layer files. Default: 1GB."),
+      budget_setting("job-budget", &state::PageserverConfig::job_budget,
+                     "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 256MB."),
+      make_setting("check-redo", kPageserverRestart, flag, FIELD(check_redo),
+                   "Make the pageserver compare its WAL replay with the page images of wal_consistency_checking."),
+      make_setting("pg-distrib-dir", kImmediate, path, FIELD(pg_distrib_dir),
+                   "Directory with your own PostgreSQL builds, as vNN/bin/postgres. It is searched first."),
+      make_setting("disk-reserve", kClusterRestart, size, FIELD(disk_reserve_bytes),
+                   "Free disk space reserved for the safekeepers and the control plane, such as 5GB. Default: 20 % of"
+                   " the disk, but at most 1GB."),
       make_setting("wal-upload-interval", kClusterRestart, optional_codec(number_codec<uint64_t>(1, 86400)),
-                   FIELD(wal_upload_interval)),
-      make_setting("keep-wal-mb", kClusterRestart, count, FIELD(keep_wal_mb)),
-      make_setting("evict-idle-after", kClusterRestart, count, FIELD(evict_idle_after)),
-      make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint)),
-      make_setting("s3-region", kClusterRestart, optional_text, FIELD(s3.region)),
-      make_setting("s3-keys-file", kClusterRestart, path, FIELD(s3.keys_file)),
-      make_setting("s3-ca-file", kClusterRestart, path, FIELD(s3.ca_file)),
+                   FIELD(wal_upload_interval),
+                   "Seconds within which committed WAL reaches the object store. The loss of the machine can cost the"
+                   " commits of this period. Default: 60."),
+      make_setting("keep-wal-mb", kClusterRestart, count, FIELD(keep_wal_mb),
+                   "Megabytes of uploaded WAL that a safekeeper keeps for lagging readers. Default: 1024."),
+      make_setting("evict-idle-after", kClusterRestart, count, FIELD(evict_idle_after),
+                   "Seconds after which an unused branch leaves the safekeepers' memory and disks. Default: 900."),
+      make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint),
+                   "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT]."),
+      make_setting("s3-region", kClusterRestart, optional_text, FIELD(s3.region),
+                   "Region of the bucket. Default: us-east-1."),
+      make_setting("s3-keys-file", kClusterRestart, path, FIELD(s3.keys_file),
+                   "File with mode 0600 that has the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=... By "
+                   "default, the keys are read from the environment."),
+      make_setting("s3-ca-file", kClusterRestart, path, FIELD(s3.ca_file),
+                   "CA certificates (PEM file) to trust instead of the system's."),
   };
 #undef FIELD
 }
@@ -261,6 +319,7 @@ Result<const Setting*> find_setting(const std::string& name) {
   }
   const std::map<std::string, std::string> fixed_settings = {
       {"auth", "Run 'helium auth enable' to turn authentication on."},
+      {"isolation", "Run 'helium cluster isolate' to give each endpoint a sandbox."},
       {"num-safekeepers", "Use 'helium safekeeper add' and 'helium safekeeper replace'."},
       {"num-pageservers", "Use 'helium pageserver add' and 'helium pageserver remove'."},
       {"object-store", "Changing it would not move the data. See docs/reference/configuration.md."}};

@@ -1,5 +1,5 @@
-// The table of the settings that `helium config` reads and changes. Their names are those of the options of `helium
-// init`. The table's functions only parse and format, except that paths are made absolute.
+// The table of the settings that `helium config` reads and changes. Each is also an option of `helium init`.
+// The table's functions only parse and format, except that paths are made absolute.
 #pragma once
 
 #include <functional>
@@ -21,6 +21,7 @@ struct Setting {
   std::function<std::string(const state::ClusterConfig&)> get;
   // Returns kInvalid for a malformed value.
   std::function<Status(state::ClusterConfig&, const std::string&)> set;
+  std::string description{};  // For a switch, it says what "true" does, as in "Write the password ...".
 };
 
 const std::vector<Setting>& all_settings();
