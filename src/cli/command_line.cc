@@ -141,6 +141,7 @@ int run(int argc, char** argv) {
   add_backup_commands(line);
   add_node_commands(line);
   add_placement_command(line);
+  add_isolate_command(line);
   add_endpoint_commands(line);
   add_safekeeper_commands(line);
   add_pageserver_commands(line);

@@ -236,23 +236,6 @@ Status restart_cluster(node::StopMode mode) {
   return status;
 }
 
-}  // namespace
-
-Status check_new_certificate(const state::ProxyConfig& proxy) {
-  HELIUM_TRY(auth::check_domain(proxy.domain));
-  if (proxy.tls_cert.empty() != proxy.tls_key.empty())
-    return fail(ErrorCode::kInvalid, "tls-cert and tls-key belong together", "Set or unset both in one command.");
-  if (proxy.tls_cert.empty()) return {};
-  HELIUM_ASSIGN(const http::TlsContext context, http::server_tls(proxy.tls_cert, proxy.tls_key));
-  // This is only a warning, because clients can name an endpoint without its host name.
-  const std::string host = proxy.public_address.empty()
-                               ? "ep-example." + proxy.domain
-                               : proxy.public_address.substr(0, proxy.public_address.find(':'));
-  if (const Status valid = http::check_server_certificate(context, host); !valid)
-    print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
-  return {};
-}
-
 // Restarts the running daemons one at a time, so that a majority of the safekeepers keeps running. It stops at the
 // first failure, because a program that does not start would otherwise take all safekeepers down.
 Status restart_daemons() {
@@ -268,6 +251,23 @@ Status restart_daemons() {
     HELIUM_TRY(node::start_daemons({daemon}));
   }
   return node::find_daemon(front_daemon_named(cluster, "proxy")) ? restart_proxy(cluster) : Status();
+}
+
+}  // namespace
+
+Status check_new_certificate(const state::ProxyConfig& proxy) {
+  HELIUM_TRY(auth::check_domain(proxy.domain));
+  if (proxy.tls_cert.empty() != proxy.tls_key.empty())
+    return fail(ErrorCode::kInvalid, "tls-cert and tls-key belong together", "Set or unset both in one command.");
+  if (proxy.tls_cert.empty()) return {};
+  HELIUM_ASSIGN(const http::TlsContext context, http::server_tls(proxy.tls_cert, proxy.tls_key));
+  // This is only a warning, because clients can name an endpoint without its host name.
+  const std::string host = proxy.public_address.empty()
+                               ? "ep-example." + proxy.domain
+                               : proxy.public_address.substr(0, proxy.public_address.find(':'));
+  if (const Status valid = http::check_server_certificate(context, host); !valid)
+    print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
+  return {};
 }
 
 void add_setting_options(CLI::App& command, state::ClusterConfig& config) {

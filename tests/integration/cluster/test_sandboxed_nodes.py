@@ -1,6 +1,7 @@
 """Sandboxes work on every node, and an egress policy decides where they can connect to."""
 
 import contextlib
+import json
 import socket
 import subprocess
 import threading
@@ -10,7 +11,7 @@ import pytest
 
 from harness.cluster import wait_until
 from harness.nodes import NodeCluster
-from harness.sandboxes import attack, create_neighbour, isolation_options, pgbench_without_errors
+from harness.sandboxes import attack, check_later_isolation, create_neighbour, isolation_options, pgbench_without_errors
 from s3_server import S3Server
 
 # The test itself has these addresses, and is the router and the DNS server of the hosts.
@@ -115,3 +116,23 @@ def test_egress_policies_and_sandboxes_on_other_nodes(cluster, outside):
         """
     cluster.run("endpoint", "move", neighbour.endpoint_id, "b")
     assert [attack(each, ask_relay, target=branch.endpoint_id) for each in (branch, neighbour)] == [True, False]
+
+
+@pytest.mark.long
+def test_isolation_can_be_turned_on_later_for_all_nodes(cgroup, network):
+    isolation_options(cgroup)  # It skips the test on a machine without sandboxes.
+    with S3Server(host=network.address) as s3_server:
+        cluster = NodeCluster(network, s3_server, ["--superuser", "--compute-cgroup", cgroup, "--sandbox-disk", "1GB"])
+        try:
+            cluster.enable()
+            cluster.join("b", "compute")
+            neighbour, branch = create_neighbour(cluster.api), cluster.api.project()
+            cluster.wait_until_healthy()
+            cluster.run("endpoint", "move", neighbour.endpoint_id, "a")
+            cluster.run("endpoint", "move", branch.endpoint_id, "b")
+            assert {each["node"] for each in json.loads(cluster.helium("endpoint", "list", "--project", branch.project_id, "--json"))} == {"b"}
+            check_later_isolation(cluster, branch)
+            assert neighbour.sql("SELECT (pg_stat_file('/gateway')).isdir")
+        finally:
+            cluster.destroy()
+        cluster.check_logs()

@@ -125,3 +125,15 @@ def run_inside(connection, code, **variables):
 def attack(branch, code, **variables):
     with branch.connect() as connection:
         return run_inside(connection, code, **variables)
+
+
+def check_later_isolation(cluster, branch):
+    """Takes a running cluster without sandboxes, whose owners are superusers."""
+    is_in_sandbox = "SELECT (pg_stat_file('/gateway', true)).isdir IS TRUE"
+    branch.sql("CREATE TABLE kept AS SELECT 7")
+    branch.sql("ALTER SYSTEM SET work_mem = '11MB'")
+    cluster.helium("endpoint", "create", "replica", "--project", branch.project_id, "--hot-standby")  # It has TCP ports.
+    assert "unlogged tables" in cluster.expect_error("cluster", "isolate") and not branch.sql(is_in_sandbox)
+    cluster.helium("cluster", "isolate", "--yes")
+    assert branch.sql(is_in_sandbox) and branch.sql("TABLE kept") == 7 and branch.sql("SHOW work_mem") == "11MB"
+    cluster.helium("endpoint", "start", "replica")

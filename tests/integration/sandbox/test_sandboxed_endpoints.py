@@ -14,7 +14,7 @@ import pytest
 from harness.cgroups import is_frozen
 from harness.cluster import BIN, PG_DISTRIB_DIR, PG_VERSION, pid_alive, wait_until
 from harness.control_plane import Branch
-from harness.sandboxes import attack, cluster_of_superusers, isolation_options, run_inside
+from harness.sandboxes import attack, check_later_isolation, cluster_of_superusers, isolation_options, run_inside
 
 GB = 1 << 30
 
@@ -343,3 +343,9 @@ def test_nothing_weakens_the_isolation_silently(api, branch, cgroup, temp_dir):
             result = subprocess.run([*helium, *command], cwd=directory, capture_output=True, text=True)
             assert result.returncode == 1 and advice in result.stdout + result.stderr
     assert not list(temp_dir.iterdir())
+
+
+def test_isolation_can_be_turned_on_later():
+    isolation_options("")  # It skips the test on a machine without sandboxes.
+    with cluster_of_superusers(is_isolated=False) as cluster:
+        check_later_isolation(cluster, cluster.api.project())

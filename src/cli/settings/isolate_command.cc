@@ -1,0 +1,80 @@
+// Implements `helium cluster isolate`.
+
+#include "cli/prompt.h"
+#include "cli/settings/config_commands.h"
+#include "common/base/output.h"
+#include "control/core/computes/compute_moves.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/units/isolation.h"
+#include "control/core/units/local_limits.h"
+#include "control/nodes/orders.h"
+
+namespace helium::cli {
+namespace {
+
+constexpr Timeout kIsolationStepTimeout = std::chrono::seconds(30);
+
+Status turn_isolation_on(state::ClusterConfig& config) {
+  config.isolation.enabled = config.compute_limits.enabled = true;
+  return {};
+}
+
+// Without sandboxes, PostgreSQL's user owns an endpoint's directory. The agent of a sandbox works there as root, so it
+// must find nothing that a tenant may have left.
+Status discard_local_files(state::Cluster& cluster, const control::Endpoint& listed) {
+  HELIUM_TRY(control::import_system_settings(cluster, listed));
+  HELIUM_TRY(control::end_assignment(cluster, listed, /*removes_files=*/true));
+  std::filesystem::remove_all(cluster.endpoint_files(listed.name).dir);
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load(listed.tenant));
+  Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
+  if (!endpoint) return endpoint.error().code == ErrorCode::kNotFound ? Status() : fail(endpoint.error());
+  endpoint->pg_port = endpoint->http_port = 0;
+  endpoint->has_fixed_ports = false;
+  return control::store_endpoint(cluster, *endpoint);
+}
+
+// The setting is stored last, and nothing can be launched meanwhile. So even after a crash, no endpoint runs without
+// a sandbox in a cluster that has the setting.
+Status stop_endpoints_and_isolate(state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
+  HELIUM_TRY(cluster.load());
+  const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
+  HELIUM_TRY(control::stop_computes(cluster, endpoints, node::StopMode::kFast, kIsolationStepTimeout));
+  for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
+  HELIUM_TRY(cluster.update(turn_isolation_on));
+  return cluster.config.nodes.size() > 1 ? nodes::wait_for_nodes(cluster, kIsolationStepTimeout) : Status();
+}
+
+Status isolate_cluster() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.isolation.enabled) {
+    state::ClusterConfig planned = cluster.config;
+    HELIUM_TRY(turn_isolation_on(planned));
+    Status supported = control::check_isolation_supported(planned, cluster.dir());
+    if (supported) supported = control::check_limits_supported(planned);
+    if (!supported)
+      supported.error().hint = "Nothing was changed. docs/operations/isolation.md lists the requirements.";
+    HELIUM_TRY(supported);
+    if (cluster.config.nodes.size() > 1) HELIUM_TRY(nodes::wait_for_nodes(cluster, kIsolationStepTimeout));
+    HELIUM_TRY(
+        confirm_permanent_deletion("the rows of all unlogged tables, and the logs and TCP ports of all endpoints"));
+    HELIUM_TRY(stop_endpoints_and_isolate(cluster));
+  }
+  print_line("Each endpoint now starts in its own sandbox.");
+  print_line(
+      "Run 'helium restart' on each machine. That starts the endpoints that never sleep, and applies 'sandbox-lag-limit'.");
+  return {};
+}
+
+}  // namespace
+
+void add_isolate_command(CommandLine& line) {
+  add_deletion_flag(
+      add_action(line, *line.app.get_subcommand("cluster"), "isolate",
+                 "Run each endpoint in its own sandbox from now on. This stops all endpoints, and empties "
+                 "their unlogged tables. See docs/operations/isolation.md.",
+                 isolate_cluster));
+}
+
+}  // namespace helium::cli
