@@ -44,6 +44,8 @@ inline CLI::App* add_group(CLI::App& parent, const std::string& name, const std:
   return group;
 }
 
+inline CLI::App& admin_group(CommandLine& line) { return *line.app.get_subcommand("admin"); }
+
 // Opens the cluster, and calls command(cluster, options).
 Status with_open_cluster(auto command, const auto& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());

@@ -234,7 +234,7 @@ void add_lifecycle_commands(CommandLine& line) {
 
 void add_layer_commands(CommandLine& line) {
   static std::string tenant_id;
-  CLI::App* command = add_command(line.app, "fsck",
+  CLI::App* command = add_command(admin_group(line), "fsck",
                                   "Read and check all of a tenant's layer files in the object store. The cluster "
                                   "does not need to be running.");
   add_project_option(command, tenant_id);
@@ -242,7 +242,7 @@ void add_layer_commands(CommandLine& line) {
 
   static std::vector<std::string> files;
   static bool with_entries = false;
-  command = add_command(*add_group(line.app, "layer", "Inspect the pageserver's layer files."), "dump",
+  command = add_command(*add_group(admin_group(line), "layer", "Inspect the pageserver's layer files."), "dump",
                         "Print and check the contents of layer files or timeline index files.");
   command->add_option("file", files, "Paths of the layer files or index files.")->required();
   command->add_flag("-e,--entries", with_entries, "Also list every entry with its key, LSN, kind and size.");

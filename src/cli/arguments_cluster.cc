@@ -84,7 +84,8 @@ void add_cluster_commands(CommandLine& line) {
 void add_safekeeper_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
   static SafekeeperOptions options;
-  CLI::App* group = add_group(line.app, "safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
+  CLI::App* group =
+      add_group(admin_group(line), "safekeeper", "Manage and inspect the safekeepers, which store the WAL.");
   const auto add_id = [](CLI::App* subcommand) {
     subcommand->add_option("id", options.id, "ID of the safekeeper.")->capture_default_str();
   };
@@ -124,7 +125,7 @@ void add_safekeeper_commands(CommandLine& line) {
   command->callback([&line] { line.action = [] { return verify_safekeeper(options); }; });
   static control::SafekeeperAddOptions add;
   command = add_command(*group, "add",
-                        "Create and start a spare safekeeper, for use with 'helium safekeeper "
+                        "Create and start a spare safekeeper, for use with 'helium admin safekeeper "
                         "replace'.");
   command->add_option("--pg-port", add.pg_port, "WAL service port of the new safekeeper. Default: a free port.");
   command->add_option("--http-port", add.http_port, "HTTP port of the new safekeeper. Default: a free port.");
@@ -145,7 +146,8 @@ void add_safekeeper_commands(CommandLine& line) {
 void add_pageserver_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
   static std::optional<uint64_t> id;
-  CLI::App* group = add_group(line.app, "pageserver", "Manage the pageservers, which store the pages of all branches.");
+  CLI::App* group =
+      add_group(admin_group(line), "pageserver", "Manage the pageservers, which store the pages of all branches.");
   const auto add = [&](const char* name, const char* description, const Action& action) {
     return add_command(*group, name, description)->callback([&line, action] { line.action = action; });
   };
@@ -204,7 +206,7 @@ void add_pageserver_commands(CommandLine& line) {
 
 void add_broker_commands(CommandLine& line) {
   static node::StopMode mode = node::StopMode::kFast;
-  CLI::App* group = add_group(line.app, "storage_broker",
+  CLI::App* group = add_group(admin_group(line), "storage_broker",
                               "Manage the storage broker, through which pageservers and safekeepers "
                               "find each other.");
   add_command(*group, "start", "Start the storage broker.")->callback([&line] { line.action = start_broker; });

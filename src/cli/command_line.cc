@@ -21,6 +21,29 @@
 namespace helium::cli {
 namespace {
 
+// A test checks that it names every command, and fits a screen of 24 lines with 80 columns.
+constexpr const char* kHelpOverview = R"(Helium is serverless PostgreSQL with branching.
+Usage: helium [--context SERVER] COMMAND
+
+Daily work:
+  project    Create and manage projects, which have branches.
+  branch     Create, connect to, restore and delete branches.
+  psql       Run psql on a branch.
+  diff       Compare two branches, or two points in time.
+  merge      Merge a branch or its migration into another branch.
+  undo       Undo a transaction, a merge or the changes of a table.
+  console    Print a link to the web console.
+  status     Show the cluster's addresses, projects and problems.
+
+Databases:   endpoint, role, database, snapshot, connection-string, masking,
+             row-history, merge-request, merge-rule, webhook
+Access:      context, api-key, user, org, sso, auth, ca
+Server:      init, start, stop, restart, config, doctor, logs, postgres,
+             cluster, node, control, proxy, service, completion
+Storage:     admin, verify, tenant, timeline
+
+'helium COMMAND --help' explains a command, and 'helium --help-all' lists all.)";
+
 std::string error_prefix() { return paint(Colour::kRed, "error:", STDERR_FILENO); }
 
 // Returns the full path of the deepest command on the command line, for hints like "helium endpoint create --help".
@@ -42,6 +65,14 @@ const CLI::App* find_command(const CLI::App& app, std::string_view word) {
     if (command->get_name() == word) return command;
   }
   return nullptr;
+}
+
+void expand_admin_shortcut(CommandLine& line, std::vector<std::string>& arguments) {
+  const size_t at = arguments.empty() || !arguments[0].starts_with("--context") ? 0
+                    : arguments[0].contains('=')                                ? 1
+                                                                                : 2;
+  if (at < arguments.size() && find_command(admin_group(line), arguments[at]) != nullptr)
+    arguments.insert(arguments.begin() + at, "admin");
 }
 
 // Returns an error message for the first word on the command line that is not a subcommand of the command before it, or
@@ -96,6 +127,11 @@ std::string describe_unknown_option(const CLI::App& app, const std::string& what
 }
 
 int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::vector<std::string>& arguments) {
+  if (dynamic_cast<const CLI::CallForHelp*>(&error) != nullptr && app.get_subcommands().empty() &&
+      std::ranges::count(arguments, "--help-all") == 0) {
+    print_line("{}", kHelpOverview);
+    return 0;
+  }
   // CLI11 reports --help and --version as a ParseError with exit code 0. app.exit() prints the requested text.
   if (error.get_exit_code() == 0) return app.exit(error);
   if (const std::optional<std::string> unknown = describe_unknown_command(app, arguments)) {
@@ -116,7 +152,7 @@ int run(int argc, char** argv) {
   state::Cluster::on_change = control::publish_changes;
   state::Cluster::documents_for_changes = control::branch_event_documents;
   CommandLine line;
-  line.app.set_help_flag("-h,--help", "Print this help and exit.");
+  line.app.set_help_flag("-h,--help,--help-all", "Print an overview, or with --help-all this text, and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
   add_cluster_commands(line);
@@ -143,6 +179,8 @@ int run(int argc, char** argv) {
   add_placement_command(line);
   add_isolate_command(line);
   add_endpoint_commands(line);
+  add_group(line.app, "admin",
+            "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
   add_safekeeper_commands(line);
   add_pageserver_commands(line);
   add_broker_commands(line);
@@ -157,6 +195,7 @@ int run(int argc, char** argv) {
   add_layer_commands(line);
   const bool is_forwarded = argc > 1 && std::string_view(argv[1]) == node::kForwardedCommandFlag;
   std::vector<std::string> arguments = expand_remote_shortcut({argv + (is_forwarded ? 2 : 1), argv + argc});
+  expand_admin_shortcut(line, arguments);
   split_off_psql_arguments(line.app, arguments);
   try {
     line.app.parse(std::vector<std::string>(arguments.rbegin(), arguments.rend()));  // CLI11 takes them in reverse.

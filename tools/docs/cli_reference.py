@@ -101,7 +101,7 @@ def table(heading, rows):
 
 def command_blocks(program, words):
     """Yields the Markdown blocks for a command and its subcommands."""
-    help_text = subprocess.check_output([program, *words, "--help"], text=True)
+    help_text = subprocess.check_output([program, *words, "--help" if words else "--help-all"], text=True)
     command = " ".join(["helium", *words])
     subcommands = entries(help_text, "Subcommands")
     if words:

@@ -47,7 +47,7 @@ def output_of(*command):
 
 def help_of(program, words):
     """Returns a command's description, its usage line and its whole help text."""
-    text = output_of(program, *words, "--help")
+    text = output_of(program, *words, "--help" if words else "--help-all")
     description, usage = re.match(r"(.*?)\nUsage: (.*?)\n", text, re.S).groups()
     return " ".join(description.split()), " ".join(["helium", *words]) + usage[usage.index(" [OPTIONS]"):].upper(), text
 

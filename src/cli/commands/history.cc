@@ -182,7 +182,7 @@ Status fsck_tenant(const std::string& tenant_id) {
   const auto store = cluster.object_store();
   if (!store)
     return fail(ErrorCode::kInvalid, "this cluster has no object store",
-                "Run 'helium layer dump FILE...' to check the files on the pageserver's disk.");
+                "Run 'helium admin layer dump FILE...' to check the files on the pageserver's disk.");
   std::vector<std::string> arguments{"--datadir", cluster.pageserver_files(tenant->pageserver).dir.string(), "--fsck",
                                      to_string(tenant->id)};
   append_arguments(*store, arguments);

@@ -72,11 +72,11 @@ Status migrate_off_pageserver(state::Cluster& cluster, const state::TenantConfig
 Status check_may_remove_pageserver(const state::ClusterConfig& config, uint64_t id) {
   if (config.pageservers.size() == 1)
     return fail(ErrorCode::kInvalid, "cannot remove the cluster's only pageserver",
-                "Add another one first with 'helium pageserver add'.");
+                "Add another one first with 'helium admin pageserver add'.");
   for (const state::TenantConfig& tenant : config.tenants) {
     if (!tenant.needs_pageserver(id)) continue;
     return fail(ErrorCode::kInvalid, fmt::format("pageserver {} still has tenant {}", id, to_string(tenant.id)),
-                fmt::format("Run 'helium pageserver drain {}' to move its tenants.", id));
+                fmt::format("Run 'helium admin pageserver drain {}' to move its tenants.", id));
   }
   return {};
 }
@@ -194,7 +194,8 @@ Status drain_pageserver(uint64_t id, std::optional<uint64_t> to) {
     if (tenant.needs_pageserver(id)) keep_first_error(first_error, migrate_off_pageserver(cluster, tenant, id, to));
   }
   if (first_error)
-    print_line("pageserver {0} has no tenants. Run 'helium pageserver remove {0}' to remove it from the cluster.", id);
+    print_line("pageserver {0} has no tenants. Run 'helium admin pageserver remove {0}' to remove it from the cluster.",
+               id);
   return first_error;
 }
 

@@ -155,7 +155,7 @@ Status start_safekeeper(uint64_t id) {
     HELIUM_ASSIGN(const node::Daemon daemon, node::safekeeper_daemon(cluster, id));
     if (cluster.config.find_safekeeper(id)->role == state::SafekeeperRole::kRetired)
       return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", id),
-                  "Run 'helium safekeeper list' to see the current ones. Its directory can be removed.");
+                  "Run 'helium admin safekeeper list' to see the current ones. Its directory can be removed.");
     HELIUM_TRY(node::start_daemons({daemon}));
   }
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return {};
@@ -172,7 +172,7 @@ Status add_safekeeper_command(const control::SafekeeperAddOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_TRY(check_manages_daemons_by_hand(cluster.config));
   HELIUM_ASSIGN(const uint64_t id, control::add_safekeeper(cluster, options));
-  print_line("safekeeper {} was added as a spare. To use it, run 'helium safekeeper replace OLD {}'.", id, id);
+  print_line("safekeeper {} was added as a spare. To use it, run 'helium admin safekeeper replace OLD {}'.", id, id);
   return {};
 }
 
@@ -223,7 +223,7 @@ Status safekeeper_status(const SafekeeperOptions& options) {
   if (only && state.timelines.empty() && state.status == "running") {
     return fail(ErrorCode::kNotFound,
                 fmt::format("safekeeper {} does not have timeline {}", options.id, to_string(*only)),
-                fmt::format("Run 'helium safekeeper status {}' to list its timelines.", options.id));
+                fmt::format("Run 'helium admin safekeeper status {}' to list its timelines.", options.id));
   }
   if (options.as_json) {
     print_line("{}", to_json(cluster, *cluster.config.find_safekeeper(options.id), state).dump(2));

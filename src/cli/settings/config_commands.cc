@@ -156,7 +156,7 @@ void print_pending_restart(const std::set<Effect>& effects, bool has_restarted) 
   if (needs(Effect::kClusterRestart) || (!has_restarted && needs(Effect::kApiRestart)))
     return print_line("Run 'helium restart' to apply the change. That ends all sessions.");
   if (!has_restarted && needs(Effect::kProxyRestart)) print_line("Run 'helium proxy restart' to apply the change.");
-  if (needs(Effect::kPageserverRestart)) print_line("Run 'helium pageserver restart' to apply the change.");
+  if (needs(Effect::kPageserverRestart)) print_line("Run 'helium admin pageserver restart' to apply the change.");
   if (needs(Effect::kEndpointRestart)) print_line("The change applies to each endpoint from its next start.");
 }
 

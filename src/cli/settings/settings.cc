@@ -320,8 +320,8 @@ Result<const Setting*> find_setting(const std::string& name) {
   const std::map<std::string, std::string> fixed_settings = {
       {"auth", "Run 'helium auth enable' to turn authentication on."},
       {"isolation", "Run 'helium cluster isolate' to give each endpoint a sandbox."},
-      {"num-safekeepers", "Use 'helium safekeeper add' and 'helium safekeeper replace'."},
-      {"num-pageservers", "Use 'helium pageserver add' and 'helium pageserver remove'."},
+      {"num-safekeepers", "Use 'helium admin safekeeper add' and 'helium admin safekeeper replace'."},
+      {"num-pageservers", "Use 'helium admin pageserver add' and 'helium admin pageserver remove'."},
       {"object-store", "Changing it would not move the data. See docs/reference/configuration.md."}};
   if (fixed_settings.contains(name))
     return fail(ErrorCode::kNotFound, fmt::format("'helium config' cannot change '{}'", name), fixed_settings.at(name));

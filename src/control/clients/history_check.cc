@@ -241,7 +241,7 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
               fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not "
                           "fetched it from safekeeper {}",
                           timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id),
-              fmt::format("Run 'helium safekeeper stop {}', start the endpoint, and then start that safekeeper "
+              fmt::format("Run 'helium admin safekeeper stop {}', start the endpoint, and then start that safekeeper "
                           "again. {}.",
                           verdict.stale.front(), kRestoredStatePage));
 }

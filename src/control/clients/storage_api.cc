@@ -262,7 +262,7 @@ Result<ClusterIdentity> check_pageserver(const state::ClusterConfig& config, con
 Result<uint64_t> choose_pageserver(const state::ClusterConfig& config, std::optional<uint64_t> except) {
   Error reason{.code = ErrorCode::kNotFound,
                .message = "there is no other pageserver",
-               .hint = "Add one with 'helium pageserver add'."};
+               .hint = "Add one with 'helium admin pageserver add'."};
   for (const uint64_t id : config.pageservers_by_tenant_count()) {
     if (id == except) continue;
     const Result<ClusterIdentity> response = check_pageserver(config, id);

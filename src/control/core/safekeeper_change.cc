@@ -72,7 +72,7 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
   if (options.old_id == options.new_id || options.new_id == 0) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("safekeeper {} cannot be replaced by {}", options.old_id, options.new_id),
-                "The replacement needs its own ID. Create one with 'helium safekeeper add'.");
+                "The replacement needs its own ID. Create one with 'helium admin safekeeper add'.");
   }
   if (cluster.config.find_safekeeper(options.old_id) == nullptr) {
     return fail(ErrorCode::kNotFound,
@@ -82,7 +82,7 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
   const state::SafekeeperConfig* added = cluster.config.find_safekeeper(options.new_id);
   if (added != nullptr && added->role == state::SafekeeperRole::kRetired) {
     return fail(ErrorCode::kInvalid, fmt::format("safekeeper {} was retired and cannot be used again", options.new_id),
-                "Create a new safekeeper with 'helium safekeeper add'.");
+                "Create a new safekeeper with 'helium admin safekeeper add'.");
   }
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) {
@@ -90,7 +90,7 @@ Status prepare_replacement(state::Cluster& cluster, const SafekeeperReplaceOptio
       return fail(ErrorCode::kInvalid,
                   fmt::format("safekeeper {} is already a member of branch '{}', together with safekeeper {}",
                               options.new_id, timeline.branch_name, options.old_id),
-                  "Choose a safekeeper that is not a member, or create one with 'helium safekeeper add'.");
+                  "Choose a safekeeper that is not a member, or create one with 'helium admin safekeeper add'.");
     }
   }
   if (added == nullptr) {

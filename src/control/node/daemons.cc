@@ -248,7 +248,7 @@ Result<Daemon> safekeeper_daemon(const state::Cluster& cluster, uint64_t id) {
       config.tenants.empty()
           ? fmt::format("Stop that program, or change the safekeeper's port in '{}/config.json'.",
                         cluster.display_path())
-          : fmt::format("Stop that program, or replace this safekeeper with 'helium safekeeper replace "
+          : fmt::format("Stop that program, or replace this safekeeper with 'helium admin safekeeper replace "
                         "{} NEW'.",
                         id);
   add_cluster_identity(cluster, daemon);

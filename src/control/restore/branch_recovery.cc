@@ -166,7 +166,7 @@ Status recover_branch(state::Cluster& cluster, const TenantTimelineId& id, bool 
   if (is_intact && timeline.branch.is_closed) return set_closed(cluster, id, false);  // A recovery was interrupted.
   if (is_intact)
     return fail(ErrorCode::kInvalid, fmt::format("branch '{}' has lost no commit", timeline.branch_name),
-                "Nothing was changed. If a single safekeeper is lost, see 'helium safekeeper replace --help'.");
+                "Nothing was changed. If a single safekeeper is lost, see 'helium admin safekeeper replace --help'.");
   if (!accepts_loss) {
     return fail(ErrorCode::kInvalid,
                 fmt::format("most safekeepers of branch '{}' are stopped or have lost it: {}", timeline.branch_name,

@@ -55,8 +55,8 @@ struct SafekeeperAddress {
   HostPort http() const { return {host, http_port}; }
 };
 
-// Active safekeepers become members of new timelines. A spare one is available to replace another (`helium safekeeper
-// replace`). The replaced one is retired, and stays in the list so that its id is never reused.
+// Active safekeepers become members of new timelines. A spare one is available to replace another (`helium admin
+// safekeeper replace`). The replaced one is retired, and stays in the list so that its id is never reused.
 BOOST_DEFINE_ENUM_CLASS(SafekeeperRole, kActive, kSpare, kRetired)
 
 struct SafekeeperConfig {

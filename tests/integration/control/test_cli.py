@@ -35,6 +35,16 @@ def test_every_command_has_help(make_cluster):
 
 
 @pytest.mark.quick
+def test_the_overview_fits_one_screen_and_names_every_command(make_cluster):
+    cluster = make_cluster(start=False)
+    overview = cluster.helium("--help")
+    assert len(overview.splitlines()) < 24 and max(map(len, overview.splitlines())) < 80
+    daily, others = overview.split("\n\n")[1:3]
+    named = re.findall(r"^  (\S+)", daily, re.M) + re.findall(r" ([a-z-]+)", others)
+    assert sorted(named) == sorted(re.findall(r"^  (\w\S*)", cluster.helium("--help-all"), re.M))
+
+
+@pytest.mark.quick
 def test_wrong_usage_ends_with_status_2(make_cluster):
     cluster = make_cluster(start=False)
     for arguments in (["frobnicate"], [], ["endpoint", "start"], ["stop", "-m", "slow"], ["init", "--bogus"],

@@ -54,7 +54,7 @@ def test_a_safekeeper_that_lost_its_disk_is_reported_for_every_branch(cluster):
     found = findings(cluster)
     assert {key: each["wal_copies"] for key, each in found.items()} == {("main", "few WAL copies"): 2,
                                                                         ("sleeping", "few WAL copies"): 2}
-    assert re.search(r"problem .* main .* 2 .*helium safekeeper replace 1", cluster.helium("status"))
+    assert re.search(r"problem .* main .* 2 .*helium admin safekeeper replace 1", cluster.helium("status"))
     problems = doctor_lines(cluster, "problem", 1)
     assert "branch 'main'" in problems and "branch 'sleeping'" in problems and "safekeeper 1 has lost its copy" in problems
     wait_for_gauge(cluster, "branch_wal_copies", cluster.main_id, 2)

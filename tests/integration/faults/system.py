@@ -54,7 +54,7 @@ class System:
         self.killed = set()
         self.frozen = []  # pids
         self.starting = []  # (endpoint, process of `helium endpoint start`)
-        self.replacing = None  # (arguments, process) of `helium safekeeper replace`
+        self.replacing = None  # (arguments, process) of `helium admin safekeeper replace`
 
     # --- members of the cluster
 

@@ -1,4 +1,4 @@
-"""Tests `helium safekeeper list|status|dump|verify`, and the same information over HTTP and in metrics."""
+"""Tests `helium admin safekeeper list|status|dump|verify`, and the same information over HTTP and in metrics."""
 
 import json
 import re
@@ -56,7 +56,7 @@ def test_list_and_status(cluster):
                "the pageserver to connect as a reader")
     assert cluster.main_id in cluster.helium("safekeeper", "status", "1", "--timeline", "main")
     assert "no branch 'nope'" in cluster.expect_error("safekeeper", "status", "1", "--timeline", "nope")
-    assert "helium safekeeper status 1" in cluster.expect_error("safekeeper", "status", "1", "--timeline", "0" * 31 + "1")
+    assert "helium admin safekeeper status 1" in cluster.expect_error("safekeeper", "status", "1", "--timeline", "0" * 31 + "1")
 
 
 def test_status_of_a_stopped_safekeeper(cluster):
