@@ -17,6 +17,7 @@
 #include "control/clients/timelines.h"
 #include "cli/commands/backup.h"
 #include "common/base/text/json.h"
+#include "control/core/shares/reconciler_queue.h"
 
 namespace helium::cli {
 namespace {
@@ -124,6 +125,26 @@ json recovery_point_overview(const state::Cluster& cluster) {
           {"timelines", timelines}};
 }
 
+// The list is empty if the leader does not respond, which the status of the daemons and nodes shows.
+json fetch_reconcilers(const state::ClusterConfig& config) {
+  const HostPort address{config.host, config.control.listen.http_port};
+  return parse_json(
+      http::expect_ok(http::request(address, "GET", "/v1/reconcilers", "", std::chrono::seconds(2))).value_or("[]"));
+}
+
+void print_reconciler_problems(const json& reconcilers) {
+  constexpr int64_t kLongRunSeconds = 60;
+  std::vector<std::vector<std::string>> rows;
+  for (const auto& each : reconcilers.get<std::vector<control::ReconcilerStatus>>()) {
+    const std::string problem =
+        each.running_seconds >= kLongRunSeconds ? fmt::format("running for {} s", *each.running_seconds) : each.error;
+    if (!problem.empty())
+      rows.push_back(
+          {each.name, each.seconds_since_run ? fmt::format("{} s ago", *each.seconds_since_run) : "-", problem});
+  }
+  if (!rows.empty()) print_to(stdout, "\n{}", format_table({"RECONCILER", "LAST RUN", "PROBLEM"}, rows));
+}
+
 Result<json> overview(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   std::error_code ignored;
@@ -139,6 +160,7 @@ Result<json> overview(const state::Cluster& cluster) {
     page["endpoints"].push_back(endpoint_overview(cluster, endpoint));
   auto tenant_problems = clients::find_tenant_problems(config);
   page["findings"] = branch_findings(cluster);
+  page["reconcilers"] = fetch_reconcilers(config);
   page["recovery_point"] = recovery_point_overview(cluster);
   page["state_backup"] = state_backup_overview(cluster);
   for (const state::TenantConfig& tenant : config.tenants) {
@@ -226,6 +248,7 @@ Status cluster_status(bool as_json) {
   print_overview_table(page["endpoints"], {"ENDPOINT", "ID", "PROJECT", "BRANCH", "MODE", "ADDRESS", "LAG", "STATUS"},
                        {"name", "id", "project", "branch_name", "mode", "address", "lag_bytes", "status"});
   print_overview_table(page["operations"], {"UNFINISHED OPERATION", "STEP", "WAITS BECAUSE"}, {"id", "step", "error"});
+  print_reconciler_problems(page["reconcilers"]);
   print_overview_table(page["findings"], {"SEVERITY", "PROJECT", "BRANCH", "WAL COPIES", "FINDING"},
                        {"severity", "project", "branch_name", "wal_copies", "message"});
   return {};

@@ -7,31 +7,19 @@
 #include <sys/file.h>
 
 #include "common/base/daemon.h"
-#include "common/base/heap.h"
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/threads/periodic_task.h"
-#include "control/api/access/derived_access.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/endpoints/endpoint_node.h"
 #include "control/core/housekeeper.h"
-#include "control/core/endpoints/hung_agents.h"
 #include "control/core/endpoints/routes.h"
-#include "control/core/saved_caches/cache_budget.h"
-#include "control/core/webhooks/dispatcher.h"
 #include "control/core/webhooks/events.h"
 #include "control/api/admission.h"
-#include "control/core/safekeeper_repair.h"
-#include "control/core/tokens/jwks_fetch.h"
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
-#include "control/api/console/background.h"
 #include "control/api/console/site.h"
 #include "control/api/endpoint_metrics.h"
-#include "control/api/health_meter.h"
 #include "control/api/input.h"
-#include "control/api/handlers/schedules.h"
-#include "control/api/storage_meter.h"
 #include "common/http/basic_server.h"
 #include "control/api/large_bodies.h"
 #include "common/http/server.h"
@@ -39,8 +27,6 @@
 #include "common/wire/route.h"
 #include "control/core/admin_socket.h"
 #include "control/core/endpoints/endpoint_records.h"
-#include "control/core/endpoints/running_endpoints.h"
-#include "control/backup/state_upload.h"
 #include "control/node/leader/election.h"
 #include "control/node/leader/forwarding.h"
 #include "control/node/leadership.h"
@@ -50,9 +36,7 @@
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
 #include "control/state/etcd/replica.h"
-#include "control/core/units/local_limits.h"
-#include "control/core/units/unit_meter.h"
-#include "control/core/frozen/freezer.h"
+#include "control/api/reconcilers.h"
 
 namespace helium::api {
 namespace {
@@ -103,122 +87,6 @@ class ControlMetrics {
                                  .Add({});
   std::map<prometheus::Counter*, std::chrono::steady_clock::time_point> last_ran_;
 };
-
-// Copies the ALTER SYSTEM settings of the endpoints that run, or have just stopped, to control.db. A failure is retried
-// at the next call, or at the endpoint's next start.
-void import_changed_settings(const state::Cluster& cluster, control::RunningEndpoints& running) {
-  std::vector<control::Endpoint> stopped;
-  std::vector<control::Endpoint> endpoints = running.list(cluster, &stopped);
-  endpoints.insert(endpoints.end(), stopped.begin(), stopped.end());
-  for (const control::Endpoint& each : endpoints) {
-    // The controller learns of a change on another node.
-    if (control::is_local(cluster.config, each)) (void)control::import_system_settings(cluster, each);
-  }
-}
-
-// Starts a task that calls `work` with `state` at once, and then at intervals.
-template <typename State, typename Work>
-PeriodicTask repeat(std::chrono::seconds interval, std::shared_ptr<State> state, Work work) {
-  return {interval, PeriodicTask::FirstRun::kImmediately, [state, work]() mutable { work(*state); }};
-}
-
-std::vector<PeriodicTask> start_background_tasks(control::Engine& engine, ControlMetrics& metrics) {
-  std::vector<PeriodicTask> tasks;
-  const auto housekeep = [last_error = std::string()](control::Housekeeper& housekeeper) mutable {
-    const Status done = housekeeper.tick();
-    if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
-      log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
-  };
-  tasks.push_back(repeat(
-      1s,
-      std::make_shared<control::Housekeeper>(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics)),
-      housekeep));
-  // Resume the operations of commands that died before they had handed them over. A failure is retried next time.
-  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
-    if (const auto cluster = engine.borrow_cluster()) (void)engine.resume(**cluster);
-  });
-  tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] {
-    if (const auto cluster = engine.borrow_cluster()) (void)nodes::maintain_nodes(**cluster);  // It is retried.
-  });
-  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
-    if (const auto cluster = engine.borrow_cluster()) (void)end_grants_without_source(**cluster);  // It is retried.
-  });
-  // Remove what jobs have left behind. A failure is retried next time.
-  tasks.emplace_back(2s, PeriodicTask::FirstRun::kImmediately, [&engine] {
-    const state::UnixMillis now = state::unix_millis();
-    if (const auto cluster = engine.borrow_cluster()) {
-      jobs::remove_old_jobs(**cluster, now);
-      (void)jobs::remove_abandoned_computes(**cluster);
-    }
-  });
-  tasks.emplace_back(1s, PeriodicTask::FirstRun::kImmediately, [&engine] { merges::start_waiting_jobs(engine); });
-  tasks.emplace_back(5s, PeriodicTask::FirstRun::kImmediately,
-                     [&engine, tenants = state::TenantFilter(merges::has_hidden_snapshots)]() mutable {
-                       merges::clean_up_merge_requests(engine, tenants);
-                     });
-  // Take scheduled snapshots. Errors of tick() are ignored, because the Housekeeper task logs the same failures.
-  tasks.push_back(
-      repeat(5s, std::make_shared<Scheduler>(engine), [](Scheduler& scheduler) { (void)scheduler.tick(); }));
-  tasks.push_back(
-      repeat(1s, std::make_shared<control::HungAgentMonitor>(engine), [&engine](control::HungAgentMonitor& hung) {
-        if (const auto cluster = engine.borrow_cluster()) hung.replace_hung(**cluster);
-      }));
-  tasks.push_back(repeat(5s, std::make_shared<StorageMeter>(engine, *metrics.registry), [&engine](StorageMeter& meter) {
-    if (const auto cluster = engine.borrow_cluster()) meter.measure(**cluster);
-  }));
-  const auto check_storage = [&engine,
-                              repair = std::make_shared<control::SafekeeperRepair>(engine)](HealthMeter& meter) {
-    const auto cluster = engine.borrow_cluster();
-    if (!cluster) return;
-    repair->observe(**cluster, meter.measure(**cluster));
-  };
-  tasks.push_back(repeat(5s, std::make_shared<HealthMeter>(*metrics.registry), check_storage));
-  tasks.push_back(
-      repeat(1s, std::make_shared<control::RunningEndpoints>(), [&engine](control::RunningEndpoints& running) {
-        if (const auto cluster = engine.borrow_cluster()) import_changed_settings(**cluster, running);
-      }));
-  tasks.push_back(
-      repeat(kSampleInterval, std::make_shared<control::RunningEndpoints>(),
-             [&engine, jobs = std::make_shared<control::BackgroundWork>(engine)](control::RunningEndpoints& running) {
-               if (const auto cluster = engine.borrow_cluster()) sample_running_endpoints(**cluster, running, *jobs);
-             }));
-  tasks.push_back(repeat(1s, std::make_shared<control::RunningEndpoints>(),
-                         [&engine, freezer = control::Freezer()](control::RunningEndpoints& running) mutable {
-                           const auto cluster = engine.borrow_cluster();
-                           if (!cluster) return;
-                           // With nodes, each helium_node updates the limits on its machine.
-                           if (const state::ClusterConfig& config = (*cluster)->config; config.nodes.empty()) {
-                             const auto limited = config.compute_limits.enabled ? running.list(**cluster)
-                                                                                : std::vector<control::Endpoint>();
-                             control::update_limits(**cluster, limited);
-                             freezer.tick(**cluster, limited);
-                           }
-                           control::unit_meter().measure(**cluster);
-                         }));
-  tasks.emplace_back(60s, PeriodicTask::FirstRun::kImmediately, [&engine] {
-    if (const auto cluster = engine.borrow_cluster()) upload_audit_log(**cluster);
-  });
-  tasks.push_back(repeat(1s, std::make_shared<backup::ContinuousUpload>(), [&engine](backup::ContinuousUpload& upload) {
-    if (const auto cluster = engine.borrow_cluster()) upload.tick(**cluster);
-  }));
-  tasks.push_back(
-      repeat(2s, std::make_shared<control::JwksRefresher>(engine), [](control::JwksRefresher& keys) { keys.tick(); }));
-  tasks.push_back(repeat(1s, std::make_shared<control::WebhookDispatcher>(engine),
-                         [](control::WebhookDispatcher& webhooks) { webhooks.tick(); }));
-  tasks.push_back(repeat(5s, std::make_shared<control::SavedCacheBudget>(),
-                         [&engine, running = control::RunningEndpoints()](control::SavedCacheBudget& budget) mutable {
-                           const auto cluster = engine.borrow_cluster();
-                           if (!cluster || !(*cluster)->config.nodes.empty())
-                             return;  // With nodes, each helium_node does this.
-                           std::vector<control::Endpoint> stopped;
-                           for (const control::Endpoint& each : running.list(**cluster, &stopped))
-                             budget.on_endpoint_used(each.name);
-                           for (const control::Endpoint& each : stopped) budget.on_endpoint_used(each.name);
-                           budget.enforce(**cluster);
-                         }));
-  tasks.emplace_back(60s, PeriodicTask::FirstRun::kAfterInterval, release_free_heap_memory);
-  return tasks;
-}
 
 Status prepare_to_lead(state::Cluster& cluster, control::Engine& engine, nodes::RouteFeed& route_feed,
                        const DirWatch& dir) {
@@ -273,7 +141,12 @@ Status serve_cluster() {
   ControlMetrics metrics;
   nodes::NodeReports node_reports;
   controller::Controller placement(engine, node_reports, *metrics.registry);
+  ThreadPool reconciler_threads(/*max_threads=*/64);
+  control::ReconcilerQueue reconcilers(std::bind_front(&ThreadPool::submit, &reconciler_threads));
   http::Server status(metrics.registry);
+  status.route("GET", "/v1/reconcilers", node::on_leader("reconcilers", [&](const http::Request&) {
+                 return http::Response{200, control::json_text(reconcilers.statuses())};
+               }));
   placement.add_routes(status);
   nodes::add_node_routes(status, engine, node_reports);
   nodes::RouteFeed route_feed(engine);
@@ -347,7 +220,10 @@ Status serve_cluster() {
   const bool delays_tasks =
       cluster.config.nodes.empty() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
   if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
-  const std::vector<PeriodicTask> tasks = start_background_tasks(engine, metrics);
+  control::Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
+  add_reconcilers(reconcilers, engine, housekeeper, *metrics.registry);
+  // The loop below reads the state, which must not delay the reconcilers.
+  const PeriodicTask timer(100ms, PeriodicTask::FirstRun::kImmediately, [&] { reconcilers.start_due(); });
   placement.start();
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 

@@ -83,6 +83,21 @@ def test_a_typo_in_the_configuration_is_reported_and_stops_no_wake(api):
     assert file.read_text() == text
 
 
+def test_status_shows_a_reconciler_until_it_succeeds_again(api):
+    def reconcilers():
+        return {each["name"]: each["error"] for each in api.cluster.status()["reconcilers"] if "seconds_since_run" in each}
+
+    # A webhook ends with the key that has created it, so this reconciler reads the keys.
+    api("POST", f"{api.project().project}/webhooks", {"webhook": {"url": "https://example.invalid/", "events": ["merge_request.merged"]}})
+    api.cluster.state_sql("INSERT INTO documents (kind, id, owner, body) VALUES ('api_key', 'damaged', '', '[]')")
+    try:
+        wait_until(lambda: "could not decode" in reconcilers().get("derived access", ""), 60, "the error", 0.5)
+        assert "derived access" in api.cluster.helium("status")
+    finally:
+        api.cluster.state_sql("DELETE FROM documents WHERE id = 'damaged'")
+    wait_until(lambda: not reconcilers()["derived access"], 60, "the next run", 0.5)
+
+
 def test_a_project_keeps_its_newest_1000_finished_operations(api):
     main = api.project()
     api.cluster.state_sql("""WITH RECURSIVE copies(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copies WHERE n < 1100)

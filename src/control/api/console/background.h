@@ -15,6 +15,6 @@ inline constexpr std::chrono::seconds kSampleInterval{15};
 void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running,
                               control::BackgroundWork& jobs);
 // Copies new audit entries to the object store. After an error, the next call tries again.
-void upload_audit_log(const state::Cluster& cluster);
+Status upload_audit_log(const state::Cluster& cluster);
 
 }  // namespace helium::api

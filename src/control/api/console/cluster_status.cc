@@ -119,15 +119,13 @@ json describe_cluster(Call& call) {
 
 }  // namespace
 
-void upload_audit_log(const state::Cluster& cluster) {
-  const Status uploaded = people::archive_audit_log(cluster, [&]() -> Result<std::shared_ptr<ObjectStore>> {
+Status upload_audit_log(const state::Cluster& cluster) {
+  return people::archive_audit_log(cluster, [&]() -> Result<std::shared_ptr<ObjectStore>> {
     const std::optional<StoreLocation> location = cluster.object_store();
     if (!location) return nullptr;
     HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store, open_store(*location));
     return fenced_store(store, std::make_shared<Marker>(store, state::control_marker_options(cluster, *location)));
   });
-  // This is not a warning, because the storage daemons already warn of an object store that does not work.
-  if (!uploaded) log::info("could not upload the audit log, retrying later", {{"error", uploaded.error()}});
 }
 
 Routes cluster_routes() {

@@ -1,0 +1,124 @@
+#include "control/api/reconcilers.h"
+
+#include "common/base/heap.h"
+#include "control/api/access/derived_access.h"
+#include "control/api/console/background.h"
+#include "control/api/handlers/schedules.h"
+#include "control/api/health_meter.h"
+#include "control/api/storage_meter.h"
+#include "control/backup/state_upload.h"
+#include "control/core/endpoints/endpoint_node.h"
+#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/endpoints/hung_agents.h"
+#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/frozen/freezer.h"
+#include "control/core/safekeeper_repair.h"
+#include "control/core/saved_caches/cache_budget.h"
+#include "control/core/tokens/jwks_fetch.h"
+#include "control/core/units/local_limits.h"
+#include "control/core/units/unit_meter.h"
+#include "control/core/webhooks/dispatcher.h"
+#include "control/jobs/computes.h"
+#include "control/merges/merge_runner.h"
+#include "control/nodes/node_api.h"
+
+namespace helium::api {
+namespace {
+
+using control::RunningEndpoints;
+
+// Copies the ALTER SYSTEM settings of the endpoints that run, or have just stopped, to control.db.
+Status import_changed_settings(RunningEndpoints& running, const state::Cluster& cluster) {
+  std::vector<control::Endpoint> stopped;
+  std::vector<control::Endpoint> endpoints = running.list(cluster, &stopped);
+  endpoints.insert(endpoints.end(), stopped.begin(), stopped.end());
+  Status status;
+  for (const control::Endpoint& each : endpoints) {
+    // The controller learns of a change on another node.
+    if (control::is_local(cluster.config, each))
+      keep_first_error(status, control::import_system_settings(cluster, each));
+  }
+  return status;
+}
+
+void apply_compute_limits(control::Freezer& freezer, RunningEndpoints& running, state::Cluster& cluster) {
+  if (cluster.config.nodes.empty()) {  // With nodes, each helium_node does this.
+    const auto limited =
+        cluster.config.compute_limits.enabled ? running.list(cluster) : std::vector<control::Endpoint>();
+    control::update_limits(cluster, limited);
+    freezer.tick(cluster, limited);
+  }
+  control::unit_meter().measure(cluster);
+}
+
+void limit_saved_caches(control::SavedCacheBudget& budget, RunningEndpoints& running, state::Cluster& cluster) {
+  if (!cluster.config.nodes.empty()) return;  // With nodes, each helium_node does this.
+  std::vector<control::Endpoint> stopped;
+  for (const control::Endpoint& each : running.list(cluster, &stopped)) budget.on_endpoint_used(each.name);
+  for (const control::Endpoint& each : stopped) budget.on_endpoint_used(each.name);
+  budget.enforce(cluster);
+}
+
+template <typename Work, typename... Arguments>
+Status status_of_call(Work& work, Arguments&... arguments) {
+  if constexpr (std::is_void_v<std::invoke_result_t<Work&, Arguments&...>>) {
+    std::invoke(work, arguments...);
+  } else {
+    HELIUM_TRY(std::invoke(work, arguments...));
+  }
+  return {};
+}
+
+}  // namespace
+
+void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, control::Housekeeper& housekeeper,
+                     prometheus::Registry& metrics) {
+  using namespace std::chrono_literals;
+  using std::make_shared;
+  // `work` gets the objects to which `kept` points, and then the current cluster if it takes one.
+  const auto add = [&](const char* name, std::chrono::seconds interval, auto work, auto... kept) {
+    queue.add(name, interval, [&engine, work, kept...]() -> Status {
+      if constexpr (std::is_invocable_v<decltype(work), decltype(*kept)...>) {
+        return status_of_call(work, *kept...);
+      } else {
+        HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
+        return status_of_call(work, *kept..., *cluster);
+      }
+    });
+  };
+  const auto running = [] { return make_shared<RunningEndpoints>(); };
+  const auto remove_old_jobs = [](state::Cluster& cluster) {
+    jobs::remove_old_jobs(cluster, state::unix_millis());
+    return jobs::remove_abandoned_computes(cluster);
+  };
+  const auto check_storage = [](HealthMeter& meter, control::SafekeeperRepair& repair, state::Cluster& cluster) {
+    repair.observe(cluster, meter.measure(cluster));
+  };
+  const auto sample = [](RunningEndpoints& endpoints, control::BackgroundWork& work, state::Cluster& cluster) {
+    sample_running_endpoints(cluster, endpoints, work);
+  };
+  add("housekeeping", 1s, &control::Housekeeper::tick, &housekeeper);
+  add("interrupted operations", 2s, &control::Engine::resume, &engine);
+  add("nodes", 1s, nodes::maintain_nodes);
+  add("derived access", 2s, end_grants_without_source);
+  add("old jobs", 2s, remove_old_jobs);
+  add("waiting merges", 1s, merges::start_waiting_jobs, &engine);
+  add("ended merges", 5s, merges::clean_up_merge_requests, &engine,
+      make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
+  add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
+  add("hung agents", 1s, &control::HungAgentMonitor::replace_hung, make_shared<control::HungAgentMonitor>(engine));
+  add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
+  add("storage health", 5s, check_storage, make_shared<HealthMeter>(metrics),
+      make_shared<control::SafekeeperRepair>(engine));
+  add("system settings", 1s, import_changed_settings, running());
+  add("charts", kSampleInterval, sample, running(), make_shared<control::BackgroundWork>(engine));
+  add("compute limits", 1s, apply_compute_limits, make_shared<control::Freezer>(), running());
+  add("audit log upload", 60s, upload_audit_log);
+  add("state upload", 1s, &backup::ContinuousUpload::tick, make_shared<backup::ContinuousUpload>());
+  add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));
+  add("webhooks", 1s, &control::WebhookDispatcher::tick, make_shared<control::WebhookDispatcher>(engine));
+  add("saved caches", 5s, limit_saved_caches, make_shared<control::SavedCacheBudget>(), running());
+  add("free memory", 60s, release_free_heap_memory);
+}
+
+}  // namespace helium::api
