@@ -47,7 +47,6 @@ inline constexpr LockMode kLockModes[] = {{"ROW EXCLUSIVE", "RowExclusiveLock", 
                                           {"SHARE ROW EXCLUSIVE", "ShareRowExclusiveLock", "writes"},
                                           {"EXCLUSIVE", "ExclusiveLock", "writes"},
                                           {"ACCESS EXCLUSIVE", "AccessExclusiveLock", "reads and writes"}};
-inline constexpr size_t kShareLock = 2, kExclusiveLock = 4;
 
 // The relations of users before a merge has changed anything. Errors: those of the session.
 class RelationsBefore {
