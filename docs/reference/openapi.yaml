@@ -38,7 +38,7 @@ tags:
   - {name: API keys}
   - {name: Webhooks}
   - name: JWKS
-    description: Helium only stores this list for your own gateway. It never fetches the URLs or accepts a JWT.
+    description: The key sets with which the proxy [verifies tokens](../guides/jwt.md).
   - name: Account
     description: Neon's clients request these routes. A cluster has one region.
   - {name: People}
@@ -109,8 +109,7 @@ paths:
                     pg_version:
                       type: integer
                       description: >-
-                        The major version of PostgreSQL. The default is 15 if that is installed, and otherwise the
-                        newest installed version.
+                        The major version of PostgreSQL. The default is the newest installed version.
                     locale:
                       type: string
                       description: >-
@@ -3269,6 +3268,7 @@ paths:
             application/json:
               schema:
                 type: object
+                required: [access, roles, databases, default_role, default_database, can_create_editor_role, connection]
                 properties:
                   access: {type: string, enum: [none, read_only, read_write], description: What the caller may do.}
                   roles:
@@ -3276,6 +3276,7 @@ paths:
                     description: The roles that can log in.
                     items:
                       type: object
+                      required: [name, has_stored_password]
                       properties:
                         name: {type: string, description: The name.}
                         has_stored_password: {type: boolean, description: Whether a ticket needs no password.}
@@ -3284,6 +3285,7 @@ paths:
                     description: The databases.
                     items:
                       type: object
+                      required: [name, owner_name]
                       properties:
                         name: {type: string, description: The name.}
                         owner_name: {type: string, description: The owner.}
@@ -3294,6 +3296,7 @@ paths:
                     type: object
                     nullable: true
                     description: Null if the branch has no primary.
+                    required: [endpoint_id, host, pooler_host, port]
                     properties:
                       endpoint_id: {type: string, description: The primary's id.}
                       host: {type: string, description: The host name.}
@@ -3302,6 +3305,7 @@ paths:
                       address:
                         type: object
                         description: Present if connection strings contain this address instead of the host name.
+                        required: [host, port, needs_tls]
                         properties:
                           host: {type: string, description: A name or an IP address.}
                           port: {type: integer, description: The port.}
@@ -3401,6 +3405,7 @@ paths:
             application/json:
               schema:
                 type: object
+                required: [from, to, now, retained_from, oldest_lsn, last_lsn, buckets]
                 properties:
                   from: {type: string, format: date-time, description: The start of the range.}
                   to: {type: string, format: date-time, description: The end of the range.}
@@ -3416,6 +3421,7 @@ paths:
                     description: The buckets.
                     items:
                       type: object
+                      required: [time, lsn, wal_bytes]
                       properties:
                         time: {type: string, format: date-time, description: The start of the bucket.}
                         lsn:
@@ -3801,6 +3807,7 @@ components:
   schemas:
     Project:
       type: object
+      required: [id, org_id, name, pg_version, created_at]
       properties:
         id: {type: string, description: 'The id, which is also the tenant id.'}
         name: {type: string, description: The name.}
@@ -3832,7 +3839,6 @@ components:
         provisioner: {type: string, description: 'Always `k8s-pod`, for compatibility.'}
         platform_id: {type: string, description: 'Always `helium`.'}
         owner_id: {type: string, description: The account that owns the project.}
-        org_id: {type: string, description: The organization that the project belongs to.}
         created_at: {type: string, format: date-time, description: The time of creation.}
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     ProjectSettings:
@@ -3915,6 +3921,7 @@ components:
           description: PostgreSQL settings. They apply to endpoints that you create afterwards.
     Branch:
       type: object
+      required: [id, project_id, name, default, protected, created_at]
       properties:
         id: {type: string, description: 'The id, which starts with `br-`.'}
         project_id: {type: string, description: The project.}
@@ -3939,6 +3946,7 @@ components:
         last_reset_at: {type: string, format: date-time, description: The time of the last reset or restore.}
         recovery:
           type: object
+          required: [deleted_at, recoverable_until, deletion_method]
           properties:
             deleted_at:
               type: string
@@ -4092,6 +4100,7 @@ components:
               description: PostgreSQL settings. They replace the earlier ones, and take effect at the next start.
     Endpoint:
       type: object
+      required: [id, project_id, branch_id, type, current_state, suspend_timeout_seconds, disabled]
       properties:
         id: {type: string, description: 'The id, which starts with `ep-`.'}
         project_id: {type: string, description: The project.}
@@ -4194,6 +4203,7 @@ components:
       required: [branch_id]
     DiffState:
       type: object
+      required: [branch_id, branch_name]
       properties:
         branch_id: {type: string, description: The branch or snapshot.}
         branch_name: {type: string, description: Its name.}
@@ -4202,6 +4212,7 @@ components:
         is_merge_base: {type: boolean, description: Whether the state is a merge base.}
     JobProgress:
       type: object
+      required: [phase]
       properties:
         phase: {type: string, description: The current step.}
         message: {type: string, description: What that step is doing.}
@@ -4209,11 +4220,12 @@ components:
         total: {type: integer, description: 'The size of the step, or 0 if it is unknown.'}
     Diff:
       type: object
+      required: [id, status, from, to, created_at]
       properties:
         id: {type: string, description: The id.}
         status: {type: string, enum: [running, finished, failed, canceled], description: The status.}
         progress: {$ref: '#/components/schemas/JobProgress'}
-        error: {type: object, properties: {message: {type: string, description: Why the work has failed.}}}
+        error: {type: object, required: [message], properties: {message: {type: string, description: Why the work has failed.}}}
         created_at: {type: string, format: date-time, description: The time of the request.}
         ended_at: {type: string, format: date-time, description: The time at which the work ended.}
         expires_at: {type: string, format: date-time, description: The time at which the result is deleted.}
@@ -4225,6 +4237,7 @@ components:
         schema_only: {type: boolean, description: Whether only the schema was compared.}
         summary:
           type: object
+          required: [schema_changes, tables_changed, rows_added, rows_removed, rows_changed, not_compared]
           properties:
             schema_changes: {type: integer, description: The number of schema changes. This and the next fields need a finished diff.}
             tables_changed: {type: integer, description: The number of tables with changed rows.}
@@ -4245,6 +4258,7 @@ components:
             rows_read: {type: integer, description: The rows that were read in both states.}
     SchemaChange:
       type: object
+      required: [change, kind, name]
       properties:
         change: {type: string, enum: [added, removed, changed], description: The kind of change.}
         kind: {type: string, description: 'The kind of object, such as `table` or `index`.'}
@@ -4254,11 +4268,13 @@ components:
         new_definition: {type: string, description: Its definition in `to`.}
     DiffColumn:
       type: object
+      required: [name, type]
       properties:
         name: {type: string, description: The column's name.}
         type: {type: string, description: Its type.}
     DiffTable:
       type: object
+      required: [rows_added, rows_removed, rows_changed, id, name, columns, key]
       properties:
         id: {type: integer, description: The table's number in this diff.}
         name: {type: string, description: 'Its name with the schema, as in SQL.'}
@@ -4270,18 +4286,21 @@ components:
         rows_changed: {type: integer, description: The number of changed rows.}
     DiffSequence:
       type: object
+      required: [name, old_value, new_value]
       properties:
         name: {type: string, description: The sequence's name.}
         old_value: {type: string, nullable: true, description: 'Its value in `from`, or null if it was unused.'}
         new_value: {type: string, nullable: true, description: Its value in `to`. It can be up to 32 ahead of the last one used.}
     NotCompared:
       type: object
+      required: [kind, name, reason]
       properties:
         kind: {type: string, description: 'The kind of object, such as `unlogged_table`.'}
         name: {type: string, description: The object's name. It can be empty.}
         reason: {type: string, description: Why it was not compared.}
     DiffRow:
       type: object
+      required: [change, old, new, changed_columns, count]
       properties:
         change: {type: string, enum: [added, removed, changed], description: The kind of change.}
         old:
@@ -4299,6 +4318,9 @@ components:
         count: {type: integer, description: The number of equal rows. It exceeds 1 only in a table without a key.}
     MergeRequest:
       type: object
+      required: [id, kind, title, description, source_branch_id, source_branch_name, target_branch_id, target_branch_name,
+                 database_name, role_name, tables, status, revision, conflict_count, approval, created_by, created_at,
+                 updated_at]
       properties:
         id: {type: string, description: The id.}
         kind: {type: string, enum: [merge, restore_table, revert_transaction, revert_merge], description: The kind.}
@@ -4324,6 +4346,7 @@ components:
         progress: {$ref: '#/components/schemas/JobProgress'}
         error:
           type: object
+          required: [message]
           properties:
             message: {type: string, description: 'Why the request has failed or is blocked, or why the last attempt to merge changed nothing.'}
         source:
@@ -4333,6 +4356,7 @@ components:
             lsn: {type: string, description: Its LSN.}
         base:
           type: object
+          required: [lsn, kind]
           properties:
             branch_id: {type: string, description: A branch whose history has the base.}
             lsn: {type: string, description: Its LSN.}
@@ -4348,6 +4372,7 @@ components:
         scripts:
           type: object
           description: The SQL that Helium has generated.
+          required: [before, after]
           properties:
             before: {type: string, description: SQL that runs before the rows are written.}
             after: {type: string, description: SQL that runs after the rows are written.}
@@ -4358,6 +4383,7 @@ components:
         digest: {type: string, description: 'The SHA-256 of the rehearsed diff, the stored code, the SQL, the rules, the choices, the database and the role. An approval is valid for one digest.'}
         approval:
           type: object
+          required: [required, approved]
           properties:
             required: {type: boolean, description: Whether the request is open and its target is protected.}
             approved: {type: boolean, description: Whether an admin has approved this revision.}
@@ -4377,30 +4403,62 @@ components:
         enum_values: {type: array, items: {type: string}, description: SQL that adds enum values. It is committed before the merge.}
         tables: {type: array, items: {$ref: '#/components/schemas/MergeCounts'}, description: The changed tables.}
         totals: {$ref: '#/components/schemas/MergeCounts'}
-        sequences: {type: array, items: {type: object}, description: 'The sequences that are advanced, with `schema`, `name`, `from` and `to`.'}
+        sequences: {type: array, items: {$ref: '#/components/schemas/MergeSequence'}, description: 'The sequences that are advanced, with `schema`, `name`, `from` and `to`.'}
         problems:
           type: array
-          items: {type: object}
-          description: >-
-            Why the merge is blocked. Each has `kind` and `message`, and may have `hint`, `object`, `constraint` and `detail`. If
-            `acceptable` is true, its kind can be listed in `accept`.
-        accepted: {type: array, items: {type: object}, description: The problems that were found and accepted.}
+          items: {$ref: '#/components/schemas/MergeProblem'}
+          description: Why the merge is blocked.
+        accepted: {type: array, items: {$ref: '#/components/schemas/MergeProblem'}, description: The problems that were found and accepted.}
         locks:
           type: array
-          items: {type: object}
-          description: >-
-            The relations that the merge locks against others or rewrites. Each has `schema`, `name`, `kind`, `mode`, `blocks`
-            and `rewritten`.
+          items: {$ref: '#/components/schemas/MergeLock'}
+          description: The relations that the merge locks against others or rewrites.
         locked_ms: {type: integer, description: How many milliseconds the locks were held.}
         stored_code:
           type: array
-          items: {type: object}
+          items: {$ref: '#/components/schemas/MergeNote'}
           description: >-
             The triggers, functions and other code that the scripts create or change, and that will later run with the rights of
-            other roles, and the scripts' changes to roles. Each has `object` and `reason`.
-        not_merged: {type: array, items: {type: object}, description: 'What the merge leaves out, with `object` and `reason`.'}
+            other roles, and the scripts' changes to roles.
+        not_merged: {type: array, items: {$ref: '#/components/schemas/MergeNote'}, description: 'What the merge leaves out, with `object` and `reason`.'}
+    MergeProblem:
+      type: object
+      required: [kind, message]
+      properties:
+        kind: {type: string, description: The kind of problem.}
+        message: {type: string, description: What is wrong.}
+        hint: {type: string, description: What to do.}
+        object: {type: string, description: The table or other object.}
+        constraint: {type: string, description: The violated constraint.}
+        detail: {type: string, description: The message of PostgreSQL. It can contain values of rows.}
+        acceptable: {type: boolean, description: Whether the kind can be listed in `accept`.}
+    MergeLock:
+      type: object
+      required: [schema, name, kind, mode, blocks, rewritten]
+      properties:
+        schema: {type: string, description: The relation's schema.}
+        name: {type: string, description: Its name.}
+        kind: {type: string, description: 'Such as `table` or `sequence`.'}
+        mode: {type: string, description: The lock mode.}
+        blocks: {type: string, enum: [reads and writes, writes, writes of the changed rows, schema changes], description: What must wait.}
+        rewritten: {type: boolean, description: Whether the merge rewrites the table.}
+    MergeSequence:
+      type: object
+      required: [schema, name, from, to]
+      properties:
+        schema: {type: string, description: The sequence's schema.}
+        name: {type: string, description: Its name.}
+        from: {type: string, description: Its value before the merge.}
+        to: {type: string, description: Its value afterwards.}
+    MergeNote:
+      type: object
+      required: [object, reason]
+      properties:
+        object: {type: string, description: What the note is about.}
+        reason: {type: string, description: What the reviewer should know.}
     MergeCounts:
       type: object
+      required: [inserted, updated, deleted, equal, conflicts, unresolved]
       properties:
         schema: {type: string, description: The table's schema. The totals have none.}
         name: {type: string, description: The table's name.}
@@ -4412,6 +4470,7 @@ components:
         unresolved: {type: integer, description: The conflicts without a resolution.}
     MergeConflict:
       type: object
+      required: [id, version, schema, table, kind, key, columns, conflicting_columns, base, source, target, resolution, stale]
       properties:
         id: {type: string, description: 'The id, which is the same in every rehearsal. A row that both sides changed without a conflict has none.'}
         version: {type: string, description: It changes when one of the three rows does.}
@@ -4427,8 +4486,8 @@ components:
         target: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The row in the target.'}
         truncated: {type: array, items: {type: string}, description: The columns whose values were cut at 16 kB.}
         count: {type: integer, description: The number of rows in a conflict of a whole table.}
-        choices: {type: array, items: {type: string}, description: 'The valid choices, if they are limited.'}
-        resolution: {type: string, nullable: true, description: The choice that was applied.}
+        choices: {type: array, items: {type: string, enum: [source, target, edit]}, description: 'The valid choices, if they are limited.'}
+        resolution: {type: string, nullable: true, enum: [source, target, edit], description: The choice that was applied.}
         resolved_values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'The values of the choice `edit`.'}
         stale: {type: boolean, description: Whether a resolution is void because the rows have changed since.}
     MergeRule:
@@ -4447,11 +4506,12 @@ components:
         values: {type: object, nullable: true, additionalProperties: {type: string, nullable: true}, description: 'For `edit`, the new values as text. A conflicting column that you omit follows `resolve_all`. Without that, and in a `serial_key` conflict, it keeps the value of the target.'}
     RowHistory:
       type: object
+      required: [id, status]
       properties:
         id: {type: string, description: The id.}
         status: {type: string, enum: [running, finished, failed, canceled], description: The status.}
         progress: {$ref: '#/components/schemas/JobProgress'}
-        error: {type: object, properties: {message: {type: string, description: Why the work has failed.}}}
+        error: {type: object, required: [message], properties: {message: {type: string, description: Why the work has failed.}}}
         created_at: {type: string, format: date-time, description: The time of the request.}
         ended_at: {type: string, format: date-time, description: The time at which the work ended.}
         expires_at: {type: string, format: date-time, description: The time at which the result is deleted.}
@@ -4473,6 +4533,7 @@ components:
             read.
     RowVersion:
       type: object
+      required: [change, values, changed_columns, xid, lsn, committed_at]
       properties:
         change:
           type: string
@@ -4523,6 +4584,7 @@ components:
       required: [frequency]
     Operation:
       type: object
+      required: [id, project_id, action, status, total_duration_ms, created_at]
       properties:
         id: {type: string, description: The id.}
         project_id: {type: string, description: The project.}
@@ -4634,6 +4696,7 @@ components:
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     User:
       type: object
+      required: [id, email, name, is_operator, has_password, needs_current_password, is_sso, organizations]
       properties:
         id: {type: string, description: The id.}
         email: {type: string, description: The email address. It is empty for the built-in operator.}
@@ -4649,6 +4712,7 @@ components:
           description: The user's organizations.
           items:
             type: object
+            required: [id, name, role]
             properties:
               id: {type: string, description: The id.}
               name: {type: string, description: The name.}

@@ -72,10 +72,10 @@ def fields(schema, prefix=""):
             yield prefix + name, field, name in schema.get("required", [])
 
 
-def table(heading, rows):
+def table(heading, rows, required="**Required.**"):
     lines = [f"| {heading} | Type | Description |", "| --- | --- | --- |"]
     for name, schema, is_required in rows:
-        sentences = ["**Required.**" if is_required else "", schema.get("description", "")]
+        sentences = [required if is_required else "", schema.get("description", "")]
         if "default" in schema:
             sentences.append("Default: `{}`.".format(json.dumps(schema["default"]).strip('"')))
         lines.append(f"| `{name}` | {type_text(schema)} | {' '.join(filter(None, sentences))} |")
@@ -114,7 +114,7 @@ def render():
                 blocks += operation_blocks(method, path, operation)
     blocks.append("## Objects")
     for name, schema in description["components"]["schemas"].items():
-        blocks += [f"### {name}", table("Field", fields(schema))]
+        blocks += [f"### {name}", table("Field", fields(schema), "Always present.")]
     return "\n\n".join(filter(None, blocks)) + "\n"
 
 
