@@ -4351,6 +4351,7 @@ components:
             message: {type: string, description: 'Why the request has failed or is blocked, or why the last attempt to merge changed nothing.'}
         source:
           type: object
+          required: [lsn]
           properties:
             branch_id: {type: string, description: The branch of the pinned state.}
             lsn: {type: string, description: Its LSN.}
