@@ -63,6 +63,7 @@ Status supervise(const state::Cluster& cluster) {
 Status run_service(bool is_already_started) {
   block_stop_signals();
   const ReadyNotification ready;
+  state::Cluster::ignores_invalid_edits = is_already_started;
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
   if (is_already_started) return supervise(cluster);
   const Status started = start_cluster(true);

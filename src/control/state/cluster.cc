@@ -195,7 +195,8 @@ Status Cluster::read_config_file(bool is_first_read) {
   if (!files.config_edit() && is_first_read && !ignores_invalid_edits) {
     const Error& error = files.config_edit().error();
     return fail(error.code, fmt::format("'{}/config.json' is invalid: {}", display_path_, error.message),
-                "Correct the file, or delete it to get the previous one back. Running daemons ignore this edit.");
+                "Correct the file. To get the previous one back, delete it and run 'helium config get'. "
+                "Running daemons ignore this edit.");
   }
   return decode(text);
 }
@@ -273,7 +274,9 @@ Status Cluster::store() {
     if (on_change != nullptr) on_change(*this, changes);
     return {};
   };
-  if (const std::string text = encode_config(config); text != file_text_) {
+  if (encode_config(config) != file_text_) {
+    config.revision = std::max(config.revision, file_config_.revision + 1);
+    const std::string text = encode_config(config);
     HELIUM_TRY(StateFiles(dir_, *state_).store(kConfigFile, text, commit));
     HELIUM_ASSIGN(file_config_, decode_config(text));
     file_text_ = text;

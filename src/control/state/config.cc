@@ -37,7 +37,7 @@ HELIUM_FIELDS(PageserverConfig, id, port, http_port, advertised, disk_budget, me
 HELIUM_FIELDS(ClusterConfig, cluster_id, host, storage_broker, pageservers, last_pageserver_id, safekeepers,
               endpoint_port, pg_distrib_dir, auth, pgpass, check_redo, object_store, s3, keep_wal_mb, evict_idle_after,
               wal_upload_interval, disk_reserve_bytes, temp_limit_bytes, saved_cache_budget_bytes, control, proxy,
-              postgres, compute_limits, isolation, nodes, last_node_id, cluster_version)
+              postgres, compute_limits, isolation, nodes, last_node_id, cluster_version, revision)
 
 namespace {
 
@@ -325,13 +325,22 @@ Result<ClusterConfig> decode_config(std::string_view text) {
 Status check_config_edit(std::string_view stored_text, std::string_view edited_text) {
   HELIUM_ASSIGN(ClusterConfig edited, decode_config(edited_text));
   const Result<ClusterConfig> stored = decode_config(stored_text);
-  if (!stored) return {};
+  // A higher revision is no edit: an older copy of control.db has been put back.
+  if (!stored || edited.revision > stored->revision) return {};
   edited.unknown_fields = stored->unknown_fields;
-  const json unknown = find_unknown_fields(parse_json(edited_text), parse_json(encode_config(edited)));
+  const json written = parse_json(edited_text), understood = parse_json(encode_config(edited));
+  const json unknown = find_unknown_fields(written, understood);
   if (!unknown.is_null()) return fail(ErrorCode::kInvalid, "it has unknown keys: " + unknown.dump());
+  const json stored_values = parse_json(stored_text).flatten();
+  for (const auto& each : stored_values.items()) {
+    if (const json::json_pointer key(each.key()); understood.contains(key) && !written.contains(key))
+      return fail(ErrorCode::kInvalid, fmt::format("the key {} is missing", each.key()));
+  }
   const auto are_same = [](const auto& a, const auto& b) { return a.id == b.id && a.node == b.node; };
   for (const auto& [is_kept, rule] :
        {std::pair{edited.cluster_id == stored->cluster_id, "cluster_id cannot change"},
+        {edited.last_node_id >= stored->last_node_id && edited.last_pageserver_id >= stored->last_pageserver_id,
+         "ids cannot be used again"},
         {edited.auth == stored->auth, "authentication cannot be turned off, and 'helium auth enable' turns it on"},
         {edited.isolation.enabled == stored->isolation.enabled,
          "only 'helium cluster isolate' changes isolation.enabled"},

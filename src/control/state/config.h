@@ -269,6 +269,7 @@ struct ClusterConfig {
   uint32_t cluster_version = 0;
   // With nodes, the fields of config.json that a later release has added, as JSON. They are written back unchanged.
   std::string unknown_fields{};
+  uint64_t revision = 0;  // Cluster::store() raises it with each change of config.json.
   friend bool operator==(const ClusterConfig&, const ClusterConfig&) = default;
 
   HostPort broker() const { return {host, storage_broker.port}; }

@@ -99,6 +99,15 @@ TEST(Config, ANewerFormatIsNamed) {
   EXPECT_EQ(decoded.error().code, ErrorCode::kUnsupportedVersion);
 }
 
+TEST(Config, AFileThatIsNewerThanTheStoredOneIsNoEdit) {
+  const ClusterConfig stored = sample();
+  ClusterConfig later = stored;
+  ASSERT_TRUE(later.add_pageserver({.port = 1, .http_port = 2}));
+  EXPECT_FALSE(check_config_edit(encode_config(stored), encode_config(later)));
+  ++later.revision;
+  EXPECT_TRUE(check_config_edit(encode_config(stored), encode_config(later)));
+}
+
 TEST(Config, WrongTypesAreErrors) {
   EXPECT_FALSE(decode_config(R"({"format_version": "one"})"));
   EXPECT_FALSE(decode_config(R"({"format_version": 3, "cluster_id": "", "host": 5})"));

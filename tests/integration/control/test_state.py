@@ -70,7 +70,7 @@ def test_a_typo_in_the_configuration_is_reported_and_stops_no_wake(api):
     file = api.cluster.repo / "config.json"
     text = file.read_text()
     try:
-        for right, wrong, message in [('"auth": true', '"auht": true', "auht"), ('"auth": true,', "", "cannot be turned off"),
+        for right, wrong, message in [('"auth": true', '"auht": true', "auht"), ('"auth": true,', "", "auth is missing"),
                                       ('"https_port": 0', '"https_port": 70000', "proxy.https_port must be"),
                                       ('"id": 1', '"id": 7', "adds and removes"), (",", "", "JSON")]:
             file.write_text(text.replace(right, wrong, 1))
