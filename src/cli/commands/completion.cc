@@ -57,7 +57,9 @@ void print_completions(const CLI::App& app, const std::string& typed) {
   std::vector<std::string> all_words;
   for (std::string word; words >> word; last = word) {
     all_words.push_back(word);
-    const auto named = command->get_subcommands([&](const CLI::App* each) { return each->get_name() == word; });
+    const auto has_name = [&](const CLI::App* each) { return each->get_name() == word; };
+    auto named = command->get_subcommands(has_name);
+    if (named.empty() && command == &app) named = std::as_const(*app.get_subcommand("admin")).get_subcommands(has_name);
     if (named.empty()) continue;
     if (command == &app) group = word;
     command = named.front();

@@ -125,15 +125,16 @@ json recovery_point_overview(const state::Cluster& cluster) {
           {"timelines", timelines}};
 }
 
-// The list is empty if the leader does not respond, which the status of the daemons and nodes shows.
+// Returns null if the leader does not respond.
 json fetch_reconcilers(const state::ClusterConfig& config) {
   const HostPort address{config.host, config.control.listen.http_port};
   return parse_json(
-      http::expect_ok(http::request(address, "GET", "/v1/reconcilers", "", std::chrono::seconds(2))).value_or("[]"));
+      http::expect_ok(http::request(address, "GET", "/v1/reconcilers", "", std::chrono::seconds(2))).value_or("null"));
 }
 
 void print_reconciler_problems(const json& reconcilers) {
   constexpr int64_t kLongRunSeconds = 60;
+  if (reconcilers.is_null()) return print_line("\nThe control plane does not report on its reconcilers.");
   std::vector<std::vector<std::string>> rows;
   for (const auto& each : reconcilers.get<std::vector<control::ReconcilerStatus>>()) {
     const std::string problem =

@@ -16,7 +16,12 @@ std::string encode_operation(const Operation& operation) {
 
 Result<Operation> decode_operation(std::string_view text) {
   HELIUM_ASSIGN(Operation operation, decode_document<Operation>(kOperationKind, text));
-  if (operation.id.empty()) return fail(ErrorCode::kCorrupt, "a stored operation has no id");
+  // The defaults of these fields would run other steps.
+  const nlohmann::json stored = parse_json(text);
+  if (!stored.contains("id") || !stored.contains("tenant_id") || !stored.contains("next_step") ||
+      !stored.contains("steps") ||
+      !std::ranges::all_of(stored["steps"], [](const nlohmann::json& step) { return step.contains("kind"); }))
+    return fail(ErrorCode::kCorrupt, "a stored operation is incomplete");
   return operation;
 }
 

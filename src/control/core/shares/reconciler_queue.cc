@@ -32,7 +32,7 @@ void ReconcilerQueue::run(Reconciler& reconciler) {
   }
   // Only this thread writes `error`, so it may read it without the lock.
   if (!error.empty() && error != reconciler.error)
-    log::info("a reconciler failed and will be retried", {{"name", reconciler.name}, {"error", error}});
+    log::warn("a reconciler failed and will be retried", {{"name", reconciler.name}, {"error", error}});
   const MutexLock lock(mutex_);
   reconciler.started.reset();
   reconciler.ended = clock_();
