@@ -8,6 +8,8 @@
 #include "control/core/units/isolation.h"
 #include "control/core/units/local_limits.h"
 #include "control/nodes/orders.h"
+#include "control/core/catalog/catalog.h"
+#include "control/core/computes/remote_computes.h"
 
 namespace helium::cli {
 namespace {
@@ -22,6 +24,7 @@ Status turn_isolation_on(state::ClusterConfig& config) {
 // Without sandboxes, PostgreSQL's user owns an endpoint's directory. The agent of a sandbox works there as root, so it
 // must find nothing that a tenant may have left.
 Status discard_local_files(state::Cluster& cluster, const control::Endpoint& listed) {
+  (void)control::save_observed_catalog(cluster, listed);  // The next start reads the roles and databases again.
   HELIUM_TRY(control::import_system_settings(cluster, listed));
   HELIUM_TRY(control::end_assignment(cluster, listed, /*removes_files=*/true));
   std::filesystem::remove_all(cluster.endpoint_files(listed.name).dir);
@@ -42,7 +45,24 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   const std::vector<control::Endpoint> endpoints = control::load_endpoints(cluster);
   HELIUM_TRY(control::stop_computes(cluster, endpoints, node::StopMode::kFast, kIsolationStepTimeout));
   for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
-  HELIUM_TRY(cluster.update(turn_isolation_on));
+  for (const state::NodeConfig& node : cluster.config.nodes) {  // Ending an assignment tolerates a silent node.
+    if (node.id == cluster.config.own_node) continue;
+    HELIUM_ASSIGN(const control::ComputeReply listed, control::list_computes_on(node, /*is_complete=*/false));
+    if (std::ranges::any_of(listed.computes, &control::ListedCompute::is_running))
+      return fail(ErrorCode::kUnavailable, fmt::format("node {} still runs an endpoint", node.name),
+                  "Run the command again.");
+  }
+  HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
+    HELIUM_ASSIGN(const std::vector<state::Document> stored, cluster.state().list_all(state::kEndpointKind));
+    std::set<std::string> names;
+    for (const control::Endpoint& each : endpoints) names.insert(each.name);
+    for (const state::Document& each : stored) {
+      if (!names.contains(each.id))
+        return fail(ErrorCode::kExists, fmt::format("endpoint '{}' is new or cannot be read", each.id),
+                    "Run the command again.");
+    }
+    return turn_isolation_on(config);
+  }));
   return cluster.config.nodes.size() > 1 ? nodes::wait_for_nodes(cluster, kIsolationStepTimeout) : Status();
 }
 

@@ -261,6 +261,8 @@ Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, co
 }
 
 Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (order.needs_sandbox && !cluster.config.isolation.enabled)
+    return fail(ErrorCode::kUnavailable, "the endpoint's node has not turned on sandboxes yet", "Try again.");
   using enum ComputeAction;
   if (order.action == kList) return list_saved_assignments(cluster, order.is_complete);
   if (order.action == kMeasure) {

@@ -49,10 +49,11 @@ struct ComputeOrder {
   bool is_immediate = false;                  // kStop
   bool removes_files = false;                 // kEnd
   bool is_complete = false;                   // kList. If false, only running endpoints are listed.
+  bool needs_sandbox = false;                 // kStart. A node refuses the order until its configuration says so too.
 };
 HELIUM_FIELDS(ComputeOrder, action, name, start_number, first_start, registration, credentials, system_settings, flags,
               pid, log_offset, method, path, body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
-              is_complete)
+              is_complete, needs_sandbox)
 
 struct ListedCompute {
   std::string name;

@@ -114,7 +114,10 @@ Result<LaunchedCompute> launch_on_node(const state::Cluster& cluster, const Endp
                                        const std::vector<std::string>& flags) {
   const state::NodeId node = node_of(cluster.config, endpoint);
   const bool is_own_node = node == cluster.config.own_node;
-  ComputeOrder order{.action = ComputeAction::kStart, .name = endpoint.name, .flags = flags};
+  ComputeOrder order{.action = ComputeAction::kStart,
+                     .name = endpoint.name,
+                     .flags = flags,
+                     .needs_sandbox = cluster.config.isolation.enabled};
   HELIUM_ASSIGN(order.registration, build_registration(cluster, endpoint, {}));
   if (is_own_node) {
     HELIUM_TRY(sync_system_settings(cluster, endpoint));

@@ -129,9 +129,14 @@ Status publish_sandbox_addresses(const state::Cluster& cluster) {
 Result<std::vector<std::string>> sandbox_flags(const state::Cluster& cluster, const Endpoint& endpoint) {
   if (!cluster.config.isolation.enabled) return std::vector<std::string>();
   HELIUM_TRY(check_isolation_settings(cluster.config));
+  // The agent works there as root, so it must find nothing that a tenant may have left.
+  const std::filesystem::path dir = cluster.endpoint_files(endpoint.name).dir;
+  if (struct stat status; ::lstat(dir.c_str(), &status) == 0 && status.st_uid != 0)
+    return fail(ErrorCode::kInvalid, fmt::format("'{}' was used without a sandbox", dir.string()),
+                "Delete that directory.");
   HELIUM_TRY(publish_sandbox_addresses(cluster));
   const wire::ComputeUnits units = units_for_launch(cluster, endpoint);
-  const uint64_t disk_bytes = choose_disk_bytes(cluster, cluster.endpoint_files(endpoint.name).dir, units.max);
+  const uint64_t disk_bytes = choose_disk_bytes(cluster, dir, units.max);
   HELIUM_TRY(make_space_for_disk(cluster, endpoint, disk_bytes, units.min));
   return std::vector{fmt::format("--sandbox-disk-bytes={}", disk_bytes),
                      "--sandbox-addresses=" + (cluster.dir() / sandbox::kAddressesFile).string(),
