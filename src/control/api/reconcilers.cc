@@ -1,6 +1,7 @@
 #include "control/api/reconcilers.h"
 
 #include "common/base/heap.h"
+#include "common/base/log.h"
 #include "control/api/access/derived_access.h"
 #include "control/api/console/background.h"
 #include "control/api/handlers/schedules.h"
@@ -26,6 +27,13 @@ namespace helium::api {
 namespace {
 
 using control::RunningEndpoints;
+
+Status run_housekeeping(control::Housekeeper& housekeeper, std::string& last_error) {
+  const Status done = housekeeper.tick();
+  if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
+    log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
+  return done;
+}
 
 // Copies the ALTER SYSTEM settings of the endpoints that run, or have just stopped, to control.db.
 Status import_changed_settings(RunningEndpoints& running, const state::Cluster& cluster) {
@@ -97,7 +105,7 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   const auto sample = [](RunningEndpoints& endpoints, control::BackgroundWork& work, state::Cluster& cluster) {
     sample_running_endpoints(cluster, endpoints, work);
   };
-  add("housekeeping", 1s, &control::Housekeeper::tick, &housekeeper);
+  add("housekeeping", 1s, run_housekeeping, &housekeeper, make_shared<std::string>());
   add("interrupted operations", 2s, &control::Engine::resume, &engine);
   add("nodes", 1s, nodes::maintain_nodes);
   add("derived access", 2s, end_grants_without_source);

@@ -8,7 +8,6 @@ STORAGE_UNAVAILABLE = [
     "the last state of statistics, slots and sequences",
     "operation will be retried",
     "housekeeping failed and will be retried",
-    "a reconciler failed and will be retried",
 ]
 
 # A second primary was started on a branch, or its start was interrupted.

@@ -23,16 +23,18 @@ void ReconcilerQueue::start_due() {
   for (Reconciler* each : due) execute_([this, each] { run(*each); });
 }
 
+// Only this thread writes Reconciler::error, so it may read that without the lock.
 void ReconcilerQueue::run(Reconciler& reconciler) {
   std::string error;
   try {
     if (const Status done = reconciler.run(); !done) error = done.error().full_text();
   } catch (const std::exception& exception) {
     error = exception.what();
+    if (error != reconciler.error) log::error("a reconciler has thrown", {{"name", reconciler.name}, {"error", error}});
   }
-  // Only this thread writes `error`, so it may read it without the lock.
+  // This is no warning, because most of them fail together when storage or the disk does.
   if (!error.empty() && error != reconciler.error)
-    log::warn("a reconciler failed and will be retried", {{"name", reconciler.name}, {"error", error}});
+    log::info("a reconciler failed and will be retried", {{"name", reconciler.name}, {"error", error}});
   const MutexLock lock(mutex_);
   reconciler.started.reset();
   reconciler.ended = clock_();
