@@ -85,7 +85,7 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   using std::make_shared;
   // `work` gets the objects to which `kept` points, and then the current cluster if it takes one.
   const auto add = [&](const char* name, std::chrono::seconds interval, auto work, auto... kept) {
-    queue.add(name, interval, [&engine, work, kept...]() -> Status {
+    queue.add(name, interval, [&, work, kept...]() -> Status {
       if constexpr (std::is_invocable_v<decltype(work), decltype(*kept)...>) {
         return status_of_call(work, *kept...);
       } else {

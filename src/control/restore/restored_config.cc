@@ -96,8 +96,7 @@ Status check_machine(const state::ClusterConfig& config) {
                       version));
   }
   state::ClusterConfig daemons{.host = config.host,
-                               .storage_broker.port = config.storage_broker.port,
-                               .storage_broker.http_port = config.storage_broker.http_port,
+                               .storage_broker = {config.storage_broker.port, config.storage_broker.http_port},
                                .pageservers = config.pageservers,
                                .safekeepers = config.safekeepers,
                                .own_node = config.own_node};

@@ -138,7 +138,9 @@ struct Reader {
     } else {
       if constexpr (std::integral<T> && !Is<T, bool>)
         check_integer(in, std::numeric_limits<T>::min(), std::numeric_limits<T>::max());
-      if constexpr (std::is_enum_v<T>) check_integer(in, 0, std::numeric_limits<std::underlying_type_t<T>>::max());
+      if constexpr (std::is_enum_v<T>) {
+        if (in.is_number()) check_integer(in, 0, std::numeric_limits<std::underlying_type_t<T>>::max());
+      }
       in.get_to(value);
     }
   }
