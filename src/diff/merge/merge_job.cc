@@ -317,6 +317,10 @@ Status MergeAttempt::commit_enum_values() {
   if (migration_.enum_values.empty()) return {};
   activity_ = "add the new enum values";
   for (const std::string& statement : migration_.enum_values) HELIUM_TRY(session_.execute(statement));
+  HELIUM_TRY(check_plan_is_current());
+  HELIUM_ASSIGN(const Row own, session_.query_one("SELECT $1::bigint[] || pg_current_xact_id()::xid::text::bigint",
+                                                  {known_ddl_->transactions}));
+  known_ddl_->transactions = own.text(0);
   HELIUM_TRY(session_.execute("COMMIT"));
   outcome_.enum_values = migration_.enum_values;
   HELIUM_TRY(begin());

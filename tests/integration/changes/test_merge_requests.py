@@ -262,6 +262,7 @@ def check_merge_beside_an_open_transaction(main):
     dev = main.child()
     dev.sql("""UPDATE rest SET id = id WHERE id = 1; UPDATE seat SET place = -place WHERE id < 3;
                UPDATE seat SET place = 3 + place, issue = DEFAULT WHERE id < 3""")
+    main.sql("SELECT setval('seat_issue_seq', 1000)")  # A sequence that must advance is locked.
     main.sql("ALTER TABLE note RENAME parent TO topic")  # The merge must ask for the base, to see that the values are the same.
     with main.connect() as application:
         application.execute("BEGIN; UPDATE note SET id = id; UPDATE seat SET id = id WHERE id = 3")
