@@ -214,6 +214,8 @@ Status init_cluster(InitOptions options) {
   config.safekeepers =
       state::make_safekeepers(options.safekeeper_count, options.safekeeper_port, options.safekeeper_http_port);
   HELIUM_TRY(state::check_ports_differ(config));
+  for (const std::string& host : {config.control.listen.host, config.proxy.listen.host})
+    if (host != state::FrontPorts().host) HELIUM_TRY(check_listen_host(host));
   HELIUM_TRY(check_new_certificate(config.proxy));
   if (options.isolation == "tenants" || (options.isolation.empty() && cluster.dir() == state::packaged_cluster_dir()))
     config.isolation.enabled = config.compute_limits.enabled = config.postgres.superuser = true;

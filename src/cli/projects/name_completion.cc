@@ -1,6 +1,6 @@
 // Completes the names of contexts, projects, branches, roles, databases and settings for the shell.
 #include "cli/projects/project_commands.h"
-#include "cli/settings/settings.h"
+#include "cli/settings/find_setting.h"
 #include "common/base/output.h"
 
 namespace helium::cli {

@@ -6,7 +6,7 @@
 #include "cli/commands/systemd.h"
 #include "cli/nodes/local_node.h"
 #include "cli/remote/api_command.h"
-#include "cli/settings/settings.h"
+#include "cli/settings/find_setting.h"
 #include "common/base/output.h"
 #include "common/http/tls.h"
 #include "common/io/durable_file.h"
@@ -79,10 +79,7 @@ Status assign_settings(state::ClusterConfig& config, const Assignments& assignme
 
 Status check_new_address(const state::ClusterConfig& config, const state::FrontPorts& before,
                          const state::FrontPorts& after, const state::FrontPorts& other_daemon) {
-  if (after.host != before.host && !tcp_listen({after.host, 0})) {
-    return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address of this machine", after.host),
-                "Use 0.0.0.0 for all addresses, or 127.0.0.1 for clients on this machine only.");
-  }
+  if (after.host != before.host) HELIUM_TRY(check_listen_host(after.host));
   for (const uint16_t port : {after.port, after.http_port}) {
     if (port == before.port || port == before.http_port) continue;
     std::optional<std::string> owner = state::port_owner(config, port);
@@ -268,6 +265,12 @@ Status check_new_certificate(const state::ProxyConfig& proxy) {
   if (const Status valid = http::check_server_certificate(context, host); !valid)
     print_progress("warning: {}, so clients that verify it will refuse to connect", valid.error().message);
   return {};
+}
+
+Status check_listen_host(const std::string& host) {
+  if (tcp_listen({host, 0})) return {};
+  return fail(ErrorCode::kInvalid, fmt::format("'{}' is not an address of this machine", host),
+              "Use 0.0.0.0 for all addresses, or 127.0.0.1 for clients on this machine only.");
 }
 
 void add_setting_options(CLI::App& command, state::ClusterConfig& config) {

@@ -14,6 +14,8 @@ void add_isolate_command(CommandLine& line);
 
 // Adds an option for each setting. `config` has the defaults, gets the values, and must outlive the command.
 void add_setting_options(CLI::App& command, state::ClusterConfig& config);
+// Returns kInvalid if this machine cannot listen there.
+Status check_listen_host(const std::string& host);
 // Returns kInvalid for an invalid domain, certificate or key. It only warns if the certificate has other names.
 Status check_new_certificate(const state::ProxyConfig& proxy);
 

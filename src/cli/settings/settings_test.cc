@@ -1,5 +1,5 @@
 // Goal: each setting accepts what it prints, and changes only itself. Method: go through the whole table.
-#include "cli/settings/settings.h"
+#include "cli/settings/find_setting.h"
 
 #include <gtest/gtest.h>
 

@@ -14,6 +14,7 @@
 #include "control/state/releases/unknown_fields.h"
 #include "common/base/text/json.h"
 #include "common/base/text/fields.h"
+#include "control/state/settings/settings.h"
 
 namespace helium {
 HELIUM_REQUIRED_FIELDS(HostPort, host, port)
@@ -293,9 +294,8 @@ std::string encode_config(const ClusterConfig& config) {
 }
 
 Result<ClusterConfig> decode_config(std::string_view text) {
-  const json in = try_parse_json(text);
-  if (!in.is_object()) return fail(ErrorCode::kCorrupt, "not a JSON object");
   try {
+    const json in = parse_json(text);
     const int format_version = in.at("format_version").get<int>();
     if (format_version < kConfigFormatVersion)
       return old_format_error("the configuration", format_version, kConfigFormatVersion);
@@ -317,6 +317,9 @@ Result<ClusterConfig> decode_config(std::string_view text) {
     if (const json unknown = find_unknown_fields(in, parse_json(encode_config(config))); !unknown.is_null())
       config.unknown_fields = unknown.dump();
     return config;
+  } catch (const json::parse_error& error) {
+    return fail(ErrorCode::kCorrupt, fmt::format("the JSON has a syntax error in or before line {}",
+                                                 std::ranges::count(text.substr(0, error.byte), '\n') + 1));
   } catch (const std::exception& error) {
     return fail(ErrorCode::kCorrupt, error.what());
   }
@@ -339,6 +342,8 @@ Status check_config_edit(std::string_view stored_text, std::string_view edited_t
   const auto are_same = [](const auto& a, const auto& b) { return a.id == b.id && a.node == b.node; };
   for (const auto& [is_kept, rule] :
        {std::pair{edited.cluster_id == stored->cluster_id, "cluster_id cannot change"},
+        {std::ranges::includes(stored->postgres.settings, edited.postgres.settings),
+         "use 'helium config set postgres.NAME VALUE', which tries the setting in PostgreSQL"},
         {edited.last_node_id >= stored->last_node_id && edited.last_pageserver_id >= stored->last_pageserver_id,
          "ids cannot be used again"},
         {edited.auth == stored->auth, "authentication cannot be turned off, and 'helium auth enable' turns it on"},
@@ -352,6 +357,13 @@ Status check_config_edit(std::string_view stored_text, std::string_view edited_t
          "only 'helium admin' adds and removes pageservers and safekeepers"}}) {
     if (!is_kept) return fail(ErrorCode::kInvalid, rule);
   }
+  for (const Setting& setting : all_settings()) {
+    if (setting.get(edited) == setting.get(*stored)) continue;
+    ClusterConfig trial = edited;
+    if (const Status valid = setting.set(trial, setting.get(edited)); !valid)
+      return fail(ErrorCode::kInvalid, fmt::format("setting '{}': {}", setting.name, valid.error().message));
+  }
+  for (const PageserverConfig& each : edited.pageservers) HELIUM_TRY(ClusterConfig(edited).add_pageserver(each));
   return check_ports_differ(*stored) ? check_ports_differ(edited) : Status();
 }
 

@@ -83,6 +83,8 @@ def test_init_leaves_foreign_directories_alone(make_cluster):
 def test_init_refuses_ports_that_collide_and_a_distribution_without_postgres(make_cluster, temp_dir):
     cluster = make_cluster(start=False)
     assert "port 7000" in cluster.expect_error("init", "--pageserver-port", "7000", "--storage-broker-port", "7000")
+    assert "not an address" in cluster.expect_error("init", "--api-host", "203.0.113.9")
+    assert "--branches-max" in cluster.expect_error("init", "--branches-max", "many", status=2)
     assert "vNN/bin/postgres" in cluster.expect_error("init", "--pg-distrib-dir", str(temp_dir))
     assert "--num-safekeepers" in cluster.expect_error("init", "--num-safekeepers", "0")
     assert not cluster.repo.exists()

@@ -1,21 +1,17 @@
-#include "cli/settings/settings.h"
+#include "control/state/settings/settings.h"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
 #include <charconv>
 #include <filesystem>
-#include <map>
 #include <sstream>
 
 #include "common/auth/certificates.h"
 #include "common/base/quantity.h"
 #include "common/wire/route.h"
-#include "control/core/endpoints/inherited_settings.h"
-#include "control/state/names.h"
-#include "control/state/suggest.h"
 
-namespace helium::cli {
+namespace helium::state {
 namespace {
 
 // Converts between the text of a setting and its stored value.
@@ -108,21 +104,6 @@ Result<std::vector<std::string>> parse_extensions(const std::string& text) {
   return names;
 }
 
-// An empty value removes the setting.
-Setting postgres_setting(const std::string& name) {
-  return {std::string(kPostgresSettingPrefix) + name, Effect::kEndpointRestart,
-          [name](const state::ClusterConfig& config) {
-            return config.postgres.settings.contains(name) ? config.postgres.settings.at(name) : "";
-          },
-          [name](state::ClusterConfig& config, const std::string& text) -> Status {
-            if (text.empty())
-              config.postgres.settings.erase(name);
-            else
-              config.postgres.settings[name] = text;
-            return {};
-          }};
-}
-
 // Unlike format_size(), this function does not round.
 std::string format_exact_size(uint64_t bytes) {
   const char* const kUnits[] = {"B", "kB", "MB", "GB", "TB"};
@@ -134,8 +115,8 @@ std::string format_exact_size(uint64_t bytes) {
 // `field` returns a reference to the setting's member of a ClusterConfig, which may be const.
 template <typename T>
 Setting make_setting(const char* name, Effect effect, Codec<T> codec, auto field, const char* description) {
-  return {name, effect, [=](const state::ClusterConfig& config) { return codec.format(field(config)); },
-          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+  return {name, effect, [=](const ClusterConfig& config) { return codec.format(field(config)); },
+          [=](ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_ASSIGN(field(config), codec.parse(text));
             return {};
           },
@@ -144,10 +125,10 @@ Setting make_setting(const char* name, Effect effect, Codec<T> codec, auto field
 
 // The next port serves the daemon's status and metrics.
 Setting port_setting(const char* name, Effect effect, auto front, const char* description) {
-  return {name, effect, [=](const state::ClusterConfig& config) { return std::to_string(front(config).port); },
-          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+  return {name, effect, [=](const ClusterConfig& config) { return std::to_string(front(config).port); },
+          [=](ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_ASSIGN(const uint16_t port, number_codec<uint16_t>(1, 65534).parse(text));
-            state::FrontPorts& ports = front(config);
+            FrontPorts& ports = front(config);
             const bool is_init = config.cluster_id.empty();  // There, even the default port is a choice.
             if (port != ports.port || is_init) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
             return {};
@@ -156,12 +137,12 @@ Setting port_setting(const char* name, Effect effect, auto front, const char* de
 }
 
 // Shows the budget of the most recently added pageserver, and sets that of all pageservers.
-Setting budget_setting(const char* name, std::string state::PageserverConfig::* budget, const char* description) {
+Setting budget_setting(const char* name, std::string PageserverConfig::* budget, const char* description) {
   return {name, Effect::kPageserverRestart,
-          [=](const state::ClusterConfig& config) { return config.pageservers.back().*budget; },
-          [=](state::ClusterConfig& config, const std::string& text) -> Status {
+          [=](const ClusterConfig& config) { return config.pageservers.back().*budget; },
+          [=](ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_TRY(parse_budget(text));
-            for (state::PageserverConfig& pageserver : config.pageservers) pageserver.*budget = text;
+            for (PageserverConfig& pageserver : config.pageservers) pageserver.*budget = text;
             return {};
           },
           description};
@@ -264,11 +245,11 @@ std::vector<Setting> make_settings() {
                    FIELD(isolation.disk_bytes), "Size of the disk of a sandbox, for each compute unit."),
       make_setting("sandbox-lag-limit", kClusterRestart, size_or_zero, FIELD(isolation.lag_limit_bytes),
                    "With sandboxes, the lag of the pageserver at which the safekeepers slow a branch."),
-      budget_setting("disk-budget", &state::PageserverConfig::disk_budget,
+      budget_setting("disk-budget", &PageserverConfig::disk_budget,
                      "Maximum size of the layer files on a pageserver's disk, such as 100GB. Default: no limit."),
-      budget_setting("memory-budget", &state::PageserverConfig::memory_budget,
+      budget_setting("memory-budget", &PageserverConfig::memory_budget,
                      "Memory of a pageserver for WAL that is not yet in layer files. Default: 1GB."),
-      budget_setting("job-budget", &state::PageserverConfig::job_budget,
+      budget_setting("job-budget", &PageserverConfig::job_budget,
                      "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 256MB."),
       make_setting("check-redo", kPageserverRestart, flag, FIELD(check_redo),
                    "Make the pageserver compare its WAL replay with the page images of wal_consistency_checking."),
@@ -305,38 +286,4 @@ const std::vector<Setting>& all_settings() {
   return settings;
 }
 
-Result<const Setting*> find_setting(const std::string& name) {
-  if (name.starts_with(kPostgresSettingPrefix)) {
-    static std::map<std::string, Setting> postgres_settings;
-    HELIUM_ASSIGN(const auto parsed, state::parse_setting(name.substr(kPostgresSettingPrefix.size()) + "="));
-    const std::string pg_name = control::normalize_setting_name(parsed.first);
-    return &postgres_settings.try_emplace(pg_name, postgres_setting(pg_name)).first->second;
-  }
-  std::vector<std::string> names;
-  for (const Setting& setting : all_settings()) {
-    if (setting.name == name) return &setting;
-    names.push_back(setting.name);
-  }
-  const std::map<std::string, std::string> fixed_settings = {
-      {"auth", "Run 'helium auth enable' to turn authentication on."},
-      {"isolation", "Run 'helium cluster isolate' to give each endpoint a sandbox."},
-      {"num-safekeepers", "Use 'helium admin safekeeper add' and 'helium admin safekeeper replace'."},
-      {"num-pageservers", "Use 'helium admin pageserver add' and 'helium admin pageserver remove'."},
-      {"object-store", "Changing it would not move the data. See docs/reference/configuration.md."}};
-  if (fixed_settings.contains(name))
-    return fail(ErrorCode::kNotFound, fmt::format("'helium config' cannot change '{}'", name), fixed_settings.at(name));
-  std::string hint = "Run 'helium config get' to list the settings.";
-  if (name.contains('_'))
-    hint = fmt::format("For a setting of PostgreSQL, write 'postgres.{}'.", name);
-  else if (name.starts_with("sso") || name.starts_with("oidc"))
-    hint = "Use 'helium sso set' for single sign-on.";
-  else if (name.contains("backup"))
-    hint = "The setting 'wal-upload-interval' says how soon commits are backed up.";
-  else if (name.starts_with("pageserver-") || name.starts_with("safekeeper-") || name.starts_with("storage-broker-"))
-    hint = "The ports of the storage daemons are in config.json. See docs/reference/configuration.md.";
-  const std::vector<std::string> similar = state::similar_words(name, names);
-  const std::string guess = similar.empty() ? "" : "; did you mean " + state::join_alternatives(similar) + "?";
-  return fail(ErrorCode::kNotFound, fmt::format("unknown setting '{}'{}", name, guess), hint);
-}
-
-}  // namespace helium::cli
+}  // namespace helium::state

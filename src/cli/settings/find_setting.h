@@ -1,0 +1,17 @@
+// Finds a setting by the name that a user has typed.
+#pragma once
+
+#include "control/state/settings/settings.h"
+
+namespace helium::cli {
+
+using state::all_settings;
+using state::Effect;
+using state::Setting;
+
+// The setting "postgres.NAME" is PostgreSQL's setting NAME for all endpoints. all_settings() does not list these.
+inline constexpr std::string_view kPostgresSettingPrefix = "postgres.";
+// The kNotFound error suggests similar names, or explains why an option of `helium init` cannot be changed.
+Result<const Setting*> find_setting(const std::string& name);
+
+}  // namespace helium::cli
