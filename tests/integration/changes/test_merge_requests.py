@@ -2,6 +2,7 @@
 Method: the `helium` command and the API, against one cluster.
 """
 
+import contextlib
 import json
 import os
 import pty
@@ -256,7 +257,7 @@ def check_merge_beside_an_open_transaction(main):
                 CREATE TRIGGER counted BEFORE UPDATE ON note FOR EACH ROW EXECUTE FUNCTION counted();
                 ALTER TABLE note ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY second ON note USING (id = 2);
                 CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE, issue int GENERATED ALWAYS AS IDENTITY,
-                                   EXCLUDE USING gist (int4range(place, place + 1) WITH &&));
+                                   EXCLUDE USING gist (int4range(place, place + 1) WITH &&) WHERE (id < 9));
                 INSERT INTO seat (id, place) VALUES (1, 1), (2, 2), (3, 3); CREATE TABLE moved (id int);
                 CREATE RULE moved AS ON UPDATE TO seat WHERE new.place < 0 DO ALSO INSERT INTO moved VALUES (old.id)""")
     dev = main.child()
@@ -287,6 +288,7 @@ def test_a_merge_of_rows_locks_no_table(shop):
         for *statements, refused, error in [
                 (triggers, "INSERT INTO rest VALUES (7, 0, 99)", "foreign key"), (triggers, "COMMIT", "cannot commit"),
                 (triggers, "SAVEPOINT s", "SET LOCAL helium_merge.suspend = 'nothing'", "savepoint"),
+                ("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", index, "READ COMMITTED"),
                 (index, "INSERT INTO seat (id, place) VALUES (9, 1)", "duplicate key"),
                 (index, "DO 'BEGIN ALTER TABLE seat DISABLE TRIGGER ALL; END'", "cannot run"),
                 ("SET ROLE pg_read_all_data", triggers, "SELECT 1 / count(*) FROM pg_trigger WHERE tgenabled = 'D'", "by zero")]:
@@ -295,6 +297,15 @@ def test_a_merge_of_rows_locks_no_table(shop):
             with pytest.raises(psycopg.Error, match=error):
                 session.execute(refused)
             session.execute("ROLLBACK")
+
+        # The merge has left relhastriggers set, and ANALYZE clears it. Newer releases of PostgreSQL wait instead.
+        session.execute("BEGIN")
+        session.execute(index)
+        with contextlib.suppress(psycopg.errors.LockNotAvailable):
+            shop.sql("SET lock_timeout = 100; ANALYZE seat")
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            session.execute("INSERT INTO seat (id, place) VALUES (9, 1)")
+        session.execute("ROLLBACK")
     assert shop.sql("SELECT bool_and(tgenabled = 'O') FROM pg_trigger") and shop.sql("SELECT count(*) FROM note") == 1
 
 

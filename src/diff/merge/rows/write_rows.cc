@@ -59,6 +59,7 @@ constexpr const char* kUseApplicationSettings = R"(
   FROM pg_settings WHERE name = 'search_path')";
 
 // Returns an index that is checked after each row, and the statements that drop it and create it again.
+// A published replica identity stays, because a subscriber could not apply an exchange of its values.
 constexpr const char* kFindImmediateIndex = R"(
   SELECT indexrelid, coalesce(alter_table || ' DROP CONSTRAINT ' || quote_ident(conname), 'DROP INDEX ' || name),
          concat_ws('; ',
@@ -73,7 +74,8 @@ constexpr const char* kFindImmediateIndex = R"(
   FROM pg_index JOIN pg_class c ON c.oid = indexrelid
   LEFT JOIN pg_constraint k ON conindid = indexrelid AND contype IN ('p', 'u', 'x'),
   LATERAL (SELECT indexrelid::regclass::text, 'ALTER TABLE ' || indrelid::regclass) texts (name, alter_table)
-  WHERE indexrelid = to_regclass($1) AND indimmediate)";
+  WHERE indexrelid = to_regclass($1) AND indimmediate
+    AND NOT (indisreplident AND indrelid IN (SELECT relid FROM pg_publication, pg_get_publication_tables(pubname::text))))";
 
 void add_counts(WriteCounts& sum, const WriteCounts& counts, int sign) {
   sum.inserted += sign * counts.inserted;

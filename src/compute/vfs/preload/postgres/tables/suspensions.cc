@@ -20,7 +20,8 @@ constexpr const char* kFindOwnTable = R"(
     AND relkind IN ('r', 'p') AND pg_has_role('%2$u'::oid, relowner, 'USAGE'))";
 
 // This takes the name of a column of `changes`, the kind and the OID. It returns the statements for that direction.
-// Version 14 marks a partition's copy of a trigger as internal. An index gets what DEFERRABLE would give it.
+// Version 14 marks a partition's copy of a trigger as internal. An index gets what DEFERRABLE would give it. Its
+// table always gets a new row in pg_class, because ANALYZE does not see the trigger, and may clear the old row's flag.
 constexpr const char* kListStatements = R"(
   WITH changes (kind, suspend, restore) AS (
     SELECT kind, format(template, off_state, on_state), format(template, on_state, off_state)
@@ -41,7 +42,7 @@ constexpr const char* kListStatements = R"(
     SELECT 'index',
            $$UPDATE pg_index SET indimmediate = false WHERE indexrelid = '%3$u';
              UPDATE pg_class SET relhastriggers = true FROM pg_index
-             WHERE indexrelid = '%3$u' AND oid = indrelid AND NOT relhastriggers;
+             WHERE indexrelid = '%3$u' AND oid = indrelid;
              INSERT INTO pg_trigger (oid, tgrelid, tgparentid, tgname, tgfoid, tgtype, tgenabled, tgisinternal, tgconstrrelid,
                                      tgconstrindid, tgconstraint, tgdeferrable, tginitdeferred, tgnargs, tgattr, tgargs)
              SELECT pg_nextoid('pg_trigger', 'oid', 'pg_trigger_oid_index'), indrelid, 0, 'helium_merge_%3$u',
@@ -62,6 +63,7 @@ struct SuspensionSymbols {
   uint32_t (*current_command)(bool writes);
   char* (*format)(const char* format, ...);
   bool (*is_in_savepoint)();
+  const int* isolation_level;
   void* const* transaction_memory;
   void* (*allocate)(void* memory, size_t size);
   char* (*copy_text)(void* memory, const char* text);
@@ -73,7 +75,7 @@ struct SuspensionSymbols {
            find_symbol(invalidate_relation, "CacheInvalidateRelcacheByRelid") &&
            find_symbol(current_command, "GetCurrentCommandId") &&
            find_symbol(refuse_if_read_only, "PreventCommandIfReadOnly") && find_symbol(format, "psprintf") &&
-           find_symbol(is_in_savepoint, "IsSubTransaction") &&
+           find_symbol(isolation_level, "XactIsoLevel") && find_symbol(is_in_savepoint, "IsSubTransaction") &&
            find_symbol(transaction_memory, "TopTransactionContext") && find_symbol(allocate, "MemoryContextAlloc") &&
            find_symbol(copy_text, "MemoryContextStrdup") && find_symbol(register_callback, "RegisterXactCallback");
   }
@@ -102,9 +104,11 @@ void change_catalog_of(uint32_t table, const char* statements) {
 
 // `kind` consists of letters.
 void suspend(const char* kind, uint32_t relation) {
-  constexpr int kRowExclusiveLock = 3;
+  constexpr int kRowExclusiveLock = 3, kReadCommitted = 1;
   const SuspensionSymbols& pg = postgres_symbols<SuspensionSymbols>();
   pg.refuse_if_read_only("ALTER TABLE");
+  if (*pg.isolation_level > kReadCommitted)  // The updates would not see the newest rows of the catalog.
+    raise_error("25001", "helium_merge.suspend needs the isolation level READ COMMITTED");
   const char* const find_table = pg.format(kFindOwnTable, relation, pg.current_user());
   const char* const found = select_as_superuser(find_table);
   if (found == nullptr) return;

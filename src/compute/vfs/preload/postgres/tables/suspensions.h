@@ -11,9 +11,9 @@
 // This code then updates the catalog under a ROW EXCLUSIVE lock. It does nothing unless the role owns the table, and it
 // never disables a constraint.
 //
-// Errors: PostgreSQL's ERROR inside a savepoint, for DDL while an index is deferred, and at the commit of a transaction
-// that has not restored everything. Threads: Only the process's main thread. Source: PostgreSQL 14 to 19 constraint.c,
-// pg_trigger.h, inval.h, xact.h.
+// Errors: PostgreSQL's ERROR inside a savepoint, above READ COMMITTED, for DDL while an index is deferred, and at the
+// commit of a transaction that has not restored everything. Threads: Only the process's main thread. Source: PostgreSQL
+// 14 to 19 constraint.c, pg_trigger.h, inval.h, xact.h.
 
 #pragma once
 
