@@ -140,6 +140,14 @@ def test_a_row_of_the_target_does_not_come_to_refer_to_the_row_that_has_reused_a
     assert "rows in public.item" in f.blocked("changed_key")["message"]
 
 
+@pytest.mark.parametrize("source", ["UPDATE seat SET place = -place; UPDATE seat SET place = 3 + place",
+                                    "DELETE FROM seat WHERE id = 1; INSERT INTO seat VALUES (3, 1)"])
+def test_a_reference_to_another_unique_column_does_not_move_to_another_row(fork, source):
+    f = fork("""CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2);
+                CREATE TABLE ticket (place int REFERENCES seat (place))""")
+    assert "rows in public.ticket" in f.change(source, "INSERT INTO ticket VALUES (1)").blocked("changed_key")["message"]
+
+
 def test_a_discarded_change_is_not_written_when_its_conflict_ends(fork, tmp_path):
     f = fork(ACCOUNTS).change("INSERT INTO account VALUES (3, 'admin')", "INSERT INTO account VALUES (3, 'guest')")
     f.merge(mode="rehearse", default_choice="target")

@@ -76,26 +76,41 @@ Status check_rows_deleted_by_both(Session& session, const MergeInput& input, con
   return {};
 }
 
-constexpr const char* kCascadingKeys = R"(
-  SELECT conrelid::regclass FROM pg_constraint WHERE confrelid = $1 AND confupdtype = 'c' AND conparentid = 0)";
+constexpr const char* kReferences = R"(
+  SELECT conrelid::regclass, attname, confupdtype = 'c'
+  FROM pg_constraint JOIN pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey)
+  WHERE confrelid = $1 AND conparentid = 0 ORDER BY conname, attnum)";
+
+// Takes a row of kReferences. Another unique column shows exactly whether a value has moved, unlike the diff's own key.
+Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table, const Row& reference) {
+  const std::vector<Column>& columns = table.layout().columns;
+  const auto column = std::ranges::find(columns, reference.text(1), &Column::name);
+  const bool is_value = column != columns.end() && column->role == ColumnRole::kValue;
+  if (!is_value && (!reference.boolean(2) || table.outcome().writes.updated == 0)) return false;
+  HELIUM_ASSIGN(const std::vector<Row> reused,
+                session.query(is_value ? table.sql().find_value_that_changed_rows(column - columns.begin())
+                                       : table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
+  return !reused.empty();
+}
 
 // The target's new rows would have followed a changed key. Instead they would refer to the row that has reused it.
 Status check_references_to_reused_keys(Session& session, const MergeInput& input, const StagedTable& table,
                                        Outcome& outcome) {
   HELIUM_ASSIGN(const std::vector<Row> referring,
-                session.query(kCascadingKeys, {std::to_string(table.layout().root_oid)}));
-  if (referring.empty()) return {};
-  HELIUM_ASSIGN(const std::vector<Row> reused, session.query(table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
-  for (size_t i = 0; i < referring.size() && !reused.empty(); ++i) {
+                session.query(kReferences, {std::to_string(table.layout().root_oid)}));
+  std::set<std::string> checked;
+  for (const Row& reference : referring) {
+    HELIUM_ASSIGN(const bool is_reused, is_referenced_key_reused(session, table, reference));
+    if (!is_reused || !checked.insert(reference.text(0)).second) continue;
     HELIUM_ASSIGN(const std::optional<std::string> has_new_rows,
-                  try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", referring[i].text(0),
+                  try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", reference.text(0),
                                                      is_written_since(input.fork ? input.fork->next_xid : 0))));
     if (has_new_rows == "f") continue;
     add_changed_key(
         input, table.layout().display_name(),
         fmt::format("the source may have given a row of table {} another key and used the old key again, so "
                     "the target's rows in {} could refer to an unrelated one",
-                    table.layout().display_name(), referring[i].text(0)),
+                    table.layout().display_name(), reference.text(0)),
         outcome);
   }
   return {};
@@ -142,7 +157,7 @@ Status check_changed_keys(Session& session, const MergeInput& input, const std::
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
     if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, input, table, outcome));
-    if (writes.updated > 0 && writes.updated + writes.inserted > 1)
+    if (writes.updated + writes.deleted > 0 && writes.updated + writes.deleted + writes.inserted > 1)
       HELIUM_TRY(check_references_to_reused_keys(session, input, table, outcome));
     if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
         std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)

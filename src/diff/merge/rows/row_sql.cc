@@ -180,6 +180,11 @@ std::string RowSql::select_updates_of_reused_keys() const {
                      all_target_values(), stage_, target(), keys_match());
 }
 
+std::string RowSql::find_value_that_changed_rows(size_t i) const {
+  return fmt::format("SELECT FROM {0} WHERE old_{1} IN (SELECT {2} FROM {0} s) LIMIT 1", stage_, i,
+                     output_text(fmt::format("s.new_{}", i)));
+}
+
 std::string RowSql::all_target_values() const {
   std::string values;
   for (const Column& column : table_.columns) values += ", " + target_value(column);
