@@ -338,7 +338,7 @@ Status MergeAttempt::run_first_script() {
   if (has_scripts || job_.raw_base != job_.raw_source) {
     HELIUM_ASSIGN(raw_target_, schema::read_raw_catalog(session_));
   }
-  if (!has_scripts) return {};
+  if (!has_scripts && missed_rows_->locks().empty()) return {};
   HELIUM_ASSIGN(std::vector<Lock> locks, prepare_checks_of_dropped_data(job_.base, *schema_));
   std::ranges::move(missed_rows_->locks(), std::back_inserter(locks));
   HELIUM_ASSIGN(std::vector<Lock> sequence_locks, find_sequence_locks(session_, wanted_sequences()));

@@ -235,17 +235,25 @@ bool Comparison::is_moved(ObjectId id) const {
 
 void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork) {
   auto& [a, b, matching] = comparison;
+  if (!fork) return;
   std::set<ObjectId> tables;
   for (ObjectId id = 0; id < b.size(); ++id) {
     const ObjectId old = matching.to_a[id];
-    if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != b[id].detail("file"))
+    const std::string& file = b[id].detail("file");  // A new table's file has the number of its OID.
+    if (b[id].kind == Kind::kTable && old != kNone && a[old].detail("file") != file &&
+        (fork->is_linear || file != std::to_string(b[id].oid)))
       tables.insert(b.root_of(id));
   }
-  for (ObjectId id = 0; id < b.size() && fork; ++id) {
+  for (ObjectId id = 0; id < b.size(); ++id) {
     const ObjectId old = matching.to_a[id];
-    if (b[id].kind == Kind::kColumn && old != kNone && tables.contains(b[id].parent) &&
-        a[old].detail("xmin") != b[id].detail("xmin") && is_unchanged_since(*fork, a[old]))
-      b.objects[id].details["rewritten"] = "yes";
+    if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
+        a[old].detail("xmin") == b[id].detail("xmin") || comparison.differs(old, "type"))
+      continue;
+    // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
+    const bool has_other_cause = !is_unchanged_since(*fork, a[old]) || comparison.is_renamed(old) ||
+                                 a[old].has_detail("missing") != b[id].has_detail("missing") ||
+                                 !comparison.changed_properties(old).empty();
+    b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";
   }
 }
 

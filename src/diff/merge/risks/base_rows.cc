@@ -142,6 +142,7 @@ Result<std::vector<schema::ObjectId>> BaseRows::find_written_tables(Session& tar
 }
 
 Status BaseRows::prepare_table(const schema::Comparison& in_target, schema::ObjectId table) {
+  is_missed_ |= connection_.is_null();
   HELIUM_TRY(read_in_base(checksum_query(in_target.a, table, shared_columns(in_target, table))));
   return {};
 }

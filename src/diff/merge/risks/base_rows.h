@@ -51,7 +51,7 @@ class BaseRows {
   // from 0 to 1. For a column, deleted rows count only if no primary key tells them from changed ones.
   // A sample could miss the only changed row of a larger table, so any write to such a table gives 1.
   Result<double> share_of_changed_rows(Session& target, const schema::Comparison& in_target, schema::ObjectId id);
-  // Returns true if that function or find_written_tables() has assumed a change only because the job names no base.
+  // Returns true if a function had to assume a change, because the job names no base.
   bool is_missed() const { return is_missed_; }
 
  private:

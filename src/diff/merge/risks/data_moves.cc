@@ -38,6 +38,12 @@ class MoveFinder {
       if (is_converted || !schema::converts_by_assignment(old.get("type"), source_[column].get("type")))
         add(is_converted ? DataMove::Kind::kConverted : DataMove::Kind::kRetyped, old.parent, "converted", column);
     }
+    for (const auto& [column, is_certain] : signs_.rewritten_columns) {
+      const bool has_other_values = result_.converted_columns.contains(column);
+      if (has_other_values || is_certain)
+        add(DataMove::Kind::kConverted, in_base(source_[column].parent), "converted", column);
+      if (!signs_.has_replaced_enum) result_.converted_columns.erase(column);  // The scripts need not change its type.
+    }
     return std::move(result_);
   }
 
@@ -59,7 +65,7 @@ class MoveFinder {
     for (size_t i = 0; i < changes.columns.size(); ++i) {
       const ObjectId id = index_.find_part(table, Kind::kColumn, changes.columns[i].name);
       if (id == kNone || changes.columns[i].is_generated) continue;
-      if (in_base(id) == kNone || signs_.retyped_columns.contains(id) ||
+      if (in_base(id) == kNone || signs_.retyped_columns.contains(id) || signs_.rewritten_columns.contains(id) ||
           (signs_.has_replaced_enum && !source_[id].dependencies.empty()))
         watched[i] = id;
     }

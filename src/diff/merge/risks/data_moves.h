@@ -16,7 +16,7 @@ namespace helium::diff::merge {
 struct DataMove {
   enum class Kind {
     kRetyped,      // A column has another type. Its values look the same, but a USING clause may convert others.
-    kConverted,    // A column has another type and other values.
+    kConverted,    // A USING clause has given a column other values, or has kept its type.
     kRenamed,      // A renamed column has other values in `rows` rows.
     kFilled,       // A new column has values in old rows.
     kNewTable,     // A new table has rows.

@@ -16,6 +16,8 @@ struct MigrationSigns {
   std::map<schema::ObjectId, std::string> of_tables;
   std::string of_any_table;
   std::set<schema::ObjectId> retyped_columns, columns_with_new_sequence;
+  // These have kept their type. The value is false if they count as converted only together with changed values.
+  std::map<schema::ObjectId, bool> rewritten_columns;
   bool drops_data = false;  // A table or a column was dropped.
   bool has_replaced_enum = false;
 

@@ -237,8 +237,11 @@ Result<std::string> MissedRows::describe_rewrite_of_target(schema::ObjectId id, 
   }
   if (signs.columns_with_new_sequence.contains(id) && !input_.is_undo)
     return "gave a new sequence to " + in_target.b.describe(id);
-  if (!in_target.is_renamed(old)) return "";
+  const bool is_rewritten = signs.rewritten_columns.contains(id);
+  if (is_rewritten && signs.rewritten_columns.at(id)) return "converted " + in_target.b.describe(id);
+  if (!is_rewritten && !in_target.is_renamed(old)) return "";
   HELIUM_ASSIGN(const double share, base_.share_of_changed_rows(target_, in_target, old));
+  if (is_rewritten && share > 0) return "converted " + in_target.b.describe(id);
   return share > 0.5 ? "renamed and rewrote " + in_target.b.describe(id) : "";  // An application changes a few rows.
 }
 
@@ -255,7 +258,8 @@ Status MissedRows::find_rewrites_of_target(const std::set<uint32_t>& written_oid
     if (id == schema::kNone || in_target.a[table].kind != schema::Kind::kTable ||
         skipped_tables.contains(in_target.matching.to_b[table]))
       continue;
-    const bool has_own_sign = old == table ? signs.of_tables.contains(id) : in_target.is_renamed(old);
+    const bool has_own_sign =
+        old == table ? signs.of_tables.contains(id) : in_target.is_renamed(old) || signs.rewritten_columns.contains(id);
     const bool is_other_table = !written_oids.contains(in_target.a[table].oid);
     if (is_other_table && (input_.is_undo || !has_own_sign || in_target.a[table].has("unlogged"))) continue;
     HELIUM_ASSIGN(std::string text, describe_rewrite_of_target(id, signs));

@@ -29,7 +29,7 @@ class MissedRows {
   // columns the source has filled or converted. The caller must have taken locks() for it.
   Status check(Outcome& outcome);
   Status check_locked_tables(Outcome& outcome);
-  // The scripts will take the same locks.
+  // The source's statements have taken the same locks.
   std::vector<Lock> locks() const;
 
  private:
