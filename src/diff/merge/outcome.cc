@@ -42,7 +42,8 @@ std::string constraint_hint(const std::string& sqlstate) {
            "reference on either branch, and merge again. If you selected tables, select both tables of the key.";
   }
   if (sqlstate == "23505" || sqlstate == "23P01") {
-    return "Both branches use the same value in different rows. Change one of the rows, and merge again.";
+    return "Both branches use the same value in different rows. Change one of the rows, and merge again. "
+           "If rows have exchanged a published replica identity, pass those statements with --migration FILE.";
   }
   return "The rows of one branch do not satisfy a constraint of the other, or the combined columns of a row do not. "
          "Change the row or the constraint, and merge again.";
