@@ -4697,7 +4697,7 @@ components:
         updated_at: {type: string, format: date-time, description: The time of the last change.}
     User:
       type: object
-      required: [id, email, name, is_operator, has_password, needs_current_password, is_sso, organizations]
+      required: [id, email, name, is_operator, has_password, is_sso, organizations]
       properties:
         id: {type: string, description: The id.}
         email: {type: string, description: The email address. It is empty for the built-in operator.}

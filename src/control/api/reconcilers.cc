@@ -83,14 +83,14 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
                      prometheus::Registry& metrics) {
   using namespace std::chrono_literals;
   using std::make_shared;
-  // `work` gets the objects to which `kept` points, and then the current cluster if it takes one.
-  const auto add = [&](const char* name, std::chrono::seconds interval, auto work, auto... kept) {
-    queue.add(name, interval, [&, work, kept...]() -> Status {
-      if constexpr (std::is_invocable_v<decltype(work), decltype(*kept)...>) {
-        return status_of_call(work, *kept...);
+  // `work` gets the objects to which `retained` points, and then the current cluster if it takes one.
+  const auto add = [&](const char* name, std::chrono::seconds interval, auto work, auto... retained) {
+    queue.add(name, interval, [&, work, retained...]() -> Status {
+      if constexpr (std::is_invocable_v<decltype(work), decltype(*retained)...>) {
+        return status_of_call(work, *retained...);
       } else {
         HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
-        return status_of_call(work, *kept..., *cluster);
+        return status_of_call(work, *retained..., *cluster);
       }
     });
   };

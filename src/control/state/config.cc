@@ -340,7 +340,7 @@ Status check_config_edit(std::string_view stored_text, std::string_view edited_t
       return fail(ErrorCode::kInvalid, fmt::format("the key {} is missing", each.key()));
   }
   const auto are_same = [](const auto& a, const auto& b) { return a.id == b.id && a.node == b.node; };
-  for (const auto& [is_kept, rule] :
+  for (const auto& [is_followed, rule] :
        {std::pair{edited.cluster_id == stored->cluster_id, "cluster_id cannot change"},
         {std::ranges::includes(stored->postgres.settings, edited.postgres.settings),
          "use 'helium config set postgres.NAME VALUE', which tries the setting in PostgreSQL"},
@@ -355,7 +355,7 @@ Status check_config_edit(std::string_view stored_text, std::string_view edited_t
         {std::ranges::equal(edited.pageservers, stored->pageservers, are_same) &&
              std::ranges::equal(edited.safekeepers, stored->safekeepers, are_same),
          "only 'helium admin' adds and removes pageservers and safekeepers"}}) {
-    if (!is_kept) return fail(ErrorCode::kInvalid, rule);
+    if (!is_followed) return fail(ErrorCode::kInvalid, rule);
   }
   for (const Setting& setting : all_settings()) {
     if (setting.get(edited) == setting.get(*stored)) continue;
