@@ -289,7 +289,7 @@ Status MergeAttempt::plan_schema() {
                             .is_merge = true,
                             .is_undo = input_.is_undo && input_.bug != MergeBug::kRevertsPrerequisites};
   schema_.emplace(job_.comparison, std::move(target), input_.fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, !input_.migration.empty()));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",

@@ -249,8 +249,12 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
     if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
         a[old].detail("xmin") == b[id].detail("xmin") || comparison.differs(old, "type"))
       continue;
+    if (!is_unchanged_since(*fork, a[old])) {  // Each branch has its own row. The last merge has checked an older one.
+      if (!b[id].has_detail("before last merge")) b.objects[id].details["rewritten"] = "perhaps on both sides";
+      continue;
+    }
     // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
-    const bool has_other_cause = !is_unchanged_since(*fork, a[old]) || comparison.is_renamed(old) ||
+    const bool has_other_cause = comparison.is_renamed(old) ||
                                  a[old].has_detail("missing") != b[id].has_detail("missing") ||
                                  !comparison.changed_properties(old).empty();
     b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";

@@ -66,7 +66,7 @@ struct Comparison {
 
 // Sets the detail "rewritten" of each column of B that ALTER COLUMN ... TYPE may have converted, even to the same type.
 // That statement gives the column a new row in pg_attribute, and the table a new file. The detail is "perhaps" if
-// something else explains the new row, and otherwise "yes".
+// something else explains the new row, "perhaps on both sides" if A has a new row too, and otherwise "yes".
 void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork);
 
 // Returns whether the columns or enum values that an object has on both sides are in a different order.

@@ -309,6 +309,19 @@ def test_a_merge_of_rows_locks_no_table(shop):
     assert shop.sql("SELECT bool_and(tgenabled = 'O') FROM pg_trigger") and shop.sql("SELECT count(*) FROM note") == 1
 
 
+@pytest.mark.long
+def test_a_merged_conversion_stops_no_later_merge_but_a_new_one_does(shop):
+    dev = shop.child()
+    dev.sql("ALTER TABLE product ALTER price TYPE bigint")
+    merge(dev, shop)
+    set_price(shop, 1, 11)
+    dev.sql("INSERT INTO product VALUES (4, 'd', 40)")
+    merge(dev, shop)
+    shop.sql("ALTER TABLE product ALTER price TYPE bigint USING price * 100")
+    dev.sql("INSERT INTO product VALUES (5, 'e', 50)")
+    open_merge(dev, shop).expect("conflicts", "the target converted column public.product.price").post("close")
+
+
 def test_the_base_stays_if_the_target_had_no_commit_after_the_fork(shop):
     with shop.connect() as application:
         application.execute("BEGIN; UPDATE product SET price = 31 WHERE id = 3")

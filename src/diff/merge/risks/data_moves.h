@@ -39,6 +39,6 @@ struct DataMoves {
 std::string_view without_padding(std::string_view number);
 
 // It reads the changed rows of the tables that have new or converted columns. Errors: those of the diff file.
-Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge);
+Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge, bool runs_migration);
 
 }  // namespace helium::diff::merge

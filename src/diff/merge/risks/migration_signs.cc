@@ -9,6 +9,7 @@ using schema::ObjectId;
 
 struct SignFinder {
   const schema::Comparison& comparison;
+  bool runs_migration;
   const schema::Catalog &base = comparison.a, &side = comparison.b;
   MigrationSigns signs{};
 
@@ -29,7 +30,8 @@ struct SignFinder {
     if (is_column && !object.has("generated") && comparison.differs(id, "type") &&
         (object.dependencies.empty() || !comparison.has_same_dependencies(id)))
       signs.retyped_columns.insert(now);
-    if (is_column && !object.has("generated") && side[now].has_detail("rewritten"))
+    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") &&
+        !(runs_migration && side[now].detail("rewritten") == "perhaps on both sides"))
       signs.rewritten_columns[now] = side[now].detail("rewritten") == "yes";
     if (is_column && (signs.retyped_columns.contains(now) || comparison.differs(id, "not null")))
       note_change_of_table(now);
@@ -60,8 +62,9 @@ struct SignFinder {
 
 }  // namespace
 
-MigrationSigns find_migration_signs(const schema::Comparison& comparison, const schema::Selection* selection) {
-  SignFinder finder{comparison};
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, bool runs_migration,
+                                    const schema::Selection* selection) {
+  SignFinder finder{comparison, runs_migration};
   for (ObjectId id = 0; id < comparison.a.size(); ++id)
     if (selection == nullptr || selection->a[id]) finder.note_change_of_old_object(id);
   for (ObjectId id = 0; id < comparison.b.size(); ++id)

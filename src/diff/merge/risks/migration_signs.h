@@ -27,7 +27,9 @@ struct MigrationSigns {
   }
 };
 
-// `comparison` leads from the base to one side. If `selection` is null, all objects count.
-MigrationSigns find_migration_signs(const schema::Comparison& comparison, const schema::Selection* selection = nullptr);
+// `comparison` leads from the base to one side. If `selection` is null, all objects count. With
+// `runs_migration`, the user's SQL has run on both, and explains the columns that both have altered.
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, bool runs_migration,
+                                    const schema::Selection* selection = nullptr);
 
 }  // namespace helium::diff::merge

@@ -251,7 +251,7 @@ Status MissedRows::find_rewrites_of_target(const std::set<uint32_t>& written_oid
                                            const std::set<schema::ObjectId>& skipped_tables,
                                            std::vector<std::string>& texts) {
   const schema::Comparison& in_target = merge_.target();
-  const MigrationSigns signs = find_migration_signs(in_target);
+  const MigrationSigns signs = find_migration_signs(in_target, !input_.migration.empty());
   for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
     const schema::ObjectId table = in_target.a[old].kind == schema::Kind::kColumn ? in_target.a[old].parent : old;
     const schema::ObjectId id = in_target.matching.to_b[old];
