@@ -77,11 +77,14 @@ Status isolate_cluster() {
       supported.error().hint = "Nothing was changed. docs/operations/isolation.md lists the requirements.";
     HELIUM_TRY(supported);
     if (cluster.config.nodes.size() > 1) HELIUM_TRY(nodes::wait_for_nodes(cluster, kIsolationStepTimeout));
-    print_progress(
+    const std::string effects =
         "Sandboxes cannot be turned off again. They block outgoing connections, and each reserves memory and "
-        "disk space, so fewer endpoints may fit. See docs/operations/isolation.md.");
-    HELIUM_TRY(
-        confirm_permanent_deletion("the rows of all unlogged tables, and the logs and TCP ports of all endpoints"));
+        "disk space, so fewer endpoints may fit. See docs/operations/isolation.md.";
+    if (is_interactive()) print_progress("{}", effects);
+    Status confirmed =
+        confirm_permanent_deletion("the rows of all unlogged tables, and the logs and TCP ports of all endpoints");
+    if (!confirmed && !is_interactive()) confirmed.error().hint += " " + effects;
+    HELIUM_TRY(confirmed);
     HELIUM_TRY(stop_endpoints_and_isolate(cluster));
   }
   print_line("Each endpoint now starts in its own sandbox.");
