@@ -85,6 +85,7 @@ Result<MergeInput> parse_merge_input(const nlohmann::json& job) {
   if (job.value("base_is_ancestor", true)) (input.fork ? *input.fork : input.fork.emplace()).is_linear = true;
   input.identities = job.value("identities", schema::Identities());
   input.is_target_base = job.value("target_is_base", false);
+  input.base_request_id = optional_text(job, "base_request_id");
   input.target_branch_id = optional_text(job, "target_branch_id");
   for (const nlohmann::json& entry : job.value("partial_effects", nlohmann::json::array())) {
     const auto count = [&](const char* name) { return entry.value(name, int64_t{0}); };

@@ -63,6 +63,7 @@ struct MergeInput {
   std::string request_id;
   SourceState source;
   std::string target_branch_id;
+  std::string base_request_id;  // The merge that has taken the base, if there is one.
 
   bool is_undo = false;
   std::string base_lsn = "0/0";  // An undo reverts the commits from source.lsn to this LSN.

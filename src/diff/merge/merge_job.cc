@@ -98,6 +98,7 @@ class MergeAttempt {
   schema::MigrationOptions migration_options() const;
   Status lock_tables(std::vector<Lock> locks);
   Status plan_locks_of_busy_rows(std::list<StagedTable>& staged, std::vector<Lock>& locks);
+  SharedChanges shared_changes() const;
   Status check_plan_is_current();
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
   Status run_script(const std::string& script, std::string_view name);
@@ -279,6 +280,17 @@ schema::MigrationOptions MergeAttempt::migration_options() const {
   return options;
 }
 
+SharedChanges MergeAttempt::shared_changes() const {
+  SharedChanges shared{input_.base_request_id, input_.request_id};
+  const auto& [base, target, matching] = schema_->target();
+  for (schema::ObjectId id = 0; id < target.size(); ++id) {
+    if (target[id].kind == schema::Kind::kTable &&
+        target[id].detail("file") != std::to_string(relations_.file_of(target[id].oid)))
+      shared.migrated_tables.insert(matching.to_a[target.root_of(id)]);
+  }
+  return shared;
+}
+
 Status MergeAttempt::plan_schema() {
   activity_ = "read the target's schema";
   if (!known_ddl_) {
@@ -289,7 +301,7 @@ Status MergeAttempt::plan_schema() {
                             .is_merge = true,
                             .is_undo = input_.is_undo && input_.bug != MergeBug::kRevertsPrerequisites};
   schema_.emplace(job_.comparison, std::move(target), input_.fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, !input_.migration.empty()));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, shared_changes()));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
@@ -306,7 +318,8 @@ Status MergeAttempt::check_changes() {
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
-  HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_).check(outcome_));
+  HELIUM_TRY(
+      missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_changes()).check(outcome_));
   if (job_.base.is_missed())
     outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
   return {};

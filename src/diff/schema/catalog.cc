@@ -217,7 +217,10 @@ nlohmann::json to_json(const Catalog& catalog) {
                                static_cast<int64_t>(object.link)}));
   for (const SkippedObjects& entry : catalog.skipped)
     skipped.push_back(nlohmann::json::array({entry.kind, entry.reason, entry.fingerprint}));
-  return {{"major_version", catalog.major_version}, {"objects", std::move(objects)}, {"skipped", std::move(skipped)}};
+  return {{"major_version", catalog.major_version},
+          {"objects", std::move(objects)},
+          {"skipped", std::move(skipped)},
+          {"merges", catalog.merges}};
 }
 
 Result<Catalog> parse_catalog(const nlohmann::json& json) {
@@ -238,6 +241,7 @@ Result<Catalog> parse_catalog(const nlohmann::json& json) {
                                  .dependencies = fields.at(8).get<std::vector<ObjectId>>(),
                                  .link = static_cast<ObjectId>(fields.at(9).get<int64_t>())});
     }
+    catalog.merges = json.value("merges", catalog.merges);
     for (const auto& fields : json.at("skipped"))
       catalog.skipped.push_back(
           {fields.at(0).get<std::string>(), fields.at(1).get<std::string>(), fields.at(2).get<std::string>()});

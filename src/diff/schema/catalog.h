@@ -92,6 +92,7 @@ struct Catalog {
   int major_version = 0;
   std::vector<Object> objects;
   std::vector<SkippedObjects> skipped;
+  std::map<std::string, uint32_t> merges{};  // The transactions of the newest rows of helium.merges, by request id.
 
   const Object& operator[](ObjectId id) const { return objects[id]; }
   size_t size() const { return objects.size(); }

@@ -236,7 +236,15 @@ bool Comparison::is_moved(ObjectId id) const {
 void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork) {
   auto& [a, b, matching] = comparison;
   if (!fork) return;
-  std::set<ObjectId> tables;
+  std::set<ObjectId> tables, with_default;  // Setting a default or an identity also writes the column's row.
+  for (const Catalog* catalog : {&a, &b}) {
+    for (const Object& each : catalog->objects) {
+      const ObjectId column = each.kind == Kind::kDefault    ? each.parent
+                              : each.kind == Kind::kSequence ? each.link
+                                                             : kNone;
+      if (column != kNone) with_default.insert(catalog == &a ? matching.to_b[column] : column);
+    }
+  }
   for (ObjectId id = 0; id < b.size(); ++id) {
     const ObjectId old = matching.to_a[id];
     const std::string& file = b[id].detail("file");  // A new table's file has the number of its OID.
@@ -249,12 +257,12 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
     if (b[id].kind != Kind::kColumn || old == kNone || !tables.contains(b[id].parent) ||
         a[old].detail("xmin") == b[id].detail("xmin") || comparison.differs(old, "type"))
       continue;
-    if (!is_unchanged_since(*fork, a[old])) {  // Each branch has its own row. The last merge has checked an older one.
-      if (!b[id].has_detail("before last merge")) b.objects[id].details["rewritten"] = "perhaps on both sides";
+    if (!is_unchanged_since(*fork, a[old])) {
+      b.objects[id].details["rewritten"] = "perhaps on both sides";
       continue;
     }
     // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
-    const bool has_other_cause = comparison.is_renamed(old) ||
+    const bool has_other_cause = with_default.contains(id) || comparison.is_renamed(old) ||
                                  a[old].has_detail("missing") != b[id].has_detail("missing") ||
                                  !comparison.changed_properties(old).empty();
     b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";

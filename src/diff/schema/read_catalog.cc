@@ -124,21 +124,17 @@ Status restore_sequence_limits(Session& session, Catalog& catalog, const Address
   return {};
 }
 
-// Gives the detail "before last merge" to the columns that have not been altered since the last merge into the
-// database.
-Status mark_columns_before_last_merge(Session& session, Catalog& catalog) {
+Status read_merge_transactions(Session& session, Catalog& catalog) {
   HELIUM_ASSIGN(const auto readable, session.query(R"(
-    SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE nspname = 'helium' AND relname = 'merges' AND relkind = 'r' AND NOT relrowsecurity
+    SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_attribute ON attrelid = c.oid
+    WHERE nspname = 'helium' AND relname = 'merges' AND attname = 'request_id' AND relkind = 'r' AND NOT relrowsecurity
       AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'))"));
   if (readable.empty()) return {};
-  HELIUM_ASSIGN(const auto last, session.query("SELECT xmin FROM ONLY helium.merges ORDER BY age(xmin) LIMIT 1"));
-  if (last.empty()) return {};
-  for (Object& column : catalog.objects) {
-    if (column.kind == Kind::kColumn &&
-        static_cast<int32_t>(std::atoll(column.detail("xmin").c_str()) - last[0].number(0)) <= 0)
-      column.details["before last merge"] = "yes";
-  }
+  HELIUM_ASSIGN(
+      const auto rows,
+      session.query(
+          "SELECT left(concat(request_id), 100), xmin FROM ONLY helium.merges ORDER BY age(xmin), 1 LIMIT 1000"));
+  for (const Row& row : rows) catalog.merges[row.text(0)] = row.oid(1);
   return {};
 }
 
@@ -176,7 +172,7 @@ Result<Catalog> read_catalog(Session& session) {
                                "Schemas, tables or functions of an extension were changed after it was installed.",
                                present.text(5)});
   if (present.boolean(3)) HELIUM_TRY(restore_sequence_limits(session, catalog, addresses));
-  HELIUM_TRY(mark_columns_before_last_merge(session, catalog));
+  HELIUM_TRY(read_merge_transactions(session, catalog));
   return catalog;
 }
 

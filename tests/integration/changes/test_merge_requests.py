@@ -318,6 +318,9 @@ def test_a_merged_conversion_stops_no_later_merge_but_a_new_one_does(shop):
     dev.sql("INSERT INTO product VALUES (4, 'd', 40)")
     merge(dev, shop)
     shop.sql("ALTER TABLE product ALTER price TYPE bigint USING price * 100")
+    other = shop.child()
+    set_price(other, 2, 2100)
+    merge(other, shop)
     dev.sql("INSERT INTO product VALUES (5, 'e', 50)")
     open_merge(dev, shop).expect("conflicts", "the target converted column public.product.price").post("close")
 

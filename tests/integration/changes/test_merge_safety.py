@@ -219,6 +219,16 @@ def test_a_conversion_of_a_column_that_is_younger_than_the_fork_is_found(fork):
     assert "converted column public.account.cents" in f.blocked("missed_rows")["message"]
 
 
+def test_a_migration_does_not_hide_a_conversion_in_the_target(fork):
+    migration = "ALTER TABLE account ALTER role SET NOT NULL"
+    f = fork(ACCOUNTS).change([migration, "INSERT INTO account VALUES (3, 'staff')"], SAME_TYPE)
+    assert "the target converted" in f.blocked("missed_rows", **f.migration(migration, with_rows=True))["message"]
+
+
+def test_a_new_default_and_a_new_file_are_no_conversion(fork):
+    fork(ACCOUNTS).change(["ALTER TABLE account ALTER role SET DEFAULT 'guest'", "VACUUM FULL account"]).merge(rows=False)
+
+
 def test_a_name_that_fits_two_tables_is_refused(fork):
     f = fork(ACCOUNTS + "CREATE SCHEMA other; CREATE TABLE other.account ()")
     with pytest.raises(AssertionError, match="fits both"):

@@ -14,10 +14,10 @@ using schema::ObjectId;
 
 class MoveFinder {
  public:
-  MoveFinder(const DiffReader& diff, const schema::SchemaMerge& merge, bool runs_migration)
+  MoveFinder(const DiffReader& diff, const schema::SchemaMerge& merge, const SharedChanges& shared)
       : diff_(diff),
         comparison_(merge.source()),
-        signs_(find_migration_signs(merge.source(), runs_migration, &merge.selection())),
+        signs_(find_migration_signs(merge.source(), shared, &merge.selection())),
         base_(comparison_.a),
         source_(comparison_.b),
         index_(source_) {}
@@ -147,8 +147,9 @@ std::string_view without_padding(std::string_view number) {
   return number.substr(0, number.size() - number.ends_with('.'));
 }
 
-Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge, bool runs_migration) {
-  return MoveFinder(diff, merge, runs_migration).run();
+Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge,
+                                  const SharedChanges& shared) {
+  return MoveFinder(diff, merge, shared).run();
 }
 
 }  // namespace helium::diff::merge

@@ -10,6 +10,7 @@
 #include "common/base/result.h"
 #include "diff/file/diff_file.h"
 #include "diff/schema/schema_merge.h"
+#include "diff/merge/risks/migration_signs.h"
 
 namespace helium::diff::merge {
 
@@ -39,6 +40,7 @@ struct DataMoves {
 std::string_view without_padding(std::string_view number);
 
 // It reads the changed rows of the tables that have new or converted columns. Errors: those of the diff file.
-Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge, bool runs_migration);
+Result<DataMoves> find_data_moves(const DiffReader& diff, const schema::SchemaMerge& merge,
+                                  const SharedChanges& shared);
 
 }  // namespace helium::diff::merge

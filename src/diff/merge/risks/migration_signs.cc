@@ -9,11 +9,25 @@ using schema::ObjectId;
 
 struct SignFinder {
   const schema::Comparison& comparison;
-  bool runs_migration;
+  const SharedChanges& shared;
   const schema::Catalog &base = comparison.a, &side = comparison.b;
   MigrationSigns signs{};
 
   ObjectId in_base(ObjectId id) const { return comparison.matching.to_a[id]; }
+
+  // Returns a positive number if the column was altered after the merge, or nothing if the catalog lacks that merge.
+  static std::optional<int32_t> order_of(const schema::Catalog& catalog, ObjectId column,
+                                         const std::string& request_id) {
+    if (!catalog.merges.contains(request_id)) return std::nullopt;
+    return static_cast<int32_t>(std::atoll(catalog[column].detail("xmin").c_str()) - catalog.merges.at(request_id));
+  }
+
+  bool is_shared_change(ObjectId old, ObjectId now) const {
+    if (side[now].detail("rewritten") != "perhaps on both sides") return false;
+    return order_of(side, now, shared.base_request_id).value_or(1) <= 0 ||
+           (shared.migrated_tables.contains(base[old].parent) &&
+            order_of(base, old, shared.request_id).value_or(-1) >= 0);
+  }
 
   void note_change_of_old_object(ObjectId id) {
     const schema::Object& object = base[id];
@@ -30,8 +44,7 @@ struct SignFinder {
     if (is_column && !object.has("generated") && comparison.differs(id, "type") &&
         (object.dependencies.empty() || !comparison.has_same_dependencies(id)))
       signs.retyped_columns.insert(now);
-    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") &&
-        !(runs_migration && side[now].detail("rewritten") == "perhaps on both sides"))
+    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") && !is_shared_change(id, now))
       signs.rewritten_columns[now] = side[now].detail("rewritten") == "yes";
     if (is_column && (signs.retyped_columns.contains(now) || comparison.differs(id, "not null")))
       note_change_of_table(now);
@@ -62,9 +75,9 @@ struct SignFinder {
 
 }  // namespace
 
-MigrationSigns find_migration_signs(const schema::Comparison& comparison, bool runs_migration,
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, const SharedChanges& shared,
                                     const schema::Selection* selection) {
-  SignFinder finder{comparison, runs_migration};
+  SignFinder finder{comparison, shared};
   for (ObjectId id = 0; id < comparison.a.size(); ++id)
     if (selection == nullptr || selection->a[id]) finder.note_change_of_old_object(id);
   for (ObjectId id = 0; id < comparison.b.size(); ++id)

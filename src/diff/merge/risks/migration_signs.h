@@ -27,9 +27,15 @@ struct MigrationSigns {
   }
 };
 
-// `comparison` leads from the base to one side. If `selection` is null, all objects count. With
-// `runs_migration`, the user's SQL has run on both, and explains the columns that both have altered.
-MigrationSigns find_migration_signs(const schema::Comparison& comparison, bool runs_migration,
+// Why a column can have been altered in both the base and a side, without a conversion that only the side has.
+struct SharedChanges {
+  std::string base_request_id;  // The merge that has taken the base. It has checked what its target had altered before.
+  std::string request_id;       // This merge. Its migration has run on the base too.
+  std::set<schema::ObjectId> migrated_tables{};  // The tables of the base that this migration has created or rewritten.
+};
+
+// `comparison` leads from the base to one side. If `selection` is null, all objects count.
+MigrationSigns find_migration_signs(const schema::Comparison& comparison, const SharedChanges& shared,
                                     const schema::Selection* selection = nullptr);
 
 }  // namespace helium::diff::merge

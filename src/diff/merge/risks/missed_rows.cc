@@ -70,7 +70,7 @@ Status MissedRows::check(Outcome& outcome) {
   HELIUM_TRY(check_moves_of_source(outcome));
   HELIUM_TRY(check_moves_of_target(outcome));
   const bool has_risk = !outcome.problems.empty() || !outcome.accepted.empty();
-  return has_risk || input_.is_undo || !input_.migration.empty() ? Status() : warn_of_statements(outcome);
+  return has_risk || input_.is_undo ? Status() : warn_of_statements(outcome);
 }
 
 // An UPDATE of a migration looks like one of the application, and leaves no trace at all if no row of the source has
@@ -251,7 +251,7 @@ Status MissedRows::find_rewrites_of_target(const std::set<uint32_t>& written_oid
                                            const std::set<schema::ObjectId>& skipped_tables,
                                            std::vector<std::string>& texts) {
   const schema::Comparison& in_target = merge_.target();
-  const MigrationSigns signs = find_migration_signs(in_target, !input_.migration.empty());
+  const MigrationSigns signs = find_migration_signs(in_target, shared_);
   for (schema::ObjectId old = 0; old < in_target.a.size(); ++old) {
     const schema::ObjectId table = in_target.a[old].kind == schema::Kind::kColumn ? in_target.a[old].parent : old;
     const schema::ObjectId id = in_target.matching.to_b[old];

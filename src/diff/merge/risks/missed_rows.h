@@ -22,8 +22,14 @@ class MissedRows {
  public:
   // The arguments must outlive this object. No script may have run yet.
   MissedRows(Session& target, BaseRows& base, const MergeInput& input, const Summary& summary,
-             const schema::SchemaMerge& merge, const DataMoves& moves)
-      : target_(target), base_(base), input_(input), summary_(summary), merge_(merge), moves_(moves) {}
+             const schema::SchemaMerge& merge, const DataMoves& moves, SharedChanges shared)
+      : target_(target),
+        base_(base),
+        input_(input),
+        summary_(summary),
+        merge_(merge),
+        moves_(moves),
+        shared_(std::move(shared)) {}
 
   // These add a risk of the kind "missed_rows" to `outcome`. The second one repeats the check for the tables whose
   // columns the source has filled or converted. The caller must have taken locks() for it.
@@ -49,6 +55,7 @@ class MissedRows {
   const Summary& summary_;
   const schema::SchemaMerge& merge_;
   const DataMoves& moves_;
+  const SharedChanges shared_;
   std::vector<std::string> texts_;     // of the source's moves that count
   std::set<schema::ObjectId> tables_;  // of the base, for check_locked_tables()
 };
