@@ -148,6 +148,14 @@ def test_a_reference_to_another_unique_column_does_not_move_to_another_row(fork,
     assert "rows in public.ticket" in f.change(source, "INSERT INTO ticket VALUES (1)").blocked("changed_key")["message"]
 
 
+def test_a_reference_with_several_columns_is_compared_as_a_whole(fork):
+    f = fork("""CREATE TABLE seat (id int PRIMARY KEY, hall int, place int, UNIQUE (hall, place), UNIQUE (hall, id));
+                CREATE TABLE ticket (hall int, place int, seat int, FOREIGN KEY (hall, place) REFERENCES seat (hall, place),
+                                     FOREIGN KEY (hall, seat) REFERENCES seat (hall, id));
+                INSERT INTO seat VALUES (1, 1, 1), (2, 1, 2)""")
+    f.change("DELETE FROM seat WHERE id = 2; INSERT INTO seat VALUES (3, 1, 3)", "INSERT INTO ticket VALUES (1, 1, 1)").merge()
+
+
 def test_a_discarded_change_is_not_written_when_its_conflict_ends(fork, tmp_path):
     f = fork(ACCOUNTS).change("INSERT INTO account VALUES (3, 'admin')", "INSERT INTO account VALUES (3, 'guest')")
     f.merge(mode="rehearse", default_choice="target")

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "common/base/text/json.h"
 #include "diff/base/queries.h"
 
 namespace helium::diff::merge {
@@ -77,18 +78,24 @@ Status check_rows_deleted_by_both(Session& session, const MergeInput& input, con
 }
 
 constexpr const char* kReferences = R"(
-  SELECT conrelid::regclass, attname, confupdtype = 'c'
+  SELECT conrelid::regclass, json_agg(attname), confupdtype = 'c'
   FROM pg_constraint JOIN pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey)
-  WHERE confrelid = $1 AND conparentid = 0 ORDER BY conname, attnum)";
+  WHERE confrelid = $1 AND conparentid = 0 GROUP BY conname, 1, 3 ORDER BY conname)";
 
 // Takes a row of kReferences. Another unique column shows exactly whether a value has moved, unlike the diff's own key.
 Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table, const Row& reference) {
   const std::vector<Column>& columns = table.layout().columns;
-  const auto column = std::ranges::find(columns, reference.text(1), &Column::name);
-  const bool is_value = column != columns.end() && column->role == ColumnRole::kValue;
+  const auto names = parse_json(reference.text(1)).get<std::set<std::string>>();
+  std::vector<size_t> referenced;
+  bool has_whole_key = true;
+  for (size_t i = 0; i < columns.size(); ++i) {
+    if (names.contains(columns[i].name) && columns[i].role != ColumnRole::kTargetOnly) referenced.push_back(i);
+    has_whole_key &= columns[i].role != ColumnRole::kKey || names.contains(columns[i].name);
+  }
+  const bool is_value = !has_whole_key && !referenced.empty();
   if (!is_value && (!reference.boolean(2) || table.outcome().writes.updated == 0)) return false;
   HELIUM_ASSIGN(const std::vector<Row> reused,
-                session.query(is_value ? table.sql().find_value_that_changed_rows(column - columns.begin())
+                session.query(is_value ? table.sql().find_values_that_changed_rows(referenced)
                                        : table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
   return !reused.empty();
 }

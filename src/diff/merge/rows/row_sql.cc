@@ -180,9 +180,20 @@ std::string RowSql::select_updates_of_reused_keys() const {
                      all_target_values(), stage_, target(), keys_match());
 }
 
-std::string RowSql::find_value_that_changed_rows(size_t i) const {
-  return fmt::format("SELECT FROM {0} WHERE old_{1} IN (SELECT {2} FROM {0} s) LIMIT 1", stage_, i,
-                     output_text(fmt::format("s.new_{}", i)));
+std::string RowSql::find_values_that_changed_rows(const std::vector<size_t>& columns) const {
+  std::vector<std::string> before, after;
+  for (const size_t i : columns) {
+    before.push_back(target_text(table_.columns[i]));
+    const std::string staged = output_text(fmt::format("s.new_{}", i));
+    after.push_back(table_.columns[i].is_written()
+                        ? fmt::format("CASE WHEN {} THEN {} ELSE {} END", is_unchanged(i), before.back(), staged)
+                        : staged);
+  }
+  return fmt::format(
+      "WITH changes AS (SELECT s.id, s.op, ARRAY[{}] AS before, ARRAY[{}] AS after FROM {} s LEFT JOIN {} t ON {}) "
+      "SELECT FROM changes a JOIN changes b ON a.before = b.after AND a.id <> b.id "
+      "WHERE b.op <> 'd' AND num_nulls(VARIADIC a.before) = 0 LIMIT 1",
+      fmt::join(before, ", "), fmt::join(after, ", "), stage_, target(), keys_match());
 }
 
 std::string RowSql::all_target_values() const {

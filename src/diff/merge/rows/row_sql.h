@@ -70,8 +70,8 @@ class RowSql {
   std::string select_rows_since(uint64_t first_xid) const;
   // Selects the id and the target's row of each update whose old values the source has under another key.
   std::string select_updates_of_reused_keys() const;
-  // Returns a row if the source has taken a value of this column from one row, and given it to another.
-  std::string find_value_that_changed_rows(size_t column) const;
+  // Returns a row if the source has taken the values of these columns from one row, and given them to another.
+  std::string find_values_that_changed_rows(const std::vector<size_t>& columns) const;
 
   // Selects the staged changes that cannot be applied as they are, because the target's row differs from the base.
   // The result has the stage's ctid, id, whether the target has the row, all columns of that row, old_i and new_i of
