@@ -55,7 +55,12 @@ void add_cluster_commands(CommandLine& line) {
       ->envname("HELIUM_ISOLATION")
       ->check(CLI::IsMember({"none", "tenants"}));
   add_setting_options(*command, init.config);
-  command->callback([&line] { line.action = [] { return init_cluster(init); }; });
+  command->callback([&line, command] {
+    // Even the default port is a choice if the user names it.
+    init.config.control.listen.are_chosen = command->count("--api-port") > 0;
+    init.config.proxy.listen.are_chosen = command->count("--proxy-port") > 0;
+    line.action = [] { return init_cluster(init); };
+  });
 
   static bool without_endpoints = false;
   command =

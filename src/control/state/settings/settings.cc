@@ -129,8 +129,7 @@ Setting port_setting(const char* name, Effect effect, auto front, const char* de
           [=](ClusterConfig& config, const std::string& text) -> Status {
             HELIUM_ASSIGN(const uint16_t port, number_codec<uint16_t>(1, 65534).parse(text));
             FrontPorts& ports = front(config);
-            const bool is_init = config.cluster_id.empty();  // There, even the default port is a choice.
-            if (port != ports.port || is_init) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
+            if (port != ports.port) ports = {port, static_cast<uint16_t>(port + 1), ports.host, true};
             return {};
           },
           description};
