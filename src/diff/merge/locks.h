@@ -57,8 +57,6 @@ class RelationsBefore {
   std::vector<Lock> statements_for(const std::vector<RelationLock>& locks) const;
   // Returns the strongest lock that the session holds on each of the relations, with the strongest first.
   Result<std::vector<RelationLock>> held_locks(Session& session) const;
-  // Returns the relfilenode, or 0 if the relation did not exist.
-  uint32_t file_of(uint32_t oid) const { return relations_.contains(oid) ? relations_.at(oid).file : 0; }
 
  private:
   struct Entry {

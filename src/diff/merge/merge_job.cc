@@ -98,7 +98,6 @@ class MergeAttempt {
   schema::MigrationOptions migration_options() const;
   Status lock_tables(std::vector<Lock> locks);
   Status plan_locks_of_busy_rows(std::list<StagedTable>& staged, std::vector<Lock>& locks);
-  SharedChanges shared_changes() const;
   Status check_plan_is_current();
   Status stage_table(const DiffTable& changes, const schema::TargetRelation& names);
   Status run_script(const std::string& script, std::string_view name);
@@ -123,6 +122,7 @@ class MergeAttempt {
   RelationsBefore relations_;
   std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
   MigrationEffects migrated_;
+  SharedChanges shared_with_target_{input_.base_request_id, std::nullopt, input_.fork ? input_.fork->next_xid : 0};
   std::optional<KnownDdl> known_ddl_;  // from before the schema was first read
   std::optional<schema::SchemaMerge> schema_;
   DataMoves moves_;
@@ -252,6 +252,11 @@ Status MergeAttempt::run_own_migration() {
   HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
   HELIUM_TRY(lock_tables({}));
   activity_ = "run the migration";
+  auto& xmins = shared_with_target_.xmins_before_migration.emplace();
+  HELIUM_ASSIGN(
+      const std::vector<Row> columns,
+      session_.query("SELECT attrelid, attnum, xmin FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0"));
+  for (const Row& row : columns) xmins[{row.oid(0), row.number(1)}] = row.oid(2);
   origin_ = SqlOrigin::kMigration;
   HELIUM_ASSIGN(migrated_, migrate(session_, input_.migration, outcome_));
   origin_ = SqlOrigin::kMerge;
@@ -280,17 +285,6 @@ schema::MigrationOptions MergeAttempt::migration_options() const {
   return options;
 }
 
-SharedChanges MergeAttempt::shared_changes() const {
-  SharedChanges shared{input_.base_request_id, input_.request_id};
-  const auto& [base, target, matching] = schema_->target();
-  for (schema::ObjectId id = 0; id < target.size(); ++id) {
-    if (target[id].kind == schema::Kind::kTable &&
-        target[id].detail("file") != std::to_string(relations_.file_of(target[id].oid)))
-      shared.migrated_tables.insert(matching.to_a[target.root_of(id)]);
-  }
-  return shared;
-}
-
 Status MergeAttempt::plan_schema() {
   activity_ = "read the target's schema";
   if (!known_ddl_) {
@@ -301,7 +295,7 @@ Status MergeAttempt::plan_schema() {
                             .is_merge = true,
                             .is_undo = input_.is_undo && input_.bug != MergeBug::kRevertsPrerequisites};
   schema_.emplace(job_.comparison, std::move(target), input_.fork, scope, input_.identities);
-  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, shared_changes()));
+  HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, {input_.base_request_id}));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
@@ -318,8 +312,8 @@ Status MergeAttempt::check_changes() {
   if (!input_.merges_rows && !input_.is_target_base)
     outcome_.not_merged.push_back({"rows", "The other rows that the source has changed stay on its branch."});
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
-  HELIUM_TRY(
-      missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_changes()).check(outcome_));
+  HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_with_target_)
+                 .check(outcome_));
   if (job_.base.is_missed())
     outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
   return {};

@@ -38,7 +38,7 @@ std::string quoted_name(const Relation& relation) { return quote_qualified(relat
 
 Result<std::optional<Sequence>> read_sequence(Session& session, const Relation& relation) {
   HELIUM_ASSIGN(const std::vector<Row> found,
-                session.query("SELECT seqincrement, seqstart, seqmin, seqmax, seqcycle FROM pg_sequence "
+                session.query("SELECT seqincrement, seqstart, seqmin, seqmax, seqcycle, seqcache > 1 FROM pg_sequence "
                               "WHERE seqrelid = to_regclass($1)",
                               {quoted_name(relation)}));
   if (found.empty()) return std::optional<Sequence>();
@@ -49,7 +49,8 @@ Result<std::optional<Sequence>> read_sequence(Session& session, const Relation& 
                                      .start = found[0].number(1),
                                      .min = found[0].number(2),
                                      .max = found[0].number(3),
-                                     .cycles = found[0].boolean(4)});
+                                     .cycles = found[0].boolean(4),
+                                     .is_cached = found[0].boolean(5)});
 }
 
 // LOCK does not accept a sequence. This statement changes nothing, but it takes the lock and gives the sequence a new
@@ -66,6 +67,18 @@ Status set_sequence(Session& session, const Relation& relation, int64_t value, b
 }
 
 bool is_in_range(int64_t value, const Sequence& sequence) { return value >= sequence.min && value <= sequence.max; }
+
+// Returns how many calls of nextval() bring a sequence to a value that is ahead of it. Unlike setval(), they need no
+// lock to be safe beside other sessions. Returns nothing if those sessions may have cached values, or if the source
+// appears to have set the position itself.
+std::optional<int64_t> count_calls_to(const SequenceValue& value, const Sequence& sequence) {
+  constexpr int64_t kCallsMax = 10'000'000;  // They take a few seconds.
+  const WideValue distance = value.last_value - next_value(sequence.last_value, sequence.is_called, sequence.increment);
+  if (sequence.is_cached || !value.is_called || distance % sequence.increment != 0 ||
+      distance / sequence.increment >= kCallsMax)
+    return std::nullopt;
+  return static_cast<int64_t>(distance / sequence.increment) + 1;
+}
 
 // Skips the values in the parent, in a short transaction of its own.
 Result<std::optional<ReservedRange>> skip_in_parent(Session& parent, const Relation& relation, const Sequence& unlocked,
@@ -115,7 +128,7 @@ Result<std::vector<Lock>> find_sequence_locks(Session& session, const std::vecto
   for (const SequenceValue& value : wanted) {
     HELIUM_ASSIGN(const std::optional<Sequence> sequence, read_sequence(session, value.relation));
     if (sequence && is_ahead_of(value.last_value, value.is_called, *sequence) &&
-        is_in_range(value.last_value, *sequence)) {
+        is_in_range(value.last_value, *sequence) && !count_calls_to(value, *sequence)) {
       locks.push_back(sequence_lock(value.relation, *sequence));
     }
   }
@@ -128,7 +141,13 @@ Status advance_sequences(Session& session, const std::vector<SequenceValue>& wan
     HELIUM_ASSIGN(const std::optional<Sequence> sequence, read_sequence(session, relation));
     if (!sequence || !is_ahead_of(value.last_value, value.is_called, *sequence)) continue;
     if (is_in_range(value.last_value, *sequence)) {
-      HELIUM_TRY(set_sequence(session, relation, value.last_value, value.is_called));
+      if (const std::optional<int64_t> calls = count_calls_to(value, *sequence)) {
+        HELIUM_TRY(
+            session.query("SELECT count(nextval($1::regclass)) FROM (SELECT generate_series(1, $2::bigint)) calls",
+                          {quoted_name(relation), std::to_string(*calls)}));
+      } else {
+        HELIUM_TRY(set_sequence(session, relation, value.last_value, value.is_called));
+      }
       outcome.sequences.push_back({relation.schema, relation.name, sequence->last_value, value.last_value});
       continue;
     }

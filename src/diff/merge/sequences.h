@@ -20,7 +20,7 @@ struct Sequence {
   int64_t last_value = 1;
   bool is_called = false;  // If this is false, nextval() returns last_value itself.
   int64_t increment = 1, start = 1, min = 1, max = INT64_MAX;
-  bool cycles = false;
+  bool cycles = false, is_cached = false;
 };
 
 // The next two functions are pure.
@@ -40,7 +40,7 @@ std::optional<ReservedRange> plan_reservation(const Sequence& parent, const Sequ
 // limits exclude the value, as on a branch with reserved values, does not move.
 
 // Returns the locks that advance_sequences() needs. They stop nextval(), and they make setval() part of the
-// transaction.
+// transaction. An ordinary sequence needs none. It advances as for an INSERT, so a rollback does not set it back.
 Result<std::vector<Lock>> find_sequence_locks(Session& session, const std::vector<SequenceValue>& wanted);
 // Adds the sequences that it has advanced, and those that it could not advance, to `outcome`.
 Status advance_sequences(Session& session, const std::vector<SequenceValue>& wanted, Outcome& outcome);

@@ -58,7 +58,10 @@ Migration Migrator::run() && {
     if (b_[id].kind == Kind::kColumn) fill_column(id);
   for (const ObjectId id : order)
     if (b_[id].kind == Kind::kColumn) set_not_null(id);
+  for (const ObjectId id : order)
+    if (!is_local_index(id)) ensure(id);
   for (const ObjectId id : order) ensure(id);
+  for (const ObjectId id : order) attach_index(id);
   set_properties();
 
   // The body of a function can refer to objects that are created later. PostgreSQL does not track those dependencies.

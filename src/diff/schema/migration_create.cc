@@ -66,7 +66,7 @@ bool Migrator::is_needed_by_rows(ObjectId id) const {
     case Kind::kDefault: return is_needed_by_rows(object.parent) && !result_.text_columns.contains(object.parent);
     case Kind::kConstraint:
       // A merge finds rows by their primary key. A domain cannot get a constraint once an array column uses it.
-      return is_new(object.parent) && !object.has("not valid") &&
+      return is_new(object.parent) && !object.has("not valid") && !is_local_index(id) &&
              (object.detail("type") == "p" || b_[object.parent].kind == Kind::kDomain);
     default: return object.kind <= Kind::kTable;
   }
@@ -326,6 +326,24 @@ void Migrator::attach(ObjectId table) {
     if (b_[part].kind != Kind::kColumn && is_inherited(b_[part]) && exists_[b_[part].link]) ensure(part);
   emit(fmt::format("ALTER TABLE {} ATTACH PARTITION {} {}", b_.full_name(parent), b_.full_name(table),
                    b_[table].get("partition bound")));
+}
+
+// Returns whether only a partition has this index. It comes last, or an equal index of the parent would adopt it.
+bool Migrator::is_local_index(ObjectId id) const {
+  const Object& object = b_[id];
+  return (object.kind == Kind::kIndex || (object.kind == Kind::kConstraint && object.has_detail("unique"))) &&
+         object.link == kNone && b_[object.parent].link != kNone;
+}
+
+// Completes an index that was created with ON ONLY. PostgreSQL does this itself for a new index or a new partition.
+void Migrator::attach_index(ObjectId id) {
+  const Object& object = b_[id];
+  if (object.kind == Kind::kColumn || !is_inherited(object) || is_new(object.link) || attached_[object.parent]) return;
+  if (!is_new(id) && a_[matching_.to_a[id]].link != kNone) return;
+  const auto name = [&](const Object& index) {
+    return b_.full_name(b_[index.parent].parent) + "." + identifier(index.name);
+  };
+  emit(fmt::format("ALTER INDEX {} ATTACH PARTITION {}", name(b_[object.link]), name(object)));
 }
 
 // Gives a new column's default to the rows that only the target of a merge has, if all rows of the source have a value.

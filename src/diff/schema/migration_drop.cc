@@ -148,7 +148,11 @@ std::string Migrator::drop_statement(ObjectId id) const {
   }
   if (object.has("identity")) return alter_column(current_, object.link) + " DROP IDENTITY";
   if (object.has_detail("of extension")) return "";
-  return "DROP " + object_clause(current_, id);
+  // A constraint of a partition can belong to a plain index of its parent, and neither can be dropped alone.
+  const bool has_constraint =
+      object.kind == Kind::kIndex &&
+      std::ranges::any_of(a_index_.linked[id], [&](ObjectId other) { return a_[other].kind == Kind::kConstraint; });
+  return "DROP " + object_clause(current_, id) + (has_constraint ? " CASCADE" : "");
 }
 
 void Migrator::rename_objects() {

@@ -56,6 +56,8 @@ class Migrator {
   void alter_column_type(ObjectId column);
   void convert_column(ObjectId column);
   void attach(ObjectId table);
+  void attach_index(ObjectId id);
+  bool is_local_index(ObjectId id) const;
   void fill_column(ObjectId column);
   void set_not_null(ObjectId column);
   bool is_added_by_parent(ObjectId column) const;

@@ -178,12 +178,23 @@ def test_a_table_without_a_key_is_merged_by_counts(fork):
     assert f.target.value("SELECT array_agg(x ORDER BY x) FROM log") == [1, 3, 3, 3]
 
 
-def test_sequences_advance_with_the_transaction_and_never_move_back(fork):
-    f = fork("""CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE down INCREMENT -1; CREATE SEQUENCE ahead""").change(
+def test_cached_sequences_advance_with_the_transaction_and_never_move_back(fork):
+    f = fork("""CREATE TABLE t (id serial PRIMARY KEY); ALTER SEQUENCE t_id_seq CACHE 5;
+                CREATE SEQUENCE down INCREMENT -1 CACHE 5; CREATE SEQUENCE ahead""").change(
         "INSERT INTO t SELECT FROM generate_series(1, 5); SELECT setval('down', -7), setval('ahead', 3)", "SELECT setval('ahead', 50)")
     f.blocked("script", scripts={"after": "SELECT 1 / 0"})
     assert {each["name"]: each["to"] for each in f.merge()["sequences"]} == {"down": "-7", "t_id_seq": "5"}
     assert f.target.sql("SELECT nextval('t_id_seq'), nextval('down'), nextval('ahead')") == [(6, -8, 51)]
+
+
+def test_an_ordinary_sequence_advances_beside_a_transaction_that_uses_it(fork):
+    f = fork("CREATE SEQUENCE up; CREATE SEQUENCE down INCREMENT -2; CREATE SEQUENCE ahead")
+    take = "SELECT nextval('up'), nextval('down'), nextval('ahead')"
+    f.change(take + " FROM generate_series(1, 5)", "SELECT setval('ahead', 50)")
+    with f.target.connect() as application:
+        application.execute("BEGIN;" + take)
+        assert f.merge(lock_timeout_ms=100)["locks"] == []
+        assert application.execute(take).fetchall() == [(6, -11, 52)]
 
 
 def test_equal_rows_with_a_generated_key_collide(fork):

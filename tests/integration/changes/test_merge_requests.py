@@ -259,18 +259,20 @@ def check_merge_beside_an_open_transaction(main):
                 CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE, issue int GENERATED ALWAYS AS IDENTITY,
                                    EXCLUDE USING gist (int4range(place, place + 1) WITH &&) WHERE (id < 9));
                 INSERT INTO seat (id, place) VALUES (1, 1), (2, 2), (3, 3); CREATE TABLE moved (id int);
+                CREATE TABLE ticket (id int PRIMARY KEY, place int REFERENCES seat (place) ON UPDATE CASCADE);
+                INSERT INTO ticket VALUES (1, 1), (2, 2), (3, 3);
                 CREATE RULE moved AS ON UPDATE TO seat WHERE new.place < 0 DO ALSO INSERT INTO moved VALUES (old.id)""")
     dev = main.child()
     dev.sql("""UPDATE rest SET id = id WHERE id = 1; UPDATE seat SET place = -place WHERE id < 3;
                UPDATE seat SET place = 3 + place, issue = DEFAULT WHERE id < 3""")
-    main.sql("SELECT setval('seat_issue_seq', 1000)")  # A sequence that must advance is locked.
     main.sql("ALTER TABLE note RENAME parent TO topic")  # The merge must ask for the base, to see that the values are the same.
     with main.connect() as application:
         application.execute("BEGIN; UPDATE note SET id = id; UPDATE seat SET id = id WHERE id = 3")
         assert {each["mode"] for each in merge(dev, main)["result"]["locks"]} == {"ROW EXCLUSIVE"}
         application.execute("COMMIT; UPDATE note SET id = id")
     assert rows(main, "SELECT id, edits FROM rest ORDER BY id") == [(1, 1), (2, 2)]
-    for query in ("TABLE seat ORDER BY id", "TABLE moved ORDER BY id", "SELECT count(*) FROM pg_trigger",
+    for query in ("TABLE seat ORDER BY id", "TABLE moved ORDER BY id", "TABLE ticket ORDER BY id",
+                  "SELECT tgfoid FROM pg_trigger ORDER BY oid", "SELECT nextval('seat_issue_seq') > 5",
                   "SELECT ev_enabled, attidentity, indimmediate FROM pg_rewrite, pg_attribute, pg_index "
                   "WHERE rulename = 'moved' AND attname = 'issue' AND indrelid = 'seat'::regclass"):
         assert rows(main, query) == rows(dev, query)

@@ -87,6 +87,14 @@ def test_rows_that_a_migration_may_have_missed_stop_the_merge(fork, source, targ
     assert f.merge(accept=["missed_rows"])["accepted"][0]["message"] == message
 
 
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_a_migration_does_not_hide_another_conversion_of_its_column(fork, side):
+    other, insert = "ALTER TABLE account ALTER role TYPE text USING reverse(role)", "INSERT INTO account VALUES (3, 'staff')"
+    f = fork(ACCOUNTS).change(*(([SAME_TYPE, other], insert) if side == "source" else ([SAME_TYPE, insert], other)))
+    message = f.blocked("missed_rows", **f.migration(SAME_TYPE, with_rows=True))["message"]
+    assert f"the {side} converted column public.account.role" in message
+
+
 def test_a_new_column_an_index_and_renames_do_not_stop_a_merge_and_the_schema_can_be_merged_alone(fork):
     f = fork(ACCOUNTS + """CREATE TYPE state AS ENUM ('new', 'paid'); CREATE TABLE invoice (id int PRIMARY KEY, state state, past state[]);
                            INSERT INTO invoice VALUES (1, 'new', '{new}'), (2, 'new', '{new, NULL}'), (3, 'new', NULL)""")
@@ -272,7 +280,17 @@ def test_the_key_of_a_partitioned_table_does_not_stay_invalid(fork):
     f = fork("""CREATE TABLE p (id int NOT NULL) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
                 ALTER TABLE ONLY p ADD CONSTRAINT whole UNIQUE (id); CREATE UNIQUE INDEX part ON p1 (id)""")
     f.change("ALTER TABLE p1 ADD UNIQUE USING INDEX part; ALTER INDEX whole ATTACH PARTITION part")
-    assert "invalid index" in f.blocked("unmerged_changes")["message"]
+    f.merge()
+    assert f.target.value("SELECT bool_and(indisvalid) FROM pg_index") and contents(f.target) == contents(f.source)
+
+
+def test_the_indexes_of_a_partition_belong_to_the_same_parents_as_in_the_source(fork):
+    f = fork("""CREATE TABLE p (id int NOT NULL) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p (PRIMARY KEY (id)) DEFAULT;
+                CREATE UNIQUE INDEX whole ON p (id)""")
+    f.change("""DROP INDEX whole CASCADE; ALTER TABLE p ADD CONSTRAINT whole PRIMARY KEY (id);
+                CREATE TABLE q (id int UNIQUE) PARTITION BY LIST (id); CREATE TABLE a PARTITION OF q (PRIMARY KEY (id)) DEFAULT;
+                INSERT INTO q VALUES (1)""").merge()
+    assert contents(f.target) == contents(f.source)
 
 
 def test_an_unchanged_target_accepts_what_its_branch_did(fork):

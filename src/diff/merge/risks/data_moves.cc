@@ -65,6 +65,11 @@ class MoveFinder {
     for (size_t i = 0; i < changes.columns.size(); ++i) {
       const ObjectId id = index_.find_part(table, Kind::kColumn, changes.columns[i].name);
       if (id == kNone || changes.columns[i].is_generated) continue;
+      if (signs_.rewritten_columns.contains(id) && std::ranges::count(changes.key, i) > 0 &&
+          !signs_.has_replaced_enum) {
+        HELIUM_ASSIGN(const bool is_suspect, may_have_converted_keys(changes));
+        if (!is_suspect) continue;
+      }
       if (in_base(id) == kNone || signs_.retyped_columns.contains(id) || signs_.rewritten_columns.contains(id) ||
           (signs_.has_replaced_enum && !source_[id].dependencies.empty()))
         watched[i] = id;
@@ -101,6 +106,24 @@ class MoveFinder {
       result_.moves.back().rows = rows;
     }
     return {};
+  }
+
+  // Returns false if some changed rows still have their key, and no deleted row has come back under another one.
+  Result<bool> may_have_converted_keys(const DiffTable& changes) const {
+    std::map<size_t, Change> seen;  // by the hash of the other values
+    bool is_suspect = changes.updated == 0;
+    HELIUM_TRY(diff_.read_rows(changes.id, {}, [&](const RowChange& row) -> Result<bool> {
+      const auto values =
+          split_copy_line(row.change == Change::kDelete ? row.old_line : row.new_line, changes.columns.size());
+      if (row.change == Change::kUpdate || !values) return true;
+      std::string others;
+      for (size_t i = 0; i < changes.columns.size(); ++i)
+        if (std::ranges::count(changes.key, i) == 0 && !changes.columns[i].is_generated)
+          others.append((*values)[i]) += '\t';
+      is_suspect |= seen.emplace(std::hash<std::string>()(others), row.change).first->second != row.change;
+      return !is_suspect;
+    }));
+    return is_suspect;
   }
 
   // Returns the watched columns that have another value in a row of the base.

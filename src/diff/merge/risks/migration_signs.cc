@@ -15,18 +15,18 @@ struct SignFinder {
 
   ObjectId in_base(ObjectId id) const { return comparison.matching.to_a[id]; }
 
-  // Returns a positive number if the column was altered after the merge, or nothing if the catalog lacks that merge.
-  static std::optional<int32_t> order_of(const schema::Catalog& catalog, ObjectId column,
-                                         const std::string& request_id) {
-    if (!catalog.merges.contains(request_id)) return std::nullopt;
-    return static_cast<int32_t>(std::atoll(catalog[column].detail("xmin").c_str()) - catalog.merges.at(request_id));
-  }
-
-  bool is_shared_change(ObjectId old, ObjectId now) const {
-    if (side[now].detail("rewritten") != "perhaps on both sides") return false;
-    return order_of(side, now, shared.base_request_id).value_or(1) <= 0 ||
-           (shared.migrated_tables.contains(base[old].parent) &&
-            order_of(base, old, shared.request_id).value_or(-1) >= 0);
+  bool is_shared_change(ObjectId id) const {
+    const schema::Object& column = side[id];
+    if (column.detail("rewritten") != "perhaps on both sides") return false;
+    uint64_t xmin = std::strtoull(column.detail("xmin").c_str(), nullptr, 10);
+    if (const auto& before = shared.xmins_before_migration) {
+      const auto found = before->find({side[column.parent].oid, column.number});
+      if (found == before->end()) return true;
+      xmin = found->second;
+      if (static_cast<int32_t>(xmin - shared.fork_next_xid) < 0) return true;
+    }
+    const auto base_merge = side.merges.find(shared.base_request_id);
+    return base_merge != side.merges.end() && static_cast<int32_t>(xmin - base_merge->second) <= 0;
   }
 
   void note_change_of_old_object(ObjectId id) {
@@ -44,7 +44,7 @@ struct SignFinder {
     if (is_column && !object.has("generated") && comparison.differs(id, "type") &&
         (object.dependencies.empty() || !comparison.has_same_dependencies(id)))
       signs.retyped_columns.insert(now);
-    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") && !is_shared_change(id, now))
+    if (is_column && !object.has("generated") && side[now].has_detail("rewritten") && !is_shared_change(now))
       signs.rewritten_columns[now] = side[now].detail("rewritten") == "yes";
     if (is_column && (signs.retyped_columns.contains(now) || comparison.differs(id, "not null")))
       note_change_of_table(now);

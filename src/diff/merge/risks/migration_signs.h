@@ -4,6 +4,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 
@@ -30,8 +31,10 @@ struct MigrationSigns {
 // Why a column can have been altered in both the base and a side, without a conversion that only the side has.
 struct SharedChanges {
   std::string base_request_id;  // The merge that has taken the base. It has checked what its target had altered before.
-  std::string request_id;       // This merge. Its migration has run on the base too.
-  std::set<schema::ObjectId> migrated_tables{};  // The tables of the base that this migration has created or rewritten.
+  // For a target on which this merge has just run its migration: the xmin that each column had before, by the OID of
+  // its table and its number. The source has no such record, so there any other value counts as a conversion.
+  std::optional<std::map<std::pair<uint32_t, int32_t>, uint32_t>> xmins_before_migration{};
+  uint64_t fork_next_xid = 0;
 };
 
 // `comparison` leads from the base to one side. If `selection` is null, all objects count.

@@ -188,16 +188,21 @@ void MissedRows::report_moves_of_source(const std::vector<schema::ObjectId>& wri
     if (std::ranges::count(moves_.moves, table, &DataMove::base_table) > 0 || tables_.contains(table))
       causes.push_back(names.back());
   }
-  add_risk(input_, outcome,
-           {.kind = kMissedRows,
-            .message = input_.is_undo ? fmt::format("the undo would not convert the rows that were written later to {}",
-                                                    list_briefly(names))
-                                      : fmt::format("the source {}, which may have missed the rows that the target "
-                                                    "wrote to {}",
-                                                    list_briefly(texts_), list_briefly(names)),
-            .hint = input_.is_undo ? "Pass SQL that converts them back with --migration FILE." : kUseMigration,
-            .object = names[0],
-            .causes = causes});
+  add_risk(
+      input_, outcome,
+      {.kind = kMissedRows,
+       .message = input_.is_undo ? fmt::format("the undo would not convert the rows that were written later to {}",
+                                               list_briefly(names))
+                                 : fmt::format("the source {}, which may have missed the rows that the target "
+                                               "wrote to {}",
+                                               list_briefly(texts_), list_briefly(names)),
+       .hint =
+           input_.is_undo ? "Pass SQL that converts them back with --migration FILE."
+           : input_.migration.empty()
+               ? kUseMigration
+               : "If the branch has run more statements of that kind, add them to the migration. An UPDATE of a column that the migration converts looks the same.",
+       .object = names[0],
+       .causes = causes});
 }
 
 // Takes an object of the target, and returns an empty string unless the target has filled or converted it.

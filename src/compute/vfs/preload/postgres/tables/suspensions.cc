@@ -36,6 +36,10 @@ constexpr const char* kListStatements = R"(
           UNION ALL
           SELECT 'identities', 'pg_attribute', 'attidentity', 'd', 'a', concat('attrelid = ', attrelid, ' AND attnum = ', attnum)
           FROM pg_attribute WHERE attrelid = '%3$u' AND attidentity = 'a'
+          UNION ALL
+          SELECT 'index', 'pg_trigger', 'tgfoid', '"RI_FKey_noaction_upd"'::regproc::oid::text, tgfoid::text, 'oid = ' || oid
+          FROM pg_trigger JOIN pg_index ON indexrelid = tgconstrindid AND indrelid = tgrelid
+          WHERE indexrelid = '%3$u' AND indimmediate AND tgfoid = '"RI_FKey_cascade_upd"'::regproc
          ) flags (kind, catalog, field, off_state, on_state, condition),
          concat('UPDATE ', catalog, ' SET ', field, ' = %%L WHERE ', field, ' = %%L AND ', condition) template
     UNION ALL

@@ -9,7 +9,8 @@
 //   SET LOCAL helium_merge.suspend = 'nothing'         restores all of them
 //
 // This code then updates the catalog under a ROW EXCLUSIVE lock. It does nothing unless the role owns the table, and it
-// never disables a constraint.
+// never disables a constraint. While an index is deferred, ON UPDATE CASCADE of its foreign keys acts as NO ACTION,
+// because the merge writes the referring rows itself.
 //
 // Errors: PostgreSQL's ERROR inside a savepoint, above READ COMMITTED, for DDL while an index is deferred, and at the
 // commit of a transaction that has not restored everything. Threads: Only the process's main thread. Source: PostgreSQL
