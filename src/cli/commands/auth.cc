@@ -72,34 +72,28 @@ Status enable_auth(bool pgpass) {
   return was_running ? start_cluster(true) : Status();
 }
 
-Status run_rotation_step(Status (auth::Keyring::*step)()) {
-  HELIUM_ASSIGN(auth::Keyring keys, open_cluster_keys());
-  keys.after_write = hit_cli_failpoint;
-  return (keys.*step)();
-}
-
 // Each step begins only when all nodes have applied the one before. No node ever gets a token that it cannot verify.
-Status rotate_keys_of_nodes(state::Cluster& cluster) {
+Status rotate_keys() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   constexpr Timeout kStepTimeout = std::chrono::seconds(30);
   HELIUM_ASSIGN(const state::WorkLock lock, state::WorkLock::acquire(cluster, "the signing key"));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  const auto add_key = [&]() -> Result<auth::SecretKey> {
-    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
-    return keys.add_signing_key();
+  const auto run_step = [&](auto step, auto... arguments) {
+    Result<auth::Keyring> keys = state::open_keys(cluster);
+    if (keys) keys->after_write = hit_cli_failpoint;
+    return keys ? ((*keys).*step)(arguments...) : fail(keys.error());
   };
-  HELIUM_ASSIGN(const auth::SecretKey key, add_key());
+  HELIUM_ASSIGN(const auth::SecretKey key, run_step(&auth::Keyring::add_signing_key));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
-  std::this_thread::sleep_for(std::chrono::seconds(2));  // Each node passes the key on to its endpoints once a second.
+  // Each other node passes the key on to its endpoints once a second.
+  if (cluster.config.has_network()) std::this_thread::sleep_for(std::chrono::seconds(2));
   print_line("All nodes accept the new key.");
-  {
-    HELIUM_ASSIGN(auth::Keyring keys, state::open_keys(cluster));
-    HELIUM_TRY(keys.use_signing_key(key));
-  }
+  HELIUM_TRY(run_step(&auth::Keyring::use_signing_key, key));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
   HELIUM_TRY(control::renew_all_compute_tokens(cluster));
   print_line("All processes now have tokens signed with the new key.");
   std::this_thread::sleep_for(std::chrono::seconds(1));
-  HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
+  HELIUM_TRY(run_step(&auth::Keyring::end_rotation));
   HELIUM_TRY(nodes::wait_for_nodes(cluster, kStepTimeout));
   print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   // This step is last, because the restart of etcd can end this node's leadership.
@@ -107,18 +101,6 @@ Status rotate_keys_of_nodes(state::Cluster& cluster) {
   if (has_new_ca)
     print_line("A removed node had the key of etcd's CA, so that CA was replaced too. The API pauses for some seconds "
                "while etcd restarts.");
-  return {};
-}
-
-Status rotate_keys() {
-  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  if (!cluster.config.nodes.empty()) return rotate_keys_of_nodes(cluster);
-  HELIUM_TRY(run_rotation_step(&auth::Keyring::begin_rotation));
-  print_line("All processes now have tokens signed with the new key.");
-  // Give requests that carry a token signed with the old key time to finish, before that key becomes invalid.
-  std::this_thread::sleep_for(std::chrono::seconds(1));
-  HELIUM_TRY(run_rotation_step(&auth::Keyring::end_rotation));
-  print_line("The earlier keys are no longer accepted. Passwords and replica tokens are unchanged.");
   return {};
 }
 

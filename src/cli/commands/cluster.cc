@@ -177,15 +177,6 @@ Status start_replica_node(state::Cluster& cluster) {
   return first_error;
 }
 
-// Starts the control plane, the proxy and the agent of the first node.
-Status start_front_and_agent(state::Cluster& cluster) {
-  Status first_error = start_front(cluster);
-  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-  keep_first_error(first_error, node::start_daemons({node::relay_daemon(cluster)}));
-  keep_first_error(first_error, node::start_daemons({node::node_agent_daemon(cluster)}));
-  return first_error;
-}
-
 }  // namespace
 
 Status init_cluster(InitOptions options) {
@@ -274,7 +265,6 @@ Status start_cluster(bool with_endpoints) {
   HELIUM_TRY(node::check_marker_allows_start(cluster));
   if (!cluster.config.runs_role(state::NodeRole::kControl)) return start_storage_node(cluster);
   if (state::etcd::is_replica(cluster.dir())) return start_replica_node(cluster);
-  const bool has_nodes = !cluster.config.nodes.empty();
   // Remember the first error and continue. A pageserver that fails to start, or unfinished work of an interrupted
   // command, must not prevent unrelated endpoints from starting.
   Status first_error;
@@ -287,11 +277,11 @@ Status start_cluster(bool with_endpoints) {
     }
     state::select_all_postgres(cluster);
     first_error = create_cluster_key(cluster);  // An interrupted init may have left none.
-    HELIUM_TRY(has_nodes ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
+    HELIUM_TRY(cluster.config.has_network() ? state::publish_trust(cluster) : move_taken_broker_ports(cluster));
     HELIUM_TRY(node::start_daemons(node::storage_daemons(cluster), &first_error));
   }
-  // With nodes, the control plane starts early. The following steps may wait for a node that it has to replace.
-  if (has_nodes && with_endpoints) keep_first_error(first_error, start_front_and_agent(cluster));
+  // The control plane starts early. The following steps may wait for a node that it has to replace.
+  if (with_endpoints) keep_first_error(first_error, start_front(cluster));
   keep_first_error(first_error, control::clean_up_moved_tenants(cluster));
   const std::vector<state::SafekeeperConfig> safekeepers = cluster.config.safekeepers;
   for (const state::SafekeeperConfig& safekeeper : safekeepers) {
@@ -308,7 +298,6 @@ Status start_cluster(bool with_endpoints) {
   for (const std::string& message : clients::find_unmatched_timelines(cluster.config))
     print_progress("warning: {}", message);
   if (!with_endpoints) return first_error;
-  if (!has_nodes) keep_first_error(first_error, start_front(cluster));
   std::vector<std::string> autostart_names;
   for (const control::Endpoint& endpoint : control::load_endpoints(cluster)) {
     if (!control::is_local(cluster.config, endpoint)) continue;  // The controller starts it when its node is up.
@@ -325,7 +314,8 @@ Status start_cluster(bool with_endpoints) {
 Status stop_cluster(node::StopMode mode) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   // The node agent would start the other daemons again.
-  if (!cluster.config.nodes.empty()) HELIUM_TRY(node::stop_daemons({node::node_agent_daemon(cluster)}, mode));
+  if (const node::Daemon agent = node::node_agent_daemon(cluster); node::find_daemon(agent))
+    HELIUM_TRY(node::stop_daemons({agent}, mode));
   // Stop the control plane and the proxy first, because they would wake endpoints.
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });

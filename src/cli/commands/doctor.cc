@@ -58,14 +58,13 @@ struct Findings {
 void diagnose_machine(const state::Cluster& cluster, Findings& findings) {
   constexpr uint64_t kLowFreeBytes = 1 << 30, kMinOpenFiles = 4096;
   for (const char* program : {"storage_broker", "pageserver", "safekeeper", "compute_ctl", "libhelium_vfs.so",
-                              "helium_transfer", "helium_diff", "helium_control", "helium_proxy"})
+                              "helium_transfer", "helium_diff", "helium_control", "helium_proxy", "helium_node"})
     findings.check(state::sibling_program(program));
   std::set<int> versions;
   for (const int version : installed_pg_versions(cluster.config.pg_distrib_dir)) versions.insert(version);
   for (const state::TenantConfig& tenant : cluster.config.tenants) {
     for (const state::TimelineConfig& timeline : tenant.timelines) versions.insert(timeline.pg_version);
   }
-  if (!cluster.config.nodes.empty()) findings.check(state::sibling_program("helium_node"));
   if (versions.empty() && cluster.config.runs_role(state::NodeRole::kPageserver))
     findings.check(newest_pg_version(cluster.config.pg_distrib_dir));
   for (const int version : versions) {

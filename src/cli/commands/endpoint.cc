@@ -402,7 +402,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
                     {"lsn", lsn},
                     {"settings", endpoint.settings},
                     {"status", state}});
-    if (cluster.config.nodes.empty()) continue;
+    if (!cluster.config.has_network()) continue;
     rows.back().insert(rows.back().begin() + 1, control::node_name_of(cluster.config, endpoint));
     list.back()["node"] = rows.back()[1];
   }
@@ -410,7 +410,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
     print_line("{}", list.dump(2));
   } else {
     std::vector<std::string> header{"ENDPOINT", "ADDRESS", "TIMELINE", "BRANCH NAME", "LSN", "STATUS"};
-    if (!cluster.config.nodes.empty()) header.insert(header.begin() + 1, "NODE");
+    if (cluster.config.has_network()) header.insert(header.begin() + 1, "NODE");
     print_to(stdout, "{}", format_table(header, rows));
   }
   return {};

@@ -22,6 +22,7 @@
 #include "control/state/etcd/replica.h"
 #include "control/state/work_lock.h"
 #include "control/state/state_files.h"
+#include "control/node/local_daemons.h"
 
 namespace helium::cli {
 namespace {
@@ -179,6 +180,20 @@ Status back_up_state(const std::filesystem::path& file) {
   return {};
 }
 
+// The control plane needs helium_node, which limits, freezes and watches the endpoints.
+Status start_node_agent(const state::Cluster& cluster, bool starts_the_others) {
+  const node::Daemon agent = node::node_agent_daemon(cluster);
+  if (!starts_the_others && node::find_daemon(agent)) return {};
+  Status first_error;
+  for (const node::Daemon& each : node::all_daemons(cluster)) {
+    if (each.id == agent.id || each.id == "relay")
+      keep_first_error(first_error, node::start_daemons({each}));
+    else if (!starts_the_others && !node::find_daemon(each))
+      node::keep_stopped(each);
+  }
+  return first_error;
+}
+
 Status print_ca() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   {
@@ -251,6 +266,7 @@ Status start_front(state::Cluster& cluster, std::string_view only) {
       std::erase_if(daemons, [](const node::Daemon& each) { return each.name == "proxy"; });
     started = node::start_daemons(daemons);
   } while (!started);
+  if (only != "proxy") keep_first_error(started, start_node_agent(cluster, /*starts_the_others=*/only.empty()));
   // The proxy may have created its CA.
   return started ? state::sync_state_files(cluster) : started;
 }

@@ -29,7 +29,7 @@ json daemon_overview(const node::Daemon& daemon) {
   const bool is_responding =
       pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   return {{"name", daemon.name},
-          {"address", to_string(daemon.ports.front().first)},
+          {"address", daemon.address()},
           {"http_address", to_string(daemon.status)},
           {"pid", pid ? json(*pid) : json()},
           {"status", is_responding ? "running"

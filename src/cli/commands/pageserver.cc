@@ -152,6 +152,7 @@ Status add_pageserver(state::PageserverConfig requested) {
     if (requested.disk_budget.empty()) requested.disk_budget = last.disk_budget;
     if (requested.memory_budget.empty()) requested.memory_budget = last.memory_budget;
     if (requested.job_budget.empty()) requested.job_budget = last.job_budget;
+    requested.node = config.own_node;
     HELIUM_TRY(config.add_pageserver(std::move(requested)));
     return state::check_ports_differ(config);
   }));

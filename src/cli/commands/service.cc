@@ -12,28 +12,20 @@
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "control/state/work_lock.h"
+#include "control/node/local_daemons.h"
 
 namespace helium::cli {
 namespace {
 
 namespace fs = std::filesystem;
 
-// Restarts daemons that appear crashed in two consecutive checks. One check is not enough, because a daemon that is
-// being stopped briefly appears crashed. `suspects` carries the names from one check to the next.
-Status restart_crashed(std::set<std::string>& suspects) {
+// helium_node restarts the other daemons.
+Status restart_crashed_node_agent() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  const std::set<std::string> before = std::exchange(suspects, {});
-  Status first_error;
-  for (const node::Daemon& daemon : node::all_daemons(cluster)) {
-    if (!cluster.config.nodes.empty() && daemon.id != node::kNodeAgentId) continue;  // The agent restarts the others.
-    if (!node::has_crashed(daemon)) continue;
-    suspects.insert(daemon.name);
-    if (!before.contains(daemon.name)) continue;
-    // Wait for a concurrent 'helium stop' to finish.
-    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
-    if (node::has_crashed(daemon)) keep_first_error(first_error, node::start_daemons({daemon}));
-  }
-  return first_error;
+  const node::Daemon agent = node::node_agent_daemon(cluster);
+  if (!node::has_crashed(agent)) return {};
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  return node::has_crashed(agent) && !node::was_stopped_by_command(agent) ? node::start_daemons({agent}) : Status();
 }
 
 // Continues with the new program if an upgrade has replaced this one, which may not understand the state that the new
@@ -44,17 +36,17 @@ Status switch_to_upgraded_program() {
   return state::exec_sibling_program("helium", {"service", "run", "--already-started"});
 }
 
-// Restarts crashed daemons until a stop signal arrives, and then stops the cluster.
+// Keeps helium_node running until a stop signal arrives, and then stops the cluster.
 Status supervise(const state::Cluster& cluster) {
   constexpr Timeout kPollInterval{500}, kFailureBackoff{10'000};
   state::Cluster::ignores_invalid_edits = true;
   const DirWatch dir(cluster.dir());
   Status last;
-  for (std::set<std::string> suspects; wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0;) {
+  while (wait_for_stop(dir, last ? kPollInterval : kFailureBackoff) == 0) {
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }
     last = switch_to_upgraded_program();
-    keep_first_error(last, restart_crashed(suspects));
+    keep_first_error(last, restart_crashed_node_agent());
     if (!last) print_progress("warning: {}", last.error().full_text());
   }
   return stop_cluster(node::StopMode::kFast);

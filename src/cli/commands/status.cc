@@ -27,7 +27,7 @@ json status_of(const state::Cluster& cluster, const control::Endpoint& endpoint)
                  {"branch_name", endpoint.branch_name},
                  {"tenant_id", to_string(endpoint.tenant)},
                  {"timeline_id", to_string(endpoint.timeline)}});
-  if (!config.nodes.empty()) status["node"] = control::node_name_of(config, endpoint);
+  status["node"] = control::node_name_of(config, endpoint);
   json& used = status["pageserver"];
   if (!used.is_object())
     used = {{"address", to_string(config.advertised_address(config.pageserver_of(endpoint.tenant)))}};

@@ -35,7 +35,7 @@ Result<std::string> read_own_token() {
 }
 
 Status print_join_token(const state::Cluster& cluster, const TokenOptions& options) {
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   HELIUM_ASSIGN(const state::NodeRoles roles, state::parse_node_roles(options.roles));
   nodes::JoinToken wanted{
       .roles = state::format_node_roles(roles), .is_reusable = options.is_reusable, .name = options.name};
@@ -60,7 +60,7 @@ Status print_join_token(const state::Cluster& cluster, const TokenOptions& optio
 
 Status revoke_tokens_command() {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   HELIUM_ASSIGN(const std::vector<nodes::JoinToken> valid, nodes::list_valid_join_tokens(cluster));
   HELIUM_TRY(nodes::revoke_join_tokens(cluster));
   print_line("Revoked {} join token{}. No machine can join until you run 'helium node token'.", valid.size(),

@@ -23,7 +23,7 @@ namespace {
 
 Status finalize_upgrade() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  if (cluster.config.nodes.empty()) {
+  if (!cluster.config.has_network()) {
     print_line("This cluster runs on one machine, where an upgrade is final at once.");
     return {};
   }

@@ -26,7 +26,7 @@ namespace {
 Result<std::vector<control::Endpoint>> become_first_node(state::Cluster& cluster, state::NodeConfig first) {
   if (cluster.config.host != "127.0.0.1") first.labels.emplace(control::kEndpointHostLabel, cluster.config.host);
   state::ClusterConfig trial = cluster.config;
-  HELIUM_ASSIGN(const state::NodeId id, nodes::add_first_node(trial, first));
+  HELIUM_ASSIGN(const state::NodeId id, nodes::set_first_address(trial, first));
   const char* const port_hint = "Choose another port with --node-port.";
   if (const std::optional<std::string> owner = state::port_owner(trial, first.port))
     return fail(ErrorCode::kExists, fmt::format("port {} belongs to {}", first.port, *owner), port_hint);
@@ -43,7 +43,7 @@ Result<std::vector<control::Endpoint>> become_first_node(state::Cluster& cluster
   HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
   first.keys = {identity.key.public_key()};
   HELIUM_TRY(cluster.update([&](state::ClusterConfig& config) -> Status {
-    HELIUM_TRY(nodes::add_first_node(config, first));
+    HELIUM_TRY(nodes::set_first_address(config, first));
     return {};
   }));
   return running;
@@ -90,7 +90,7 @@ Status enable_nodes(const NodeOptions& options) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   HELIUM_ASSIGN(const node::JoinRequest machine, describe_this_machine(options));
   std::vector<control::Endpoint> were_running;
-  if (cluster.config.nodes.empty() || cluster.config.host != machine.host) {
+  if (!cluster.config.has_network() || cluster.config.host != machine.host) {
     state::NodeConfig first{.name = machine.name, .host = machine.host, .port = machine.port, .zone = machine.zone};
     first.labels = machine.labels;
     HELIUM_ASSIGN(were_running, become_first_node(cluster, std::move(first)));

@@ -28,7 +28,7 @@ namespace {
 constexpr Timeout kNodePollInterval{250};
 
 Result<state::NodeConfig> find_named_node(const state::Cluster& cluster, const std::string& name) {
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   return nodes::find_node_by_name(cluster.config, name);
 }
 
@@ -147,10 +147,10 @@ Status request_renewal(const state::Cluster& cluster, const state::NodeConfig& n
 
 }  // namespace
 
-Status check_has_nodes(const state::Cluster& cluster) {
-  if (!cluster.config.nodes.empty()) return {};
-  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and has no nodes",
-              "Run 'helium cluster enable' to make this machine its first node.");
+Status check_has_network(const state::Cluster& cluster) {
+  if (cluster.config.has_network()) return {};
+  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and its node has no address",
+              "Run 'helium cluster enable' to give it one.");
 }
 
 nlohmann::json nodes_as_json(const api::NodeOverview& overview) {
@@ -187,7 +187,7 @@ std::string nodes_as_table(const api::NodeOverview& overview) {
 
 Status list_nodes(bool as_json) {
   HELIUM_ASSIGN(const state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   const api::NodeOverview overview = api::fetch_node_overview(cluster.config);
   print_to(stdout, "{}", as_json ? nodes_as_json(overview).dump(2) + "\n" : nodes_as_table(overview));
   return {};
@@ -251,7 +251,7 @@ Status remove_node_command(const std::string& name, bool is_forced) {
 
 Status renew_node_key(const std::string& name) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   HELIUM_TRY(node::check_not_removed(cluster));
   HELIUM_ASSIGN(
       const state::NodeConfig before,

@@ -39,7 +39,7 @@ Status cancel_node_stop();
 Status wait_until_node_is_ready(const std::string& timeout);
 
 // Returns kInvalid with advice if the cluster runs on one machine.
-Status check_has_nodes(const state::Cluster& cluster);
+Status check_has_network(const state::Cluster& cluster);
 
 // These commands run on a control node. `name` is a node's.
 Status list_nodes(bool as_json);

@@ -22,9 +22,7 @@ Status change_placement_time(const std::string& text, uint64_t& seconds) {
 }
 
 Status configure_placement(state::Cluster& cluster, const PlacementOptions& options) {
-  if (cluster.config.nodes.empty())
-    return fail(ErrorCode::kInvalid, "this cluster runs on one machine, so nothing is placed on nodes",
-                "Run 'helium cluster enable' to make this machine its first node.");
+  HELIUM_TRY(check_has_network(cluster));
   controller::Settings settings;
   HELIUM_TRY(cluster.update([&](state::ClusterConfig&) -> Status {
     HELIUM_ASSIGN(settings, controller::load_settings(cluster));

@@ -30,7 +30,7 @@ constexpr uint64_t kRestartWaitSecondsMax = 365 * 86400;
 Result<state::Cluster> open_own_node() {
   state::Cluster::acts_as_node = true;  // The control plane identifies the node by its token.
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  HELIUM_TRY(check_has_nodes(cluster));
+  HELIUM_TRY(check_has_network(cluster));
   HELIUM_TRY(node::check_not_removed(cluster));
   return cluster;
 }

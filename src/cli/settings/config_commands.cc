@@ -70,7 +70,7 @@ Status assign_settings(state::ClusterConfig& config, const Assignments& assignme
     if (Status set = setting->set(config, value); !set)
       return fail(std::move(set).error().context(fmt::format("invalid value for '{}'", setting->name)));
   }
-  if (config.nodes.empty()) return {};
+  if (!config.has_network()) return {};
   // The other nodes send their reports to this port, and could not learn of a new one.
   config.control.listen.http_port = management_port;
   config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
@@ -241,7 +241,7 @@ Status restart_daemons() {
   // The control plane is first, because it starts the agents, which may already be those of a new release.
   std::vector<node::Daemon> daemons = node::storage_daemons(cluster);
   daemons.insert(daemons.begin(), front_daemon_named(cluster, "control"));
-  if (!cluster.config.nodes.empty()) daemons.push_back(node::node_agent_daemon(cluster));
+  daemons.push_back(node::node_agent_daemon(cluster));
   for (const node::Daemon& daemon : daemons) {
     if (!node::find_daemon(daemon)) continue;
     HELIUM_TRY(node::stop_daemons({daemon}, node::StopMode::kFast));

@@ -47,7 +47,7 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
   for (const state::NodeConfig& node : cluster.config.nodes) {  // Ending an assignment tolerates a silent node.
     if (node.id == cluster.config.own_node) continue;
-    HELIUM_ASSIGN(const control::ComputeReply listed, control::list_computes_on(node, /*is_complete=*/false));
+    HELIUM_ASSIGN(const control::ComputeReply listed, control::list_computes_on(cluster, node, /*is_complete=*/false));
     if (std::ranges::any_of(listed.computes, &control::ListedCompute::is_running))
       return fail(ErrorCode::kUnavailable, fmt::format("node {} still runs an endpoint", node.name),
                   "Run the command again.");

@@ -90,7 +90,8 @@ Status write_credentials(const fs::path& dir, const std::string& process_name, c
   return {};
 }
 
-Credentials Keyring::credentials_for(const Claims& claims) const {
+Credentials Keyring::credentials_for(Claims claims) const {
+  if (state_.trust.nodes.empty()) claims.node = 0;  // Only TLS between nodes can bind a token to one.
   Credentials credentials{state_.trust, sign_token(state_.signer, claims), ""};
   if (claims.role == Role::kCompute) credentials.admin_verifier = state_.admin_verifier;
   if (claims.role == Role::kControl)
@@ -133,13 +134,15 @@ Status Keyring::reissue_all_credentials() const {
   return {};
 }
 
-Result<uint64_t> Keyring::next_start_number(uint64_t highest_known) const {
-  const Result<std::string> text = read_text_file(dir_ / "last_start");
+Result<uint64_t> Keyring::next_start_number(const fs::path& dir, uint64_t highest_known) {
+  HELIUM_TRY(make_dirs(dir));
+  HELIUM_ASSIGN(const Keyring locked, lock(dir));
+  const Result<std::string> text = read_text_file(dir / "last_start");
   if (!text && text.error().code != ErrorCode::kNotFound) return fail(text.error());
   uint64_t last = 0;
   if (text) std::from_chars(text->data(), text->data() + text->size(), last);
   const uint64_t next = std::max(last, highest_known) + 1;
-  HELIUM_ASSIGN(const Fd file, write_in_place(dir_ / "last_start", fmt::format("{}\n", next)));
+  HELIUM_ASSIGN(const Fd file, write_in_place(dir / "last_start", fmt::format("{}\n", next)));
   fdatasync_or_die(file, "last_start");
   return next;
 }
@@ -181,13 +184,6 @@ Status Keyring::remove_replica(const std::string& name) {
   return store();
 }
 
-Status Keyring::begin_rotation() {
-  const SecretKey key = new_key();
-  state_.trust.keys.push_back(key.public_key());
-  HELIUM_TRY(reissue_all_credentials());
-  return use_signing_key(key);
-}
-
 Result<SecretKey> Keyring::add_signing_key() {
   const SecretKey key = new_key();
   state_.trust.keys.push_back(key.public_key());
@@ -206,7 +202,7 @@ Status Keyring::use_signing_key(const SecretKey& key) {
 
 Status Keyring::end_rotation() {
   // Make sure that every token is signed with the newest key before the older keys are dropped. Another
-  // begin_rotation() may have added a key since ours, and been interrupted before it reissued all tokens.
+  // rotation may have added a key since ours, and been interrupted before it reissued all tokens.
   HELIUM_TRY(reissue_all_credentials());
   state_.trust.keys = {state_.signer.public_key()};
   HELIUM_TRY(reissue_all_credentials());

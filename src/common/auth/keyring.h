@@ -41,7 +41,7 @@ class Keyring {
   const KeyringState& state() const { return state_; }
 
   // Returns the credentials for these claims, without a node's key.
-  Credentials credentials_for(const Claims& claims) const;
+  Credentials credentials_for(Claims claims) const;
   // Writes the credentials file of the named process on this machine, and returns its path. If the cluster has nodes,
   // the token names this one.
   Result<std::filesystem::path> issue(const std::string& process_name, const Claims& claims) const;
@@ -49,7 +49,8 @@ class Keyring {
   // (common/wire/term_range.h). The number is greater than all earlier ones of this cluster and greater than
   // `highest_known`, which is needed because storage may know of later starts than a keys directory that was restored
   // from a backup.
-  Result<uint64_t> next_start_number(uint64_t highest_known) const;
+  // It takes the lock of `dir` itself, and needs no keys.
+  static Result<uint64_t> next_start_number(const std::filesystem::path& dir, uint64_t highest_known);
 
   // Stores the safekeepers' addresses (see Trust), and rewrites all credentials files if they have changed.
   Status set_safekeepers(std::set<std::string> addresses);
@@ -61,15 +62,12 @@ class Keyring {
   // Revokes a replica's token. Returns kNotFound if there is no such replica.
   Status remove_replica(const std::string& name);
 
-  // These two functions rotate the signing key. begin_rotation() makes all processes accept a new key in addition to
-  // the old one, and then reissues their tokens with the new key. end_rotation(), called some time later, makes them
-  // accept only the new key.
-  Status begin_rotation();
-  Status end_rotation();
-  // The two halves of begin_rotation(), between which a cluster with nodes waits until all nodes accept the new key.
-  // add_signing_key() returns that key, and stores only its public part.
+  // These three steps rotate the signing key, and all nodes must apply one before the next begins. The first makes all
+  // processes accept a new key, and stores only its public part. The second reissues their tokens with that key. The
+  // third makes them accept no other.
   Result<SecretKey> add_signing_key();
   Status use_signing_key(const SecretKey& key);
+  Status end_rotation();
 
   // If set, it is called with the content of the keyring file, and must write that file durably.
   std::function<Status(const std::string&)> write_keyring;

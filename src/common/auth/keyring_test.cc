@@ -31,7 +31,7 @@ TEST(Keyring, AnInterruptedRotationLocksNoProcessOut) {
       keyring.after_write = [left = writes]() mutable {
         if (--left == 0) throw Killed();
       };
-      ASSERT_TRUE(keyring.begin_rotation() && keyring.end_rotation());
+      ASSERT_TRUE(keyring.use_signing_key(keyring.add_signing_key().value()) && keyring.end_rotation());
       EXPECT_GT(writes, 10);
       break;
     } catch (const Killed&) {
@@ -44,9 +44,9 @@ TEST(Keyring, AnInterruptedRotationLocksNoProcessOut) {
 
 TEST(Keyring, StartNumbersExceedAllIssuedAndKnownOnes) {
   const TestKeys keys;
-  EXPECT_EQ(keys.open().next_start_number(0).value(), 1u);
-  EXPECT_EQ(keys.open().next_start_number(99).value(), 100u);
-  EXPECT_EQ(keys.open().next_start_number(5).value(), 101u);
+  EXPECT_EQ(Keyring::next_start_number(keys.dir, 0).value(), 1u);
+  EXPECT_EQ(Keyring::next_start_number(keys.dir, 99).value(), 100u);
+  EXPECT_EQ(Keyring::next_start_number(keys.dir, 5).value(), 101u);
 }
 
 TEST(Identity, ADamagedOrRemovedFileDoesNotDisableAuthentication) {

@@ -17,7 +17,8 @@ struct TestKeys {
   void authenticate_as(const Claims& claims) const { load_credentials(open().issue("test", claims).value()).value(); }
   std::string token(const Claims& claims) const { return sign_token(open().state().signer, claims); }
   void rotate() const {
-    open().begin_rotation().value();
+    const SecretKey key = open().add_signing_key().value();
+    open().use_signing_key(key).value();
     open().end_rotation().value();
   }
 

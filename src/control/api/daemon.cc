@@ -218,7 +218,7 @@ Status serve_cluster() {
   if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
   // The first run of several tasks covers all projects. With many of them, it would delay the first clients.
   const bool delays_tasks =
-      cluster.config.nodes.empty() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
+      !cluster.config.has_network() && cluster.config.tenants.size() > control::kTenantsCheckedAtStartMax;
   if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
   control::Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
   add_reconcilers(reconcilers, engine, housekeeper, *metrics.registry);
@@ -228,7 +228,7 @@ Status serve_cluster() {
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
   while (wait_for_stop(dir, 100ms) == 0) {
-    if (!cluster.config.nodes.empty() && nodes::should_hand_over_leadership(engine, node_reports)) break;
+    if (nodes::should_hand_over_leadership(engine, node_reports)) break;
     if (placement.knows_better_leader()) {
       log::info("another control node reaches a node that this one does not, so this one hands over");
       break;

@@ -6,34 +6,26 @@
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "control/core/documents.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/frozen/frozen_endpoints.h"
 
 namespace helium::api {
 namespace {
 
-class ScrapeTargets {
- public:
-  // `address` is the address under which the client has reached this server.
-  Result<http::Response> list(control::Engine& engine, const std::string& address) {
-    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
-    nlohmann::json targets = nlohmann::json::array();
-    const MutexLock lock(mutex_);
-    for (const control::Endpoint& endpoint : running_.list(*cluster)) {
-      targets.push_back({{"targets", nlohmann::json::array({address})},
-                         {"labels",
-                          {{"__metrics_path__", "/metrics/endpoints/" + endpoint.id()},
-                           {"project", to_string(endpoint.tenant)},
-                           {"branch", endpoint.branch_id},
-                           {"endpoint", endpoint.id()}}}});
-    }
-    return http::Response{200, control::json_text(targets)};
+// `address` is the address under which the client has reached this server.
+Result<http::Response> list_scrape_targets(control::Engine& engine, const std::string& address) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
+  nlohmann::json targets = nlohmann::json::array();
+  for (const control::Endpoint& endpoint : control::running_endpoints(*cluster)) {
+    targets.push_back({{"targets", nlohmann::json::array({address})},
+                       {"labels",
+                        {{"__metrics_path__", "/metrics/endpoints/" + endpoint.id()},
+                         {"project", to_string(endpoint.tenant)},
+                         {"branch", endpoint.branch_id},
+                         {"endpoint", endpoint.id()}}}});
   }
-
- private:
-  Mutex mutex_;
-  control::RunningEndpoints running_ GUARDED_BY(mutex_);
-};
+  return http::Response{200, control::json_text(targets)};
+}
 
 Result<http::Response> relay_agent_metrics(control::Engine& engine, const std::string& id) {
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine.borrow_cluster());
@@ -54,10 +46,9 @@ http::Response response_or_error(Result<http::Response> response) {
 }  // namespace
 
 void add_endpoint_metrics_routes(http::Server& server, control::Engine& engine) {
-  server.route("GET", "/metrics/endpoints",
-               [&engine, targets = std::make_shared<ScrapeTargets>()](const http::Request& request) {
-                 return response_or_error(targets->list(engine, request.header("host")));
-               });
+  server.route("GET", "/metrics/endpoints", [&engine](const http::Request& request) {
+    return response_or_error(list_scrape_targets(engine, request.header("host")));
+  });
   server.route("GET", "/metrics/endpoints/:id", [&engine](const http::Request& request) {
     return response_or_error(relay_agent_metrics(engine, request.params.at("id")));
   });

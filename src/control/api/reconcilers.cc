@@ -10,11 +10,8 @@
 #include "control/backup/state_upload.h"
 #include "control/core/endpoints/endpoint_node.h"
 #include "control/core/endpoints/endpoint_records.h"
-#include "control/core/endpoints/hung_agents.h"
-#include "control/core/endpoints/running_endpoints.h"
-#include "control/core/frozen/freezer.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/safekeeper_repair.h"
-#include "control/core/saved_caches/cache_budget.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/units/local_limits.h"
 #include "control/core/units/unit_meter.h"
@@ -26,45 +23,11 @@
 namespace helium::api {
 namespace {
 
-using control::RunningEndpoints;
-
 Status run_housekeeping(control::Housekeeper& housekeeper, std::string& last_error) {
   const Status done = housekeeper.tick();
   if (!done && std::exchange(last_error, done.error().full_text()) != done.error().full_text())
     log::warn("housekeeping failed and will be retried", {{"error", done.error()}});
   return done;
-}
-
-// Copies the ALTER SYSTEM settings of the endpoints that run, or have just stopped, to control.db.
-Status import_changed_settings(RunningEndpoints& running, const state::Cluster& cluster) {
-  std::vector<control::Endpoint> stopped;
-  std::vector<control::Endpoint> endpoints = running.list(cluster, &stopped);
-  endpoints.insert(endpoints.end(), stopped.begin(), stopped.end());
-  Status status;
-  for (const control::Endpoint& each : endpoints) {
-    // The controller learns of a change on another node.
-    if (control::is_local(cluster.config, each))
-      keep_first_error(status, control::import_system_settings(cluster, each));
-  }
-  return status;
-}
-
-void apply_compute_limits(control::Freezer& freezer, RunningEndpoints& running, state::Cluster& cluster) {
-  if (cluster.config.nodes.empty()) {  // With nodes, each helium_node does this.
-    const auto limited =
-        cluster.config.compute_limits.enabled ? running.list(cluster) : std::vector<control::Endpoint>();
-    control::update_limits(cluster, limited);
-    freezer.tick(cluster, limited);
-  }
-  control::unit_meter().measure(cluster);
-}
-
-void limit_saved_caches(control::SavedCacheBudget& budget, RunningEndpoints& running, state::Cluster& cluster) {
-  if (!cluster.config.nodes.empty()) return;  // With nodes, each helium_node does this.
-  std::vector<control::Endpoint> stopped;
-  for (const control::Endpoint& each : running.list(cluster, &stopped)) budget.on_endpoint_used(each.name);
-  for (const control::Endpoint& each : stopped) budget.on_endpoint_used(each.name);
-  budget.enforce(cluster);
 }
 
 template <typename Work, typename... Arguments>
@@ -94,7 +57,6 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
       }
     });
   };
-  const auto running = [] { return make_shared<RunningEndpoints>(); };
   const auto remove_old_jobs = [](state::Cluster& cluster) {
     jobs::remove_old_jobs(cluster, state::unix_millis());
     return jobs::remove_abandoned_computes(cluster);
@@ -102,8 +64,8 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   const auto check_storage = [](HealthMeter& meter, control::SafekeeperRepair& repair, state::Cluster& cluster) {
     repair.observe(cluster, meter.measure(cluster));
   };
-  const auto sample = [](RunningEndpoints& endpoints, control::BackgroundWork& work, state::Cluster& cluster) {
-    sample_running_endpoints(cluster, endpoints, work);
+  const auto sample = [](control::BackgroundWork& work, state::Cluster& cluster) {
+    sample_running_endpoints(cluster, work);
   };
   add("housekeeping", 1s, run_housekeeping, &housekeeper, make_shared<std::string>());
   add("interrupted operations", 2s, &control::Engine::resume, &engine);
@@ -114,18 +76,15 @@ void add_reconcilers(control::ReconcilerQueue& queue, control::Engine& engine, c
   add("ended merges", 5s, merges::clean_up_merge_requests, &engine,
       make_shared<state::TenantFilter>(merges::has_hidden_snapshots));
   add("scheduled snapshots", 5s, &Scheduler::tick, make_shared<Scheduler>(engine));
-  add("hung agents", 1s, &control::HungAgentMonitor::replace_hung, make_shared<control::HungAgentMonitor>(engine));
   add("storage sizes", 5s, &StorageMeter::measure, make_shared<StorageMeter>(engine, metrics));
   add("storage health", 5s, check_storage, make_shared<HealthMeter>(metrics),
       make_shared<control::SafekeeperRepair>(engine));
-  add("system settings", 1s, import_changed_settings, running());
-  add("charts", kSampleInterval, sample, running(), make_shared<control::BackgroundWork>(engine));
-  add("compute limits", 1s, apply_compute_limits, make_shared<control::Freezer>(), running());
+  add("charts", kSampleInterval, sample, make_shared<control::BackgroundWork>(engine));
+  add("compute units", 1s, [](state::Cluster& cluster) { control::unit_meter().measure(cluster); });
   add("audit log upload", 60s, upload_audit_log);
   add("state upload", 1s, &backup::ContinuousUpload::tick, make_shared<backup::ContinuousUpload>());
   add("token keys", 2s, &control::JwksRefresher::tick, make_shared<control::JwksRefresher>(engine));
   add("webhooks", 1s, &control::WebhookDispatcher::tick, make_shared<control::WebhookDispatcher>(engine));
-  add("saved caches", 5s, limit_saved_caches, make_shared<control::SavedCacheBudget>(), running());
   add("free memory", 60s, release_free_heap_memory);
 }
 

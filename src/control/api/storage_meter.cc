@@ -47,7 +47,7 @@ void StorageMeter::update_series(const state::Cluster& cluster) {
 }
 
 void StorageMeter::measure(const state::Cluster& cluster) {
-  const std::vector<control::Endpoint> running = running_endpoints_.list(cluster);
+  const std::vector<control::Endpoint> running = control::running_endpoints(cluster);
   const auto now = std::chrono::steady_clock::now();
   const MutexLock lock(mutex_);
   update_series(cluster);

@@ -8,7 +8,7 @@
 
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::api {
@@ -35,7 +35,6 @@ class StorageMeter {
   std::set<TenantTimelineId> written_ GUARDED_BY(mutex_);     // The branches whose primary is running.
   std::set<TenantTimelineId> unmeasured_ GUARDED_BY(mutex_);  // The branches whose size may have changed.
   state::TenantWatch tenant_watch_ GUARDED_BY(mutex_);
-  control::RunningEndpoints running_endpoints_;  // Only measure() uses it.
   control::BackgroundWork jobs_;
 };
 

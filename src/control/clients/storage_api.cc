@@ -132,11 +132,6 @@ Result<PageserverTimeline> create_timeline(const state::ClusterConfig& config, c
   }
 }
 
-// Returns a copy of the configuration with only the safekeepers, for threads that need their own copy.
-state::ClusterConfig safekeepers_of(const state::ClusterConfig& config) {
-  return {.host = config.host, .safekeepers = config.safekeepers};
-}
-
 // Queries several safekeepers in parallel, each on its own thread. A thread that waits for an unresponsive member may
 // outlive the call, so it shares ownership of everything that it uses.
 template <typename Response, typename Query>
@@ -330,7 +325,7 @@ Status request_rebuild(const state::ClusterConfig& config, const TenantTimelineI
 
 std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config) {
   return query_in_parallel<uint64_t>(
-      config.active_safekeepers(), [config = safekeepers_of(config)](uint64_t id) -> Result<uint64_t> {
+      config.active_safekeepers(), [config = config.only_safekeepers()](uint64_t id) -> Result<uint64_t> {
         HELIUM_ASSIGN([[maybe_unused]] const json response,
                       call_safekeeper(config, id, "GET", "/v1/status", nullptr, kQuickTimeout));
         return id;
@@ -341,7 +336,7 @@ Status check_safekeeper_majority(const state::ClusterConfig& config) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   if (reachable.size() > config.active_safekeepers().size() / 2) return {};
   // With nodes, a new timeline has three members, however many safekeepers there are.
-  if (!config.nodes.empty() && reachable.size() >= 2) return {};
+  if (config.has_network() && reachable.size() >= 2) return {};
   std::vector<std::string> unresponsive;
   for (const uint64_t id : config.active_safekeepers()) {
     if (std::ranges::find(reachable, id) == reachable.end()) unresponsive.push_back(std::to_string(id));
@@ -391,7 +386,7 @@ std::vector<SafekeeperTimeline> query_first_majority(const state::ClusterConfig&
 
 std::vector<SafekeeperTimeline> query_safekeepers(const state::ClusterConfig& config,
                                                   const std::vector<uint64_t>& members, const TenantTimelineId& id) {
-  return query_in_parallel<SafekeeperTimeline>(members, [config = safekeepers_of(config), id](uint64_t member) {
+  return query_in_parallel<SafekeeperTimeline>(members, [config = config.only_safekeepers(), id](uint64_t member) {
     return query_safekeeper_timeline(config, member, id, kQuickTimeout);
   });
 }

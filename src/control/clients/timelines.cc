@@ -52,7 +52,7 @@ Status store_confirmations(state::Cluster& cluster, const TenantTimelineId& id, 
 
 // A restore must know which nodes have the timeline's WAL, to tell whether most of them have survived.
 Status upload_members_before_first_copy(const state::Cluster& cluster, const state::TimelineConfig& timeline) {
-  if (cluster.config.nodes.empty() || !timeline.confirmed_by.empty() || backup::upload_status(cluster).is_current)
+  if (!cluster.config.has_network() || !timeline.confirmed_by.empty() || backup::upload_status(cluster).is_current)
     return {};
   const Status uploaded = backup::upload_state(cluster);
   if (uploaded) return {};
@@ -162,7 +162,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_ASSIGN(const state::TimelineConfig* stored, find_recorded_timeline(cluster.config, id));
   state::TimelineConfig timeline = *stored;
   // With nodes, a start does not wait for a member that is down. The placement controller creates its copy later.
-  if (!cluster.config.nodes.empty() && timeline.has_wal()) return {};
+  if (cluster.config.has_network() && timeline.has_wal()) return {};
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a
     // different list under the same membership generation number.
@@ -175,7 +175,7 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   }
   HELIUM_TRY(upload_members_before_first_copy(cluster, timeline));
   const state::WaitNotice notice(fmt::format("the safekeepers to create branch '{}'", timeline.branch_name));
-  const state::ClusterConfig addresses{.host = cluster.config.host, .safekeepers = cluster.config.safekeepers};
+  const state::ClusterConfig addresses = cluster.config.only_safekeepers();
   std::map<uint64_t, std::shared_future<Status>> pending;
   // Do not wait for the timeout of a member that is down, if the others are a majority.
   std::set<uint64_t> down = load_avoided_daemons(cluster).down_safekeepers;

@@ -43,7 +43,7 @@ Status handle_stop(state::Cluster& cluster, const Assignment& assignment) {
   return control::is_local(cluster.config, endpoint) ? Status() : control::save_observed_catalog(cluster, endpoint);
 }
 
-// Returns true for an endpoint that `helium start` would start on one machine.
+// Returns true for an endpoint that `helium start` starts.
 bool starts_with_its_node(const state::Cluster& cluster, const std::string& name) {
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
   return endpoint && endpoint->autostart && endpoint->api_settings.effective_suspend_timeout_seconds() == 0 &&
@@ -53,6 +53,9 @@ bool starts_with_its_node(const state::Cluster& cluster, const std::string& name
 Status send_registration(state::Cluster& cluster, state::NodeId node, const std::string& name) {
   const Result<control::Endpoint> before = control::find_endpoint(cluster, name);
   if (!before) return {};
+  // A takeover needs the lock, so it must not be held during a wait for an agent that hangs.
+  if (control::compute_state(cluster, *before) == control::ComputeState::kUnresponsive)
+    return fail(ErrorCode::kTimeout, "the agent does not respond");
   // The lock keeps these addresses from replacing those of a later start or failover.
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, before->timeline, Timeout(0)));
   HELIUM_TRY(cluster.refresh());
@@ -97,7 +100,7 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
   const bool is_down = control::load_compute_nodes(cluster)[node.id].is_down;
   if (std::exchange(polled.is_down, is_down) && !is_down) polled.complete_list.make_due();
   const bool is_complete = polled.complete_list.is_due();
-  HELIUM_ASSIGN(const control::ComputeReply reply, control::list_computes_on(node, is_complete));
+  HELIUM_ASSIGN(const control::ComputeReply reply, control::list_computes_on(cluster, node, is_complete));
   const bool has_restarted = reply.instance != polled.instance;
   if (has_restarted && !is_complete) return fail(ErrorCode::kUnavailable, "the node has restarted");
   if (is_complete) polled.complete_list.on_scanned(reply.computes.size());

@@ -51,11 +51,9 @@ void log_health_changes(const placement::PlacementStatus& before, const placemen
 }  // namespace
 
 void Controller::repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
-  // `helium cluster enable` restarts the daemon, so one machine needs none of these threads.
-  if (const auto cluster = engine_.borrow_cluster(); cluster && (*cluster)->config.nodes.empty()) return;
   tasks_.emplace_back(interval, PeriodicTask::FirstRun::kImmediately, [this, task, last = std::string()]() mutable {
     const auto cluster = engine_.borrow_cluster();
-    if (!cluster || (*cluster)->config.nodes.empty()) return;
+    if (!cluster) return;
     const Status done = (this->*task)(**cluster);
     const std::string error = done ? "" : done.error().message;
     if (std::exchange(last, error) != error && !done)
@@ -129,6 +127,7 @@ Status Controller::StateReader::read(state::Cluster& cluster) {
 }
 
 Status Controller::survey(state::Cluster& cluster) {
+  if (!cluster.config.has_network()) return {};
   HELIUM_TRY(survey_state_.read(cluster));
   const Listings listings =
       surveyor_.request_listings(cluster.config, daemons_up(detector(), placement::Subject::Kind::kSafekeeper));
@@ -139,6 +138,7 @@ Status Controller::survey(state::Cluster& cluster) {
 }
 
 Status Controller::maintain(state::Cluster& cluster) {
+  if (!cluster.config.has_network()) return {};
   const placement::Detector health = detector();
   const std::set<uint64_t> down = clients::load_avoided_daemons(cluster).down_safekeepers;
   HELIUM_TRY(clients::resume_missed_deletions(cluster, [&](uint64_t id) {
@@ -166,8 +166,10 @@ Status Controller::plan_and_act(state::Cluster& cluster) {
   const placement::Policy policy = policy_of(cluster.config, plan_state_.records->settings);
   const bool is_still_settled = settled_ && !plan_state_.has_changed && settled_->survey == survey &&
                                 settled_->policy == policy && placement::has_stayed_healthy(*view_, daemons);
-  Status first_error =
-      is_still_settled && !replanning_.is_due() ? Status() : place_storage(cluster, daemons, policy, survey);
+  // Without a network, the operator decides which storage daemons there are, and what is on them.
+  Status first_error = !cluster.config.has_network() || (is_still_settled && !replanning_.is_due())
+                           ? Status()
+                           : place_storage(cluster, daemons, policy, survey);
 
   placement::PlacementStatus status = storage_status_;
   status.revision = revision;
@@ -185,7 +187,8 @@ Status Controller::place_storage(state::Cluster& cluster, const placement::Clust
                                  const placement::Policy& policy, const std::shared_ptr<const Survey>& survey) {
   Records records = *plan_state_.records;
   std::set<TenantTimelineId> running;
-  for (const control::Endpoint& each : running_endpoints_.list(cluster)) running.insert({each.tenant, each.timeline});
+  for (const control::Endpoint& each : control::running_endpoints(cluster))
+    running.insert({each.tenant, each.timeline});
   placement::ClusterView view = build_view(cluster.config, records, daemons, *survey, running);
   std::map<TenantTimelineId, std::string> errors;
   const auto add_attempts = [&](std::optional<placement::MoveInProgress>& each) REQUIRES(jobs_mutex_) {

@@ -17,7 +17,7 @@
 #include "control/controller/report.h"
 #include "control/controller/restarts.h"
 #include "control/controller/secondary_orders.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/operations/engine.h"
 #include "control/placement/better_leader.h"
 #include "control/state/tenants/tenant_watch.h"
@@ -114,7 +114,6 @@ class Controller {
   std::map<TenantTimelineId, std::shared_ptr<Job>> stored_jobs_ GUARDED_BY(jobs_mutex_);
   std::map<RequestKey, std::shared_ptr<Job>> request_jobs_ GUARDED_BY(jobs_mutex_);
   placement::MoveHistory history_ GUARDED_BY(jobs_mutex_);
-  control::RunningEndpoints running_endpoints_ GUARDED_BY(jobs_mutex_);
   std::shared_ptr<const placement::ClusterView> view_ GUARDED_BY(jobs_mutex_);
   placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);
   std::optional<SettledPlan> settled_ GUARDED_BY(jobs_mutex_);

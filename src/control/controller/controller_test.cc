@@ -16,15 +16,13 @@ using testing::HasSubstr;
 
 // Node 1 has the safekeepers 1 to 3, and node N has safekeeper N + 2. Nodes 2 and 4 share a zone.
 state::ClusterConfig four_nodes() {
-  state::ClusterConfig config;
+  state::ClusterConfig config{.nodes = {}, .last_node_id = 0};
   config.safekeepers = state::make_safekeepers(3, 5454, 7676);
   for (const char* zone : {"a", "b", "c", "b"}) {
     const state::NodeId id = ++config.last_node_id;
     config.nodes.push_back({.id = id, .name = fmt::format("n{}", id), .host = "host", .zone = zone, .roles = {}});
-    if (id > 1) config.safekeepers.push_back({id + 2, 5454, 7676});
-    for (state::SafekeeperConfig& each : config.safekeepers) each.node = each.node == 0 ? id : each.node;
+    if (id > 1) config.safekeepers.push_back({.id = id + 2, .pg_port = 5454, .http_port = 7676, .node = id});
   }
-  config.pageservers.front().node = 1;
   return config;
 }
 

@@ -33,7 +33,7 @@ class RestartRules : public testing::Test {
     return text;
   }
 
-  state::ClusterConfig config;
+  state::ClusterConfig config{.nodes = {}};
   placement::ClusterView view;
   RestartFacts facts{.config = config, .view = view, .leader = 2};
 };

@@ -60,9 +60,7 @@ Status report_used_tenants(const state::ClusterConfig& config, const Records& re
 }  // namespace
 
 std::set<TenantId> SecondaryOrders::take_used_tenants(const state::Cluster& cluster) {
-  std::vector<control::Endpoint> stopped;
-  for (const control::Endpoint& each : running_.list(cluster, &stopped)) used_.insert(each.tenant);
-  for (const control::Endpoint& each : stopped) used_.insert(each.tenant);
+  for (const control::Endpoint& each : control::running_endpoints(cluster)) used_.insert(each.tenant);
   const auto now = std::chrono::steady_clock::now();
   if (now - use_reported_at_ < kUseReportInterval) return {};
   use_reported_at_ = now;

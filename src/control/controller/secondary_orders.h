@@ -5,7 +5,7 @@
 
 #include "common/base/threads/slow_scan.h"
 #include "control/controller/records.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::controller {
 
@@ -20,7 +20,6 @@ class SecondaryOrders {
   std::set<TenantId> take_used_tenants(const state::Cluster& cluster);
 
   std::map<uint64_t, SlowScan> scans_;  // By pageserver.
-  control::RunningEndpoints running_;
   std::set<TenantId> used_;
   std::chrono::steady_clock::time_point use_reported_at_{};
 };

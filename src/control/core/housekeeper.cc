@@ -65,7 +65,7 @@ void log_job_failure(const Status& status) {
 // deletions when it is started. With nodes, finish_deletions() skips the safekeepers that are down.
 Status finish_purges(state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
-  if (config.nodes.empty() && clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
+  if (!config.has_network() && clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
     return {};
   return clients::finish_deletions(cluster);
 }
@@ -125,7 +125,7 @@ Status Housekeeper::tick() {
   const auto elapsed = std::chrono::duration_cast<Timeout>(time - std::exchange(last_tick_, time));
   process::reap_daemons();
   HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
-  const std::vector<Endpoint> running = running_endpoints_.list(*cluster);
+  const std::vector<Endpoint> running = running_endpoints(*cluster);
   for (const Endpoint& endpoint : running) {
     const double seconds = std::chrono::duration<double>(elapsed).count();
     unstored_usage_[endpoint.tenant][endpoint.branch_id] += {seconds, seconds * unit_meter().charged_units(endpoint)};
@@ -148,13 +148,6 @@ Status Housekeeper::tick() {
 
 Status Housekeeper::check_some_routes(state::Cluster& cluster) {
   if (unchecked_routes_.empty()) return {};
-  // The start of a large cluster skips the ALTER SYSTEM settings of endpoints that stopped without a control plane.
-  if (cluster.config.nodes.empty() && cluster.config.tenants.size() > kTenantsCheckedAtStartMax) {
-    for (const TenantId& id :
-         std::span(unchecked_routes_).last(std::min(unchecked_routes_.size(), kRouteChecksPerTick))) {
-      for (const Endpoint& endpoint : endpoints_on(cluster, {id, {}})) (void)import_system_settings(cluster, endpoint);
-    }
-  }
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(TenantId()));
   for (size_t i = 0; i < kRouteChecksPerTick && !unchecked_routes_.empty(); ++i) {

@@ -6,7 +6,7 @@
 #include "control/core/operations/engine.h"
 #include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::control {
@@ -34,7 +34,6 @@ class Housekeeper {
   std::map<TenantId, UsageByBranch> unstored_usage_;
   Timeout unstored_time_{0};
   std::map<TimelineId, std::chrono::steady_clock::time_point> last_promotion_attempts_;
-  RunningEndpoints running_endpoints_;
   state::TenantFilter with_deleted_objects_, with_expiry_tasks_;
   // The routes are known to reflect the state at this revision, except for those of unchecked_routes_.
   state::Revision routes_revision_ = 0;

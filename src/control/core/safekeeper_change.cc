@@ -46,6 +46,7 @@ Status add_spare_safekeeper(const state::Cluster& cluster, state::ClusterConfig&
   added.pg_port = options.pg_port.value_or(next_free_port(config, &state::SafekeeperConfig::pg_port));
   added.http_port = options.http_port.value_or(next_free_port(config, &state::SafekeeperConfig::http_port));
   added.role = state::SafekeeperRole::kSpare;
+  added.node = config.own_node;
   config.safekeepers.push_back(added);
   HELIUM_TRY(state::check_ports_differ(config));
   return make_dirs(cluster.safekeeper_files(id).dir);

@@ -69,7 +69,7 @@ Status run_repair(state::Cluster& cluster, Repair repair) {
 }  // namespace
 
 void SafekeeperRepair::observe(const state::Cluster& cluster, const clients::StorageHealth& storage) {
-  if (!cluster.config.nodes.empty()) return;  // The placement controller replaces members then.
+  if (cluster.config.has_network()) return;  // The placement controller replaces members then.
   const std::optional<uint64_t> lost = clients::find_replaceable_safekeeper(storage);
   const bool is_confirmed = std::exchange(suspect_, lost) == lost && lost;
   if (is_working_ || !cluster.config.control.replaces_safekeepers) return;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
+#include <sys/socket.h>
 #include <signal.h>
 
 #include <algorithm>
@@ -21,6 +22,8 @@
 #include "common/io/durable_file.h"
 #include "common/io/untrusted_file.h"
 #include "control/state/postgres_builds.h"
+#include "common/http/socket_address.h"
+#include "common/io/unix_socket.h"
 
 namespace helium::node {
 namespace {
@@ -270,12 +273,24 @@ std::vector<Daemon> storage_daemons(const state::Cluster& cluster) {
 }
 
 std::optional<pid_t> find_daemon(const Daemon& daemon) {
-  return process::find_daemon(daemon.program, daemon.files, daemon.status.port);
+  if (!http::is_socket_address(daemon.status))
+    return process::find_daemon(daemon.program, daemon.files, daemon.status.port);
+  if (const std::optional<pid_t> pid = process::running_pid(daemon.files.pid_file)) return pid;
+  const fs::path path = daemon.status.host;
+  const Result<Fd> dir = open_file(path.parent_path(), O_PATH);
+  const Result<Fd> socket = dir ? connect_in(*dir, path.filename().native()) : fail(dir.error());
+  ucred peer{};
+  if (socklen_t size = sizeof peer; !socket || ::getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0)
+    return std::nullopt;
+  return process::adopt_if_daemon(daemon.program, daemon.files, peer.pid);
 }
 
 bool has_crashed(const Daemon& daemon) {
   return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon);
 }
+
+// If the file cannot be created, helium_node only starts the daemon again.
+void keep_stopped(const Daemon& daemon) { (void)open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY); }
 
 bool was_stopped_by_command(const Daemon& daemon) { return ::access(stop_marker_of(daemon).c_str(), F_OK) == 0; }
 
@@ -320,6 +335,18 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
 
 namespace {
 
+// helium_node may have restarted the daemon a moment ago. One that listens but hangs is not waited for.
+Status wait_if_starting(const Daemon& daemon, pid_t pid) {
+  const Result<http::Response> response =
+      http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(1));
+  if (!response && response.error().code == ErrorCode::kUnavailable)
+    HELIUM_TRY(wait_until_ready(daemon.name, pid, daemon.status, daemon.files,
+                                process::log_offset_of_running_daemon(daemon.files), kStartTimeout,
+                                [](const std::string&) { return Readiness::kReady; }));
+  print_line("{} is already running, pid: {}", daemon.name, pid);
+  return {};
+}
+
 Status wait_for_start(const Daemon& daemon, Result<LaunchedProcess> launched) {
   print_line("{}", daemon.start_message);
   for (int attempt = 1;; ++attempt) {
@@ -358,10 +385,8 @@ Status start_daemons(const std::vector<Daemon>& daemons, Status* optional_daemon
     launched.push_back(running ? Result<LaunchedProcess>(LaunchedProcess{*running, 0}) : launch(*daemon));
   for (size_t i = 0; i < startable.size(); ++i) {
     const auto& [daemon, running] = startable[i];
-    if (running)
-      print_line("{} is already running, pid: {}", daemon->name, *running);
-    else
-      HELIUM_TRY(defer_optional_error(*daemon, wait_for_start(*daemon, std::move(launched[i]))));
+    HELIUM_TRY(defer_optional_error(
+        *daemon, running ? wait_if_starting(*daemon, *running) : wait_for_start(*daemon, std::move(launched[i]))));
   }
   return {};
 }
@@ -404,8 +429,7 @@ Status stop_daemons(const std::vector<Daemon>& daemons, StopMode mode) {
   const Timeout timeout = mode == StopMode::kFast ? kStopTimeout : kKillTimeout;
   std::vector<bool> signalled;
   for (const Daemon& daemon : daemons) {
-    // If the file cannot be created, helium_node only starts the daemon again.
-    if (auth::has_nodes()) (void)open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
+    keep_stopped(daemon);
     find_daemon(daemon);  // Recreates the pid file if it was lost.
     signalled.push_back(process::signal_daemon(daemon.files.pid_file, mode == StopMode::kFast ? SIGTERM : SIGKILL));
   }
@@ -440,7 +464,7 @@ Status print_daemon_status(const Daemon& daemon) {
         fmt::format("{} is running (pid: {}), but does not respond at {}", daemon.name, *pid, to_string(daemon.status)),
         fmt::format("Check its log '{}'.", daemon.files.log_file.string()));
   }
-  print_line("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, to_string(daemon.ports.front().first),
+  print_line("{} is running, pid: {}, at {}, HTTP at {}", daemon.name, *pid, daemon.address(),
              to_string(daemon.status));
   return {};
 }

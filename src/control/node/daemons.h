@@ -34,6 +34,9 @@ struct Daemon {
   bool is_optional = false;
   std::function<Status(std::vector<std::string>& argv)>
       add_credentials;  // If set, called before each launch to add credentials.
+
+  // Returns the address at which it serves, for messages.
+  std::string address() const { return ports.empty() ? "-" : to_string(ports.front().first); }
 };
 
 // `cluster` must outlive the Daemon objects that these functions return.

@@ -6,6 +6,7 @@
 #include "common/process/ports.h"
 #include "control/node/relay_client.h"
 #include "control/node/relay_daemons.h"
+#include "common/http/socket_address.h"
 
 namespace helium::node {
 namespace {
@@ -29,7 +30,7 @@ Daemon front_daemon(const state::Cluster& cluster, const std::string& name, cons
 
 bool has_relay(const state::ClusterConfig& config) {
   const state::NodeConfig* const own = config.find_node(config.own_node);
-  return own != nullptr && runs_relay(*own);
+  return config.has_network() && runs_relay(*own);
 }
 
 // All proxies have the same configuration. If it names the address of one node, each proxy uses that of its own.
@@ -49,7 +50,7 @@ std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
                                                  to_string(proxy.status), "--domain", config.domain});
   if (!config.tls_cert.empty())
     proxy.arguments.insert(proxy.arguments.end(), {"--tls-cert", config.tls_cert, "--tls-key", config.tls_key});
-  if (!cluster.config.nodes.empty()) proxy.arguments.push_back("--relay");
+  if (cluster.config.has_network()) proxy.arguments.push_back("--relay");
   if (config.allow_superusers) proxy.arguments.push_back("--allow-superusers");
   if (config.https_port != 0) {
     proxy.arguments.insert(proxy.arguments.end(), {"--https-port", std::to_string(config.https_port)});
@@ -65,10 +66,17 @@ std::vector<Daemon> front_daemons(const state::Cluster& cluster) {
   return daemons;
 }
 
+HostPort node_agent_address(const state::Cluster& cluster, const state::NodeConfig& node) {
+  return node.host.empty() ? http::socket_address(cluster.dir() / "node.sock") : HostPort{node.host, node.port};
+}
+
 Daemon node_agent_daemon(const state::Cluster& cluster) {
-  const HostPort address{cluster.config.host, cluster.config.find_node(cluster.config.own_node)->port};
+  const HostPort address = node_agent_address(cluster, *cluster.config.find_node(cluster.config.own_node));
   Daemon daemon = front_daemon(cluster, kNodeAgentId, {address.port, address.port, address.host});
-  daemon.ports = {{address, "the node agent"}};
+  daemon.start_message = "Starting the node agent.";
+  daemon.status = address;
+  daemon.ports.clear();
+  if (!http::is_socket_address(address)) daemon.ports = {{address, "the node agent"}};
   daemon.port_conflict_hint = "Stop that program.";
   return daemon;
 }
@@ -98,7 +106,7 @@ std::vector<Daemon> all_daemons(const state::Cluster& cluster) {
       daemons.push_back(std::move(daemon));
   }
   if (has_relay(cluster.config)) daemons.push_back(relay_daemon(cluster));
-  if (!cluster.config.nodes.empty()) daemons.push_back(node_agent_daemon(cluster));
+  daemons.push_back(node_agent_daemon(cluster));
   return daemons;
 }
 

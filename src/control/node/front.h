@@ -8,7 +8,9 @@ namespace helium::node {
 // Returns the daemons "control" and "proxy", in that order.
 std::vector<Daemon> front_daemons(const state::Cluster& cluster);
 inline constexpr const char* kNodeAgentId = "node";
-// Returns helium_node. The cluster must have nodes.
+// Returns the address of a node's helium_node. It is a Unix socket if the node has no address.
+HostPort node_agent_address(const state::Cluster& cluster, const state::NodeConfig& node);
+// Returns this machine's helium_node.
 Daemon node_agent_daemon(const state::Cluster& cluster);
 // Returns the daemons that the roles of this machine call for. The storage daemons come first.
 std::vector<Daemon> all_daemons(const state::Cluster& cluster);

@@ -10,7 +10,6 @@ namespace helium::node {
 Result<http::Response> call_control_plane(const state::ClusterConfig& config, std::string_view method,
                                           const std::string& path, const std::string& json_body, Timeout timeout) {
   std::vector<HostPort> addresses = config.control_addresses();
-  if (addresses.empty()) addresses.push_back({config.host, config.control.listen.http_port});
   std::ranges::stable_partition(addresses, [&](const HostPort& each) { return each.host == config.host; });
   Result<http::Response> response;
   for (const HostPort& address : addresses) {

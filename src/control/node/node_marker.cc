@@ -52,7 +52,7 @@ Status check_not_fenced(const state::Cluster& cluster) {
 }
 
 Status check_marker_allows_start(const state::Cluster& cluster) {
-  if (cluster.config.nodes.empty()) return {};
+  if (!cluster.config.has_network()) return {};
   const Result<std::shared_ptr<Marker>> marker = open_marker(cluster);
   return marker ? record_marker_outcome(cluster, (*marker)->check()) : check_not_fenced(cluster);
 }

@@ -16,7 +16,6 @@ constexpr const char* kStoppingNodesId = "stopping_nodes";
 }  // namespace
 
 std::vector<StoppingNode> load_stopping_nodes(const state::Cluster& cluster) try {
-  if (cluster.config.nodes.empty()) return {};
   const Result<state::Document> found = cluster.state().find(kStoppingNodesKind, kStoppingNodesId);
   return found ? parse_json(found->body).get<std::vector<StoppingNode>>() : std::vector<StoppingNode>();
 } catch (const nlohmann::json::exception&) {

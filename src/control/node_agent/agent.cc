@@ -15,6 +15,7 @@
 #include "control/node_agent/reporter.h"
 #include "control/node_agent/supervisor.h"
 #include "control/node_agent/takeover_route.h"
+#include "control/node/front.h"
 
 namespace helium::node_agent {
 namespace {
@@ -24,9 +25,6 @@ using namespace std::chrono_literals;
 Status serve_node() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
   const state::NodeConfig* const own = cluster.config.find_node(cluster.config.own_node);
-  if (own == nullptr)
-    return fail(ErrorCode::kInvalid, "this machine is not a node",
-                "Run 'helium cluster enable' or 'helium node join'.");
   const DirWatch dir(cluster.dir());
   HELIUM_ASSIGN(const PeriodicTask marker_watch, start_marker_watch());
   HELIUM_ASSIGN(const auto supervisor, Supervisor::start());
@@ -56,7 +54,7 @@ Status serve_node() {
   add_takeover_route(server);
   HELIUM_ASSIGN(const std::vector<PeriodicTask> compute_tasks, add_compute_routes(server));
   if (own->has_role(state::NodeRole::kControl)) node::add_command_route(server);
-  HELIUM_TRY(server.start({own->host, own->port}));
+  HELIUM_TRY(server.start(node::node_agent_address(cluster, *own)));
   log::info("node agent started", {{"node", own->id}, {"name", own->name}});
   while (wait_for_stop(dir, 200ms) == 0) process::reap_daemons();
   log::info("node agent is stopping");

@@ -30,6 +30,7 @@ Status install_key(const state::Cluster& cluster, const auth::SecretKey& key) {
 }  // namespace
 
 Status KeyRenewal::describe(const state::Cluster& cluster, node::NodeReport& report) {
+  if (!cluster.config.has_network()) return {};  // Only TLS needs the key.
   const std::filesystem::path dir = state::keys_dir(cluster);
   HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(dir));
   if (!identity) return fail(ErrorCode::kNotFound, "the file keys/node is missing");

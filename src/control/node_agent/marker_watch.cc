@@ -69,6 +69,7 @@ class MarkerWatch {
 
 Result<PeriodicTask> start_marker_watch() {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.has_network()) return PeriodicTask();  // Its storage daemons check the only marker.
   return PeriodicTask(std::chrono::milliseconds(500), PeriodicTask::FirstRun::kImmediately,
                       [watch = std::make_shared<MarkerWatch>(std::move(cluster))] { watch->tick(); });
 }

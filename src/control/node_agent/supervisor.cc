@@ -88,13 +88,13 @@ Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
     HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
     return node::check_disk(dir);
   });
-  task_ = {200ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
+  task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
 }
 
 void Supervisor::watch(const std::string& name, std::function<Status()> check) {
   const MutexLock lock(mutex_);
   if (watched_.contains(name)) return;
-  watched_[name].check = {500ms, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
+  watched_[name].check = {1s, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
                             const Status healthy = check();
                             const MutexLock result_lock(mutex_);
                             const auto found = watched_.find(name);

@@ -219,11 +219,15 @@ Result<std::string> serve_report_by_key(control::Engine& engine, const http::Req
 Result<std::string> serve_report(control::Engine& engine, const http::Request& request, NodeReports& reports,
                                  UnauthenticatedLimit& limit) {
   const Result<auth::Caller> caller = http::authenticate_request(request);
-  if (!caller || !caller->claims || caller->claims->role != auth::Role::kNode)
+  if (!caller || (caller->claims && caller->claims->role != auth::Role::kNode))
     return limit.run([&] { return serve_report_by_key(engine, request, reports); });
   HELIUM_ASSIGN(auto report, node::decode_message<node::NodeReport>(request.body));
-  report.node = caller->claims->node;
   HELIUM_ASSIGN(const auto cluster, engine.borrow_cluster());
+  if (!cluster->config.has_network()) {  // The node reads the state itself, so it needs no orders.
+    reports.add(cluster->config.own_node, report);
+    return node::encode_message(node::ReportResponse());
+  }
+  report.node = caller->claims.value().node;
   return accept_report(*cluster, report, reports);
 }
 
@@ -279,7 +283,7 @@ bool should_hand_over_leadership(control::Engine& engine, const NodeReports& rep
 }
 
 Status maintain_nodes(const state::Cluster& cluster) {
-  if (cluster.config.nodes.empty()) return {};
+  if (!cluster.config.has_network()) return {};
   HELIUM_TRY(state::publish_trust(cluster));
   return remove_expired_join_tokens(cluster);
 }

@@ -21,12 +21,16 @@ bool is_reachable_host(const std::string& host) {
          host != "::1";
 }
 
-Result<state::NodeId> append_node(state::ClusterConfig& config, state::NodeConfig node) {
+Status check_node(const state::NodeConfig& node) {
   if (!is_reachable_host(node.host))
     return fail(ErrorCode::kInvalid, fmt::format("other machines cannot reach a node at '{}'", node.host),
                 "Pass this machine's host name or IP address with --address, without a port.");
   HELIUM_TRY(state::check_name("node", node.name));
-  HELIUM_TRY(state::check_name("zone", node.zone));
+  return state::check_name("zone", node.zone);
+}
+
+Result<state::NodeId> append_node(state::ClusterConfig& config, state::NodeConfig node) {
+  HELIUM_TRY(check_node(node));
   for (const state::NodeConfig& other : config.nodes) {
     if (other.name != node.name && other.host != node.host) continue;
     return fail(ErrorCode::kExists, fmt::format("node '{}' at {} is already in the cluster", other.name, other.host),
@@ -36,7 +40,7 @@ Result<state::NodeId> append_node(state::ClusterConfig& config, state::NodeConfi
   // A removed node may have had this address. Requests for its safekeepers, which can still be members of timelines,
   // must not reach the new node's safekeeper, which gets the same ports.
   for (state::SafekeeperConfig& each : config.safekeepers) {
-    if (each.node != 0 && each.role == state::SafekeeperRole::kRetired && each.advertised->host == node.host)
+    if (each.advertised && each.role == state::SafekeeperRole::kRetired && each.advertised->host == node.host)
       each.advertised->host = kLostHost;
   }
   node.id = ++config.last_node_id;
@@ -76,23 +80,27 @@ Status check_keeps_majority(const state::ClusterConfig& config, state::NodeId re
 
 }  // namespace
 
-Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node) {
-  if (!config.nodes.empty())
-    return fail(ErrorCode::kExists, "this cluster already has nodes", "Add one with 'helium node token'.");
+Result<state::NodeId> set_first_address(state::ClusterConfig& config, state::NodeConfig node) {
+  if (config.has_network())
+    return fail(ErrorCode::kExists, "this cluster already has nodes with addresses",
+                "Add one with 'helium node token'.");
   if (!config.auth)
     return fail(ErrorCode::kInvalid, "several nodes need authentication", "Run 'helium auth enable' first.");
   if (!config.object_store.starts_with("s3://"))
     return fail(ErrorCode::kInvalid, "several nodes need an S3 object store, which all of them can reach");
   node.roles = state::all_node_roles();
-  HELIUM_ASSIGN(const state::NodeId id, append_node(config, node));
-  node.id = id;
-  for (state::SafekeeperConfig& each : config.safekeepers) place_on(node, each);
+  HELIUM_TRY(check_node(node));
+  node.id = config.own_node;
+  config.nodes = {node};
+  config.host = node.host;
+  for (state::SafekeeperConfig& each : config.safekeepers)
+    if (each.node == node.id) place_on(node, each);
   for (state::PageserverConfig& each : config.pageservers) place_on(node, each);
   config.storage_broker.advertised = HostPort{node.host, config.storage_broker.port};
   config.cluster_version = state::own_release().cluster_version;
   // Other nodes rely on these ports, so they must not move to free ones any more.
   config.control.listen.are_chosen = config.proxy.listen.are_chosen = true;
-  return id;
+  return node.id;
 }
 
 Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig node) {

@@ -14,8 +14,8 @@ namespace helium::nodes {
 // drill, nor a new safekeeper that has the address of a lost one.
 inline constexpr const char* kLostHost = "255.255.255.255";
 
-// Makes the machine of a cluster without nodes its first node, which owns all existing daemons. Returns its id.
-Result<state::NodeId> add_first_node(state::ClusterConfig& config, state::NodeConfig node);
+// Gives the only node of a cluster without a network the address, the name and the zone of `node`. Returns its id.
+Result<state::NodeId> set_first_address(state::ClusterConfig& config, state::NodeConfig node);
 // Adds a node, and a new safekeeper and pageserver if it has those roles. Returns its id.
 Result<state::NodeId> add_node(state::ClusterConfig& config, state::NodeConfig node);
 

@@ -17,7 +17,7 @@ state::ClusterConfig one_machine() {
 
 TEST(NodeRules, EachNodeGetsItsOwnDaemonsAndTheConfigurationKeepsThem) {
   state::ClusterConfig config = one_machine();
-  EXPECT_EQ(add_first_node(config, node_named("a", "a.example.org")), 1u);
+  EXPECT_EQ(set_first_address(config, node_named("a", "a.example.org")), 1u);
   EXPECT_EQ(add_node(config, node_named("b", "fd00::2")), 2u);
   EXPECT_EQ(to_string(config.direct_address(*config.find_safekeeper(3)).pg()), "a.example.org:5456");
   EXPECT_EQ(to_string(config.direct_address(*config.find_safekeeper(4)).pg()), "[fd00::2]:5454");
@@ -28,7 +28,7 @@ TEST(NodeRules, EachNodeGetsItsOwnDaemonsAndTheConfigurationKeepsThem) {
 
 TEST(NodeRules, ANodeNeedsItsOwnNameAndAnAddressThatOthersCanReach) {
   state::ClusterConfig config = one_machine();
-  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  ASSERT_TRUE(set_first_address(config, node_named("a", "a")));
   EXPECT_EQ(add_node(config, node_named("a", "b")).error().code, ErrorCode::kExists);
   EXPECT_EQ(add_node(config, node_named("b", "a")).error().code, ErrorCode::kExists);
   for (const char* host : {"", "localhost", "127.0.0.2", "::1", "0.0.0.0", "b:7481", "b\nkey x"})
@@ -37,7 +37,7 @@ TEST(NodeRules, ANodeNeedsItsOwnNameAndAnAddressThatOthersCanReach) {
 
 TEST(NodeRules, ANodeIsRemovedOnlyIfEachTimelineKeepsAMajorityOfIntactCopies) {
   state::ClusterConfig config = one_machine();
-  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  ASSERT_TRUE(set_first_address(config, node_named("a", "a")));
   for (const char* name : {"b", "c"}) {
     state::NodeConfig node = node_named(name, name);
     node.roles = {state::NodeRole::kSafekeeper};
@@ -60,7 +60,7 @@ TEST(NodeRules, ANodeIsRemovedOnlyIfEachTimelineKeepsAMajorityOfIntactCopies) {
 
 TEST(NodeRules, ARemovalMustAlsoKeepAMajorityOfTheMembersAfterAChange) {
   state::ClusterConfig config = one_machine();
-  ASSERT_TRUE(add_first_node(config, node_named("a", "a")));
+  ASSERT_TRUE(set_first_address(config, node_named("a", "a")));
   for (const char* name : {"b", "c", "d"}) ASSERT_TRUE(add_node(config, node_named(name, name)));
   state::TimelineConfig timeline;
   timeline.members = timeline.confirmed_by = {1, 4, 5};

@@ -17,7 +17,7 @@ class ThreeControlNodes : public testing::Test {
     }
   }
 
-  state::ClusterConfig config_;
+  state::ClusterConfig config_{.nodes = {}};
   RecentReports reports_;
 };
 

@@ -93,7 +93,7 @@ void RouteFeed::add_routes(http::Server& server) {
 }
 
 Status RouteFeed::claim_routes(const state::Cluster& cluster) {
-  if (cluster.config.nodes.empty()) return {};
+  if (!cluster.config.has_network()) return {};
   const std::filesystem::path path = cluster.dir() / wire::kRoutesDir;
   HELIUM_TRY(make_dirs(path));
   HELIUM_ASSIGN(const Fd dir, open_file(path, O_RDONLY | O_DIRECTORY));
@@ -105,7 +105,7 @@ Status RouteFeed::claim_routes(const state::Cluster& cluster) {
 }
 
 Status RouteFeed::start(const state::Cluster& cluster) {
-  if (cluster.config.nodes.empty()) return {};
+  if (!cluster.config.has_network()) return {};
   HELIUM_ASSIGN(RouteLog log, RouteLog::open(cluster.dir() / wire::kRoutesDir));
   const int events = log.descriptor();
   {

@@ -35,6 +35,7 @@
 #include "control/state/sqlite/sqlite_record_store.h"
 #include "control/state/state_files.h"
 #include "control/state/work_lock.h"
+#include "control/core/computes/assignments.h"
 
 namespace helium::restore {
 namespace {
@@ -234,7 +235,7 @@ Result<state::Document> take_place_of_first_node(const state::Cluster& cluster, 
   }
   HELIUM_TRY(replace_lost_nodes(config, survivors, std::move(own), incarnation));
   identity.id = config.own_node;
-  if (identity.id != 0) HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
+  if (config.has_network()) HELIUM_TRY(auth::write_node_identity(state::keys_dir(cluster), identity));
   return state::file_document(state::kConfigFile, state::encode_config(config));
 }
 
@@ -247,16 +248,16 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   HELIUM_ASSIGN(const std::optional<MarkerRecord> original, read_marker(*store, options.key.cluster_id));
   HELIUM_ASSIGN(Backup found, download_backup(*store, options.key));
   const state::ClusterConfig uploaded = found.config;
-  const bool has_nodes = !uploaded.nodes.empty();
-  if (!has_nodes) {
+  const bool had_network = uploaded.has_network();
+  if (!had_network) {
     HELIUM_TRY(check_loss_is_accepted(cluster, found.config, options, original));
     HELIUM_TRY(adapt_config(found.config, options.machine, cluster.dir()));
   }
-  HELIUM_ASSIGN(const NodeMarkers node_markers, has_nodes ? read_node_markers(*store, uploaded) : NodeMarkers());
+  HELIUM_ASSIGN(const NodeMarkers node_markers, had_network ? read_node_markers(*store, uploaded) : NodeMarkers());
   if (original && original != marker.newest_local().value_or(std::nullopt))
     HELIUM_TRY(wait_until_original_is_gone(*store, options.key.cluster_id, *original));
   Survivors survivors;
-  if (has_nodes) {
+  if (had_network) {
     HELIUM_ASSIGN(survivors, check_nodes(cluster, uploaded, options, *store, node_markers));
     // This only tries the change. Its ids depend on the incarnation, which is not known yet.
     HELIUM_TRY(replace_lost_nodes(found.config, survivors, options.node, 2));
@@ -284,7 +285,7 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   const state::RecordChanges& last = found.state.changes.back();
   state::RecordChanges addition{.revision = last.revision + 1, .last_number = last.last_number + 1};
   addition.written.emplace_back(backup::restore_document(record)).number = addition.last_number;
-  if (has_nodes) {
+  if (had_network) {
     // The nodes ignore orders with a lower revision than their last ones, which the uploaded state may lack.
     addition.revision = std::max(addition.revision, state::Revision{incarnation} << 32);
     HELIUM_ASSIGN(state::Document config,
@@ -297,6 +298,16 @@ Status claim_and_download(const state::Cluster& cluster, const RestoreOptions& o
   return {};
 }
 
+// No other node has survived, so none of the assigned computes can still run.
+Status take_all_endpoints(state::Cluster& cluster) {
+  for (control::Endpoint& endpoint : control::load_endpoints(cluster)) {
+    endpoint.node = cluster.config.own_node;
+    HELIUM_TRY(control::stage_endpoint(cluster, endpoint));
+    cluster.stage({control::kAssignmentKind, endpoint.name});
+  }
+  return {};
+}
+
 Status configure(state::Cluster& cluster, const RestoreOptions& options, backup::RestoreRecord& record) {
   return cluster.update([&](state::ClusterConfig& config) -> Status {
     HELIUM_TRY(adapt_config(config, options.machine, cluster.dir()));
@@ -306,6 +317,7 @@ Status configure(state::Cluster& cluster, const RestoreOptions& options, backup:
     // The uploaded state may lack the last assignments, so begin above all numbers of earlier incarnations.
     for (state::TenantConfig& tenant : config.tenants.change_all())
       tenant.assignment = std::max(tenant.assignment, uint64_t{record.incarnation} << 32);
+    if (!config.has_network()) HELIUM_TRY(take_all_endpoints(cluster));
     record.step = RestoreStep::kConfigured;
     cluster.stage(backup::restore_document(record));
     return {};
@@ -340,7 +352,7 @@ Status recover_branches(state::Cluster& cluster, const RestoreOptions& options, 
                         const Marker& marker) {
   HELIUM_TRY(state::sync_state_files(cluster));
   HELIUM_TRY(start_storage(cluster));
-  if (!cluster.config.nodes.empty()) {
+  if (cluster.config.has_network()) {
     // The nodes may have got orders with start numbers that the uploaded state lacks.
     constexpr uint64_t kSkippedStartNumbers = 1'000'000;
     HELIUM_ASSIGN(const uint64_t next_start, control::commit_next_start_number(cluster, 0));

@@ -23,15 +23,18 @@ uint64_t skip_unknown_ids(uint64_t highest, uint32_t incarnation) { return (high
 
 Status become_one_machine(state::ClusterConfig& config, uint64_t last_safekeeper_id) {
   config.host = state::ClusterConfig().host;
-  config.own_node = 0;
+  config.own_node = config.last_node_id;
+  config.nodes = {state::node_without_address(config.own_node)};
+  config.cluster_version = 0;
   config.storage_broker.advertised.reset();
   const state::SafekeeperConfig first = config.safekeepers.front();
   for (state::SafekeeperConfig each : state::make_safekeepers(3, first.pg_port, first.http_port)) {
+    each.node = config.own_node;
     each.id += last_safekeeper_id;
     config.safekeepers.push_back(each);
   }
   state::PageserverConfig pageserver = config.pageservers.front();
-  pageserver.node = 0;
+  pageserver.node = config.own_node;
   pageserver.advertised.reset();
   return config.add_pageserver(std::move(pageserver));
 }
@@ -110,9 +113,7 @@ Status replace_lost_nodes(state::ClusterConfig& config, const Survivors& survivo
 }
 
 void remove_lost_pageservers(state::ClusterConfig& config) {
-  const auto is_lost = [&](const state::PageserverConfig& each) {
-    return each.node != 0 && config.find_node(each.node) == nullptr;
-  };
+  const auto is_lost = [&](const state::PageserverConfig& each) { return config.find_node(each.node) == nullptr; };
   if (std::erase_if(config.pageservers, is_lost) == 0) return;
   for (state::TenantConfig& tenant : config.tenants.change_all()) {
     if (tenant.moving_to && !config.find_pageserver(*tenant.moving_to)) tenant.moving_to.reset();

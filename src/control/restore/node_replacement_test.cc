@@ -16,7 +16,7 @@ state::ClusterConfig three_nodes() {
   config.auth = true;
   config.object_store = "s3://bucket";
   config.safekeepers = state::make_safekeepers(3, 5454, 7676);
-  nodes::add_first_node(config, {.name = "a", .host = "a", .zone = "zone-a"}).value();
+  nodes::set_first_address(config, {.name = "a", .host = "a", .zone = "zone-a"}).value();
   for (const char* name : {"b", "c"})
     nodes::add_node(config, {.name = name, .host = name, .zone = name, .roles = state::all_node_roles()}).value();
   for (const state::NodeId id : {2, 3}) config.find_node(id)->roles.erase(state::NodeRole::kControl);
@@ -64,7 +64,7 @@ TEST(NodeReplacement, WithoutSurvivorsOneMachineRemainsThatKnowsNoAddressOfANode
   const std::string text = state::encode_config(config);
   for (const char* host : {"\"a\"", "\"b\"", "\"c\""}) EXPECT_FALSE(text.contains(host)) << text;
   const state::ClusterConfig stored = state::decode_config(text).value();
-  EXPECT_TRUE(stored.nodes.empty());
+  EXPECT_FALSE(stored.has_network());
   EXPECT_EQ(stored.last_node_id, 200u);
   EXPECT_EQ(stored.active_safekeepers(), (std::vector<uint64_t>{201, 202, 203}));
   EXPECT_EQ(stored.find_safekeeper(201)->pg_port, 5554);

@@ -39,7 +39,7 @@ Status move_ports(state::ClusterConfig& config, int offset) {
   config.storage_broker.advertised.reset();
   for (state::PageserverConfig& each : config.pageservers) each.advertised.reset();
   for (state::SafekeeperConfig& each : config.safekeepers) {
-    if (each.node == 0) each.advertised.reset();
+    if (each.node == config.own_node) each.advertised.reset();
   }
   return {};
 }
@@ -48,10 +48,10 @@ Status move_ports(state::ClusterConfig& config, int offset) {
 
 Status adapt_config(state::ClusterConfig& config, const MachineOptions& machine, const std::filesystem::path& dir) {
   // All nodes share one configuration.
-  if (!config.nodes.empty() && machine.port_offset != 0)
+  if (config.has_network() && machine.port_offset != 0)
     return fail(ErrorCode::kInvalid, "--port-offset cannot be used if other nodes have survived",
                 "Omit the option. For a drill, use a copy of the object store.");
-  if (!config.nodes.empty() && config.s3 != machine.store.s3) {
+  if (config.has_network() && config.s3 != machine.store.s3) {
     std::vector<std::string> arguments;
     append_arguments({config.object_store, config.s3}, arguments);
     return fail(ErrorCode::kInvalid, "the --s3 options differ from those of the nodes that have survived",

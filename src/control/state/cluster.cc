@@ -202,7 +202,7 @@ Status Cluster::read_config_file(bool is_first_read) {
 }
 
 Status Cluster::identify_own_node() {
-  if (config.nodes.empty()) return {};
+  if (!config.has_network()) return {};
   HELIUM_TRY(check_release_fits(own_release(), config.cluster_version, "this machine"));
   if (own_node_ == 0) {
     HELIUM_ASSIGN(const std::optional<auth::NodeIdentity> identity, auth::read_node_identity(keys_dir(*this)));
@@ -249,7 +249,7 @@ Status Cluster::open_state(bool may_create) {
 // Commits the tenants and the configuration together, and then writes config.json.
 Status Cluster::store() {
   hit_cli_failpoint();
-  if (!acts_as_node && config.own_node != 0 && !config.runs_role(NodeRole::kControl))
+  if (!acts_as_node && !config.runs_role(NodeRole::kControl))
     return fail(ErrorCode::kInvalid, "this node has no control role, so it cannot change the cluster",
                 "Run the command on a control node.");
   const bool is_new = !state_;

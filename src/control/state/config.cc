@@ -44,12 +44,12 @@ namespace {
 
 using nlohmann::json;
 
-Status check_daemon_list(const auto& daemons, std::string_view kind) {
+Status check_daemon_list(const auto& daemons, std::string_view kind, NodeId own_node) {
   std::set<uint64_t> ids;
   for (const auto& each : daemons) {
     if (!ids.insert(each.id).second)
       return fail(ErrorCode::kCorrupt, fmt::format("{} {} is listed twice", kind, each.id));
-    if (each.node != 0 && !each.advertised)
+    if (each.node != own_node && !each.advertised)
       return fail(ErrorCode::kCorrupt, "a daemon on a node has no advertised address");
   }
   return {};
@@ -169,7 +169,7 @@ std::vector<uint64_t> ClusterConfig::active_safekeepers() const {
 
 std::vector<uint64_t> ClusterConfig::safekeepers_for_new_timeline() const {
   std::vector<uint64_t> candidates = active_safekeepers(), chosen;
-  if (nodes.empty()) return candidates;
+  if (!has_network()) return candidates;
   const auto shared_failures = [&](uint64_t candidate) {
     const NodeConfig* node = find_node(find_safekeeper(candidate)->node);
     std::pair<int, int> zones_and_nodes;
@@ -198,13 +198,14 @@ NodeConfig* ClusterConfig::find_node(NodeId id) { return const_cast<NodeConfig*>
 
 bool ClusterConfig::runs_role(NodeRole role) const {
   const NodeConfig* own = find_node(own_node);
-  return nodes.empty() || (own != nullptr && own->has_role(role));
+  return own != nullptr && own->has_role(role);
 }
 
 std::vector<HostPort> ClusterConfig::control_addresses() const {
   std::vector<HostPort> addresses;
   for (const NodeConfig& node : nodes) {
-    if (node.has_role(NodeRole::kControl)) addresses.push_back({node.host, control.listen.http_port});
+    if (node.has_role(NodeRole::kControl))
+      addresses.push_back({node.host.empty() ? host : node.host, control.listen.http_port});
   }
   return addresses;
 }
@@ -282,14 +283,8 @@ Status check_ports_differ(const ClusterConfig& config) {
 std::string encode_config(const ClusterConfig& config) {
   json out = config;
   out["format_version"] = kConfigFormatVersion;
-  if (config.nodes.empty()) {
-    out.erase("nodes");
-    out.erase("cluster_version");
-  } else {
-    out.update({{"format_version", kConfigWithNodesFormatVersion}, {"host", ""}});
-    add_unknown_fields(out, try_parse_json(config.unknown_fields));
-  }
-  if (config.isolation.enabled) out["format_version"] = kConfigWithIsolationFormatVersion;
+  if (config.has_network()) out["host"] = "";
+  add_unknown_fields(out, try_parse_json(config.unknown_fields));
   return out.dump(2, ' ', false, json::error_handler_t::replace) + "\n";
 }
 
@@ -299,21 +294,23 @@ Result<ClusterConfig> decode_config(std::string_view text) {
     const int format_version = in.at("format_version").get<int>();
     if (format_version < kConfigFormatVersion)
       return old_format_error("the configuration", format_version, kConfigFormatVersion);
-    if (format_version > kConfigWithIsolationFormatVersion) {
+    if (format_version > kConfigFormatVersion) {
       return fail(ErrorCode::kUnsupportedVersion,
                   fmt::format("format_version {} is too new: this program supports up to {}", format_version,
-                              kConfigWithIsolationFormatVersion),
+                              kConfigFormatVersion),
                   "Update helium.");
     }
     if (const uint32_t version = in.value("cluster_version", 0u); version > own_release().cluster_version)
       HELIUM_TRY(check_release_fits(own_release(), version, "this machine"));
     auto config = in.get<ClusterConfig>();
+    if (config.nodes.empty()) return fail(ErrorCode::kCorrupt, "no node is configured");
+    config.own_node = config.has_network() ? 0 : config.nodes.front().id;
     if (config.pageservers.empty()) return fail(ErrorCode::kCorrupt, "no pageserver is configured");
-    HELIUM_TRY(check_daemon_list(config.pageservers, "pageserver"));
-    HELIUM_TRY(check_daemon_list(config.safekeepers, "safekeeper"));
+    HELIUM_TRY(check_daemon_list(config.pageservers, "pageserver", config.own_node));
+    HELIUM_TRY(check_daemon_list(config.safekeepers, "safekeeper", config.own_node));
     for (const PageserverConfig& each : config.pageservers)
       config.last_pageserver_id = std::max(config.last_pageserver_id, each.id);
-    if (config.nodes.empty()) return config;
+    if (!config.has_network()) return config;
     if (const json unknown = find_unknown_fields(in, parse_json(encode_config(config))); !unknown.is_null())
       config.unknown_fields = unknown.dump();
     return config;

@@ -110,7 +110,7 @@ TEST(Config, AFileThatIsNewerThanTheStoredOneIsNoEdit) {
 
 TEST(Config, WrongTypesAreErrors) {
   EXPECT_FALSE(decode_config(R"({"format_version": "one"})"));
-  EXPECT_FALSE(decode_config(R"({"format_version": 3, "cluster_id": "", "host": 5})"));
+  EXPECT_FALSE(decode_config(R"({"format_version": 6, "cluster_id": "", "host": 5})"));
   EXPECT_FALSE(decode_config("[]"));
 }
 

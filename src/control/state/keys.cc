@@ -92,7 +92,7 @@ std::string credentials_name(const auth::Claims& claims) {
 Status publish_trust(const Cluster& cluster) {
   HELIUM_ASSIGN(auth::Keyring keys, open_keys(cluster));
   if (etcd::is_follower(cluster.dir())) return follow_keyring(cluster, keys);
-  if (cluster.config.nodes.empty()) {
+  if (!cluster.config.has_network()) {
     HELIUM_TRY(keys.set_nodes({}, {}));
     return keys.set_safekeepers(safekeeper_addresses(cluster.config));
   }
@@ -103,7 +103,7 @@ Status publish_trust(const Cluster& cluster) {
   std::map<uint64_t, std::string> hosts;
   for (const NodeConfig& node : config.nodes) nodes[node.id] = {node.host, node.keys};
   for (const SafekeeperConfig& each : config.safekeepers) {
-    if (each.node != 0) hosts[each.id] = each.advertised->host;
+    hosts[each.id] = each.advertised->host;
   }
   HELIUM_TRY(keys.set_nodes(std::move(nodes), std::move(hosts)));
   return keys.set_safekeepers(safekeeper_addresses(config));

@@ -1,4 +1,4 @@
-// The nodes of a cluster that runs on several machines, as plain values. They are part of ClusterConfig.
+// The nodes of a cluster, as plain values. They are part of ClusterConfig.
 
 #pragma once
 
@@ -48,6 +48,12 @@ struct NodeConfig {
 
   bool has_role(NodeRole role) const { return roles.contains(role); }
 };
+
+inline constexpr NodeId kFirstNode = 1;
+// Returns the node that `helium init` creates. It has all roles, and its host is empty.
+inline NodeConfig node_without_address(NodeId id) {
+  return {.id = id, .name = "local", .zone = "local", .roles = all_node_roles()};
+}
 
 // These functions throw for invalid input, as the JSON library does.
 void to_json(nlohmann::json& out, const NodeConfig& node);

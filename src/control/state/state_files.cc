@@ -150,7 +150,7 @@ Status sync_state_files(const Cluster& cluster) {
   // The order of the set puts the CA's certificate before its key.
   std::set<std::string> paths{kCaCertificateFile, kCaKeyFile};
   // All proxies must give a role that does not exist the same salt.
-  if (!cluster.config.nodes.empty()) paths.insert("proxy/secret");
+  if (cluster.config.has_network()) paths.insert("proxy/secret");
   HELIUM_ASSIGN(const std::vector<Document> documents, cluster.state().list_all(kFileKind));
   for (const Document& document : documents) paths.insert(document.id);
   paths.erase(kConfigFile);  // Each load of the cluster does this file.

@@ -47,7 +47,7 @@ def source(load):
 @contextlib.contextmanager
 def control_dies(cluster, failpoint, step):
     cluster.kill("control")
-    cluster.helium("control", "start", env=failpoints.env(**{failpoint: step}))
+    cluster.start_control_to_crash(**{failpoint: step})
     pid = cluster.pid("control")
     try:
         with contextlib.suppress(OSError):

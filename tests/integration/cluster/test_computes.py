@@ -217,7 +217,7 @@ def test_an_endpoint_that_never_suspends_starts_with_its_node(cluster):
 @pytest.mark.long
 def test_a_node_kills_a_hung_agent_and_the_leader_starts_another(cluster):
     main, host = project_on(cluster, "c"), cluster.hosts["c"]
-    cluster.expect_log("killed an agent that did not respond")
+    cluster.expect_log("killing an agent that does not respond")
     cluster.api("PATCH", main.endpoint, {"endpoint": {"suspend_timeout_seconds": -1}})
     pid_file = directory_on(main, "c") / "compute_ctl.pid"
     hung = pid_file.read_text().split()[0]

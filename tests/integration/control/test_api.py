@@ -153,7 +153,7 @@ def test_a_suspended_endpoint_keeps_its_saved_roles_only_while_they_are_current(
     wait_until(is_suspended_asleep, 90, "the suspension")
     api("POST", f"{dev.path}/restore", {"source_branch_id": main.id})
     assert state() == "stopped"
-    (dev.dir / "roles").unlink()
+    (dev.dir / "roles").unlink(missing_ok=True)
     os.mkfifo(dev.dir / "roles")  # the endpoint's superuser could do this
     assert state() == "stopped"
     api("DELETE", dev.path)

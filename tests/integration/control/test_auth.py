@@ -346,6 +346,7 @@ def test_authentication_can_be_enabled_and_stays_on_when_keys_are_missing(cluste
     cluster.helium("storage_broker", "start")  # writes the keys again from control.db
     assert (cluster.repo / "keys" / "keyring").read_text() == (cluster.dir / "lost" / "keyring").read_text()
     cluster.helium("storage_broker", "stop")
+    cluster.expect_log("could not start a daemon.*keyring")
     (cluster.repo / "keys" / "keyring").write_text("damaged")
     assert "auth enable" in cluster.expect_error("storage_broker", "start")
     cluster.helium("auth", "enable", "--no-pgpass")

@@ -103,7 +103,7 @@ def test_starts_and_stops_are_operations_and_a_stop_is_not_undone(api, main):
 def test_the_command_continues_where_the_daemon_died(api, dev):
     cluster, before = api.cluster, dev.timelines()
     cluster.kill("control")
-    cluster.helium("control", "start", env=failpoints.env(control_dies_at="after swap"))
+    cluster.start_control_to_crash(control_dies_at="after swap")
     pid = cluster.pid("control")
     cluster.helium(*reset_command(dev))
     wait_until(lambda: not pid_alive(pid))

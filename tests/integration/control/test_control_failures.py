@@ -51,7 +51,7 @@ def interrupt(api, moment, method, path, body=None, meanwhile=lambda: None):
     request."""
     cluster, once = api.cluster, {"Idempotency-Key": str(uuid.uuid4())}
     cluster.kill("control")
-    cluster.helium("control", "start", env=failpoints.env(control_dies_at=moment))
+    cluster.start_control_to_crash(control_dies_at=moment)
     pid = cluster.pid("control")
     with contextlib.suppress(OSError):
         api.send(method, path, body, once)

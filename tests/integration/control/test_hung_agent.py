@@ -6,6 +6,7 @@ kills a process at all other points inside the hooks.
 
 import contextlib
 import ctypes
+import json
 import mmap
 import os
 import pathlib
@@ -121,6 +122,24 @@ def test_hung_agents_are_replaced_unless_their_branch_was_taken_over(cluster, mo
     assert "is not running" in replaced.stop()
     assert successor.status()["postgres_pid"] == postmaster
     assert healthy.agent_pid == pids[healthy]
+
+
+def test_crashed_daemons_come_back_without_a_service(cluster):
+    endpoint = cluster.endpoint()
+    cluster.helium("start")
+    cluster.helium("safekeeper", "stop", "1")
+    agent = endpoint.agent_pid
+    for daemon in ("control", "proxy", "storage_broker", "pageserver", "sk2"):
+        cluster.crash(daemon)
+
+    def not_running():
+        return [each["name"] for each in json.loads(cluster.helium("status", "--json"))["daemons"] if each["status"] != "running"]
+
+    wait_until(lambda: not_running() == ["safekeeper 1"], 120, "the restarts")
+    cluster.crash("node")
+    endpoint.sql("CREATE TABLE t AS SELECT 1")
+    cluster.helium("start")
+    assert not not_running() and endpoint.agent_pid == agent
 
 
 def test_commands_do_not_hang_on_a_hung_agent(cluster):

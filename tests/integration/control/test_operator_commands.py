@@ -104,7 +104,7 @@ def test_logs_are_merged_and_followed(service_cluster):
 def test_a_crashed_daemon_is_restarted_and_doctor_reports_other_problems(service_cluster):
     assert "problem" not in service_cluster.helium("doctor")
     service_cluster.helium("safekeeper", "stop", "1")
-    service_cluster.kill("sk3")
+    service_cluster.crash("sk3")
     wait_until(lambda: service_cluster.run("safekeeper", "status", "3", check=False).returncode == 0, 60, interval=0.3)
     (service_cluster.repo / "keys").chmod(0o750)
     with socket.create_server(("127.0.0.1", service_cluster.safekeeper_port)):

@@ -241,7 +241,7 @@ def test_killing_the_control_plane_at_each_step_leaves_the_old_version_serving(a
     timelines = main.timelines()
     for count, (failpoint, moment) in enumerate(moments, 1):
         cluster.kill("control")
-        cluster.helium("control", "start", env=failpoints.env(**{failpoint: moment}))
+        cluster.start_control_to_crash(**{failpoint: moment})
         pid = cluster.pid("control")
         with contextlib.suppress(OSError):
             api.send("POST", f"{main.path}/upgrade", {"pg_version": 18})

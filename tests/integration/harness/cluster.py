@@ -356,15 +356,29 @@ class Cluster:
     def pid_file(self, daemon):
         if daemon == "pageserver":
             return self.repo / "pageserver_1" / "pageserver.pid"
-        if daemon in ("storage_broker", "control", "proxy"):
+        if daemon in ("storage_broker", "control", "proxy", "node"):
             return self.repo / f"{daemon}.pid"
         return self.repo / "safekeepers" / daemon / "safekeeper.pid"
 
     def pid(self, daemon):
         return int(self.pid_file(daemon).read_text())
 
+    def hold_down(self, daemon):
+        """Keeps helium_node from restarting the daemon after its next exit. A command that starts it ends this."""
+        pathlib.Path(f"{self.pid_file(daemon)}.stopped").touch()
+
+    def start_control_to_crash(self, **crash):
+        """Starts the control plane with these failpoints. It stays down after its crash."""
+        self.helium("control", "start", env=failpoints.env(**crash))
+        self.hold_down("control")
+
     def kill(self, daemon):
-        """Sends SIGKILL to "pageserver", "storage_broker" or "skN"."""
+        """Sends SIGKILL to a daemon such as "pageserver", "storage_broker" or "skN". It stays down."""
+        self.hold_down(daemon)
+        self.crash(daemon)
+
+    def crash(self, daemon):
+        """Like kill(), but helium_node restarts the daemon if it runs."""
         pid = self.pid(daemon)
         os.kill(pid, signal.SIGKILL)
         wait_until(lambda: not pid_alive(pid), what=f"{daemon} to exit", interval=0.01)

@@ -213,7 +213,7 @@ def test_a_resize_and_a_start_survive_a_control_plane_that_dies_at_each_step(api
     hostile.sql("CREATE TABLE steps (n int)")
     for count, (step, when) in enumerate(itertools.product(("put_endpoint", "suspend", "start"), ("before", "after"))):
         cluster.kill("control")
-        cluster.helium("control", "start", env=failpoints.env(control_dies_at=f"{when} {step}"))
+        cluster.start_control_to_crash(control_dies_at=f"{when} {step}")
         pid = cluster.pid("control")
         with contextlib.suppress(OSError):
             api("PATCH", hostile.endpoint, {"endpoint": SMALLEST | {"autoscaling_limit_max_cu": (0.5, 1)[count % 2]}})

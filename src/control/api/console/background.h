@@ -3,7 +3,7 @@
 
 #include <chrono>
 
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/shares/background_work.h"
 
 namespace helium::api {
@@ -12,8 +12,7 @@ inline constexpr std::chrono::seconds kSampleInterval{15};
 
 // Samples every running endpoint for the console's charts. The samples are only in memory. It does nothing until the
 // cluster has a user, so a cluster whose console is never opened pays nothing. Each project gets its own job.
-void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running,
-                              control::BackgroundWork& jobs);
+void sample_running_endpoints(const state::Cluster& cluster, control::BackgroundWork& jobs);
 // Copies new audit entries to the object store. After an error, the next call tries again.
 Status upload_audit_log(const state::Cluster& cluster);
 

@@ -143,11 +143,10 @@ json enabled_slow_queries_response(Call& call) {
 
 }  // namespace
 
-void sample_running_endpoints(const state::Cluster& cluster, control::RunningEndpoints& running,
-                              control::BackgroundWork& jobs) {
+void sample_running_endpoints(const state::Cluster& cluster, control::BackgroundWork& jobs) {
   if (!people::has_users(cluster)) return;
   std::map<TenantId, std::vector<control::Endpoint>> by_project;
-  for (const control::Endpoint& endpoint : running.list(cluster)) {
+  for (const control::Endpoint& endpoint : control::running_endpoints(cluster)) {
     if (!endpoint.is_point_in_time) by_project[endpoint.tenant].push_back(endpoint);
   }
   for (const auto& [tenant, endpoints] : by_project) {

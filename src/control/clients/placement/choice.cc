@@ -25,7 +25,6 @@ state::Document avoided_daemons_document(const AvoidedDaemons& avoided) {
 }
 
 AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) try {
-  if (cluster.config.nodes.empty()) return {};
   const Result<state::Document> found = cluster.state().find(kPlacementKind, kAvoidedDaemonsId);
   return found ? parse_json(found->body).get<AvoidedDaemons>() : AvoidedDaemons();
 } catch (const nlohmann::json::exception&) {
@@ -34,7 +33,7 @@ AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster) try {
 
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided) {
   std::vector<uint64_t> candidates = config.active_safekeepers(), chosen;
-  if (config.nodes.empty()) return candidates;
+  if (!config.has_network()) return candidates;
   const auto node_of = [&](uint64_t id) { return config.find_node(config.find_safekeeper(id)->node); };
   std::erase_if(candidates, [&](uint64_t id) { return node_of(id) == nullptr; });
   std::map<state::NodeId, uint64_t> newest;
@@ -65,7 +64,6 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
 
 Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
-  if (config.nodes.empty()) return choose_pageserver(config);
   const AvoidedDaemons avoided = load_avoided_daemons(cluster);
   for (const uint64_t id : config.pageservers_by_tenant_count()) {
     const state::NodeConfig* node = config.find_node(config.find_pageserver(id)->node);
@@ -77,8 +75,8 @@ Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster)
 }
 
 state::ClusterConfig with_only_members(const state::ClusterConfig& config, const std::vector<uint64_t>& members) {
-  state::ClusterConfig reduced{.host = config.host, .safekeepers = config.safekeepers};
-  if (config.nodes.empty() || members.empty()) return reduced;
+  state::ClusterConfig reduced = config.only_safekeepers();
+  if (members.empty()) return reduced;
   for (state::SafekeeperConfig& each : reduced.safekeepers) {
     const bool is_member = std::ranges::count(members, each.id) > 0;
     each.role = is_member ? state::SafekeeperRole::kActive : state::SafekeeperRole::kSpare;

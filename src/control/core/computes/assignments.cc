@@ -10,6 +10,8 @@
 #include "control/core/endpoints/endpoint_records.h"
 #include "control/core/hidden_snapshots.h"
 #include "common/base/text/fields.h"
+#include "control/core/frozen/frozen_records.h"
+#include "control/core/computes/saved_assignments.h"
 
 namespace helium::control {
 
@@ -53,9 +55,15 @@ Result<std::vector<Assignment>> select_assignments(const state::Cluster& cluster
 }  // namespace
 
 Result<std::optional<Assignment>> load_assignment(const state::Cluster& cluster, const std::string& name) {
-  if (cluster.config.nodes.empty()) return std::nullopt;
   HELIUM_ASSIGN(const Assignment found, load_document<Assignment>(cluster, kAssignmentKind, name));
   return found.node == 0 ? std::nullopt : std::optional(found);
+}
+
+Result<uint64_t> last_start_number(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const uint64_t launch, recorded_start_number(cluster, name));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, name));
+  return std::max({launch, assignment ? assignment->last_start : 0, saved.start_number});
 }
 
 Result<state::WorkLock> lock_assignment_record(const state::Cluster& cluster, const std::string& name) {
@@ -96,6 +104,22 @@ Result<std::vector<Assignment>> assignments_on(const state::Cluster& cluster, st
 
 Result<std::vector<Assignment>> active_assignments_on(const state::Cluster& cluster, state::NodeId node) {
   return select_assignments(cluster, active_label(node), -1);
+}
+
+std::vector<Endpoint> running_endpoints(const state::Cluster& cluster) {
+  std::vector<Endpoint> running;
+  for (const state::NodeConfig& node : cluster.config.nodes) {
+    for (const Assignment& each : active_assignments_on(cluster, node.id).value_or(std::vector<Assignment>())) {
+      // Nothing is recorded while helium_node is down.
+      if (node.id == cluster.config.own_node &&
+          (is_frozen(cluster, each.name) || !process::running_pid(cluster.endpoint_files(each.name).pid_file)))
+        continue;
+      Result<Endpoint> endpoint = find_endpoint(cluster, each.name);
+      if (endpoint && each.is_running) running.push_back(std::move(*endpoint));
+    }
+  }
+  std::ranges::sort(running, {}, &Endpoint::name);
+  return running;
 }
 
 bool may_run_endpoints(const state::NodeConfig& node) {

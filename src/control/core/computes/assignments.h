@@ -1,5 +1,5 @@
 // The documents that record which endpoints are assigned to which nodes, and the health of those nodes
-// (docs/formats/control_db.md). A cluster without nodes has none of them. The functions only use the stored state.
+// (docs/formats/control_db.md). The functions only use the stored state.
 
 #pragma once
 
@@ -38,6 +38,8 @@ struct Assignment {
 
 // Returns nullopt if the endpoint has no assignment.
 Result<std::optional<Assignment>> load_assignment(const state::Cluster& cluster, const std::string& name);
+// Returns the highest start number that any record of the endpoint has. Some of them may be from an older backup.
+Result<uint64_t> last_start_number(const state::Cluster& cluster, const std::string& name);
 // Hold this lock while you read, change and store an assignment. Only the cluster lock may be taken under it.
 Result<state::WorkLock> lock_assignment_record(const state::Cluster& cluster, const std::string& name);
 state::Document assignment_document(const Assignment& assignment);
@@ -52,6 +54,10 @@ bool is_being_moved(const state::Cluster& cluster, const std::string& name);
 // Return a node's assignments. The second function returns only those that run, need a start, or are moving.
 Result<std::vector<Assignment>> assignments_on(const state::Cluster& cluster, state::NodeId node, int64_t limit = -1);
 Result<std::vector<Assignment>> active_assignments_on(const state::Cluster& cluster, state::NodeId node);
+
+// Returns the endpoints that were last seen running, sorted by name. A frozen one does not count. The cost does not
+// depend on the number of suspended endpoints.
+std::vector<Endpoint> running_endpoints(const state::Cluster& cluster);
 
 // Returns true for a node that can have assignments: one with the role compute or control.
 bool may_run_endpoints(const state::NodeConfig& node);

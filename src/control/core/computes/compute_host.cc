@@ -35,6 +35,7 @@
 #include "control/core/frozen/frozen_records.h"
 #include "control/core/units/isolation.h"
 #include "common/base/text/json.h"
+#include "control/core/computes/compute_maintenance.h"
 
 namespace helium::control {
 
@@ -86,8 +87,9 @@ Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoi
   HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(endpoint.name).dir));
   HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, registration));
   HELIUM_TRY(write_registration(cluster, endpoint.name, adapted));
-  flags.insert(flags.end(),
-               {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
+  if (cluster.config.auth)
+    flags.insert(flags.end(),
+                 {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
   Result<LaunchedCompute> launched = spawn_agent(cluster, endpoint, takes_over, flags);
   add_launch_marker(cluster, endpoint.name);
   return launched;
@@ -97,10 +99,10 @@ Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const Endpoi
 Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& order) {
   const fs::path dir = cluster.endpoint_files(order.name).dir;
   const fs::path moved = removed_endpoints_dir(cluster) / fmt::format("{}.{}", order.name, order.start_number);
-  HELIUM_TRY(make_dirs(removed_endpoints_dir(cluster)));
+  const bool has_destination = make_dirs(removed_endpoints_dir(cluster)).has_value();
   unmount_sandbox(dir);
   if (::rename(dir.c_str(), moved.c_str()) != 0) {
-    if (errno == ENOENT) return {};
+    if (errno == ENOENT && has_destination) return {};
     std::error_code error;
     fs::remove_all(dir, error);
     if (error) return fail_errno("remove the endpoint's directory", error.value());
@@ -112,17 +114,21 @@ Status end_saved_assignment(const state::Cluster& cluster, const ComputeOrder& o
   const Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
   saved.start_number = order.start_number;
   saved.is_ended = true;
-  HELIUM_TRY(save_assignment(cluster, order.name, saved));
+  // On a full disk, the removal of the files makes space for the second attempt below.
+  if (Status stored = save_assignment(cluster, order.name, saved); !stored && !order.removes_files) return stored;
   HELIUM_TRY(kill_compute(cluster, endpoint));
-  HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(order.name).dir));
+  if (!order.retains_roles) HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(order.name).dir));
   if (!order.removes_files) return {};
   HELIUM_TRY(discard_endpoint_dir(cluster, order));
   ::unlink(state::credentials_file(cluster, compute_credentials_name(order.name)).c_str());
   saved.registration.clear();
+  if (save_assignment(cluster, order.name, saved)) return {};
+  delete_removed_endpoints(cluster);
   return save_assignment(cluster, order.name, saved);
 }
 
 Status save_ordered_credentials(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (!cluster.config.auth) return {};
   HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(order.credentials));
   return save_compute_credentials(cluster, order.name, credentials);
 }
@@ -303,10 +309,12 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
   }
 }
 
+void report_unordered_exit() { ++unordered_kills; }
+
 Status kill_without_order(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, endpoint.name));
   HELIUM_TRY(kill_compute(cluster, endpoint));
-  ++unordered_kills;
+  report_unordered_exit();
   return {};
 }
 

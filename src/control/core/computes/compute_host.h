@@ -18,8 +18,9 @@ Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const 
 // Executes an order with the action kStart. launch_compute() explains `takes_over`.
 Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
                                                bool takes_over);
-// Kills a compute on the node's own decision. The next list then has a new instance, so that the leader starts the
-// endpoint again if it never suspends.
+// Gives the next list a new instance, so that the leader starts the stopped endpoints that never suspend.
+void report_unordered_exit();
+// Kills a compute on the node's own decision, and reports that.
 Status kill_without_order(const state::Cluster& cluster, const Endpoint& endpoint);
 // Starts a sleeping endpoint again with its last start number, and waits until it accepts connections. Returns
 // kNotFound if it is not assigned to this node.

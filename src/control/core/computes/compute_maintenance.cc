@@ -16,6 +16,7 @@
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/frozen_records.h"
 #include "common/base/text/json.h"
+#include "control/node/lease.h"
 
 namespace helium::control {
 namespace {
@@ -25,6 +26,7 @@ constexpr auto kEndedAssignmentLifetime = std::chrono::days(1);
 constexpr uint64_t kTicksWithoutLeaseMax = 60;
 
 bool lacks_lease(const state::Cluster& cluster) {
+  if (!node::needs_lease(cluster.config.nodes, cluster.config.own_node)) return false;
   const Result<std::string> body = http::expect_ok(
       http::request(node::relay_daemon(cluster).status, "GET", "/v1/status", "", std::chrono::seconds(1)));
   nlohmann::json status = try_parse_json(body.value_or(""));
@@ -80,9 +82,7 @@ void ComputeMaintenance::tick(const state::Cluster& cluster) {
     HeartbeatWatch& watch = watches_[name] = before[name];
     if (!saved) continue;
     const Endpoint endpoint = saved_endpoint(cluster, name, saved->registration);
-    // On its own node, the leader replaces a hung agent sooner.
-    if (kill_if_hung(cluster, endpoint, watch, agent_timeout() * 3 / 2) && kill_without_order(cluster, endpoint))
-      log::warn("killed an agent that did not respond", {{"endpoint", name}});
+    if (kill_if_hung(cluster, endpoint, watch, agent_timeout())) report_unordered_exit();
     if (endpoint.pg_port != 0) with_ports.push_back(endpoint);
     running.push_back(endpoint);
   }

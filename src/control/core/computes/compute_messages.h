@@ -48,12 +48,13 @@ struct ComputeOrder {
   int64_t written_since = 0;                  // kRead. An older file is returned as empty. In seconds since 1970.
   bool is_immediate = false;                  // kStop
   bool removes_files = false;                 // kEnd
-  bool is_complete = false;                   // kList. If false, only running endpoints are listed.
-  bool needs_sandbox = false;                 // kStart. A node refuses the order until its configuration says so too.
+  bool retains_roles = false;  // kEnd. The proxy can then still tell a client why the endpoint does not start.
+  bool is_complete = false;    // kList. If false, only running endpoints are listed.
+  bool needs_sandbox = false;  // kStart. A node refuses the order until its configuration says so too.
 };
 HELIUM_FIELDS(ComputeOrder, action, name, start_number, first_start, registration, credentials, system_settings, flags,
               pid, log_offset, method, path, body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
-              is_complete, needs_sandbox)
+              retains_roles, is_complete, needs_sandbox)
 
 struct ListedCompute {
   std::string name;

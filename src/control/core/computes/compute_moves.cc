@@ -29,9 +29,8 @@ constexpr Timeout kDrainStopTimeout = std::chrono::seconds(20);
 // Returns a start number that is higher than that of every order which may still be on its way to a node. The
 // commit fails on a former leader, whose commands may still be running. The next leader's numbers are all higher.
 Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint) {
-  HELIUM_ASSIGN(const uint64_t last_launch, recorded_start_number(cluster, endpoint.name));
-  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
-  return commit_next_start_number(cluster, std::max(last_launch, assignment ? assignment->last_start : 0));
+  HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
+  return commit_next_start_number(cluster, last);
 }
 
 // Like end_assignment(), but the assignment stays stored. Returns the start number of the order.
@@ -251,7 +250,6 @@ Status drain_endpoint(state::Cluster& cluster, const Endpoint& endpoint, placeme
 }  // namespace
 
 Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files) {
-  if (cluster.config.nodes.empty()) return {};
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment && !removes_files) return {};
@@ -265,6 +263,19 @@ Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, b
   return {};
 }
 
+Status forbid_wakes_by_node(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (!assignment) return {};
+  const ComputeOrder order{.action = ComputeAction::kEnd,
+                           .name = endpoint.name,
+                           .start_number = assignment->last_start,
+                           .retains_roles = true};
+  return send_compute_order(cluster, assignment->node, order, kComputeChangeTimeout)
+             ? Status()
+             : end_assignment(cluster, endpoint);
+}
+
 Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::string& name) {
   HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
@@ -274,7 +285,6 @@ Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::
 }
 
 Status place_endpoint(state::Cluster& cluster, Endpoint& endpoint) {
-  if (cluster.config.nodes.empty()) return {};
   HELIUM_TRY(end_assignment_of_old_timeline(cluster, endpoint.name));
   HELIUM_ASSIGN(const state::NodeId preferred, node_for_launch(cluster, endpoint));
   HELIUM_ASSIGN(const state::NodeId target,
@@ -289,7 +299,7 @@ Status place_endpoint(state::Cluster& cluster, Endpoint& endpoint) {
 }
 
 state::NodeId node_for_new_endpoint(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (cluster.config.nodes.empty() || is_temporary(endpoint)) return cluster.config.own_node;
+  if (is_temporary(endpoint)) return cluster.config.own_node;
   const ComputeNodeRecords records = load_compute_nodes(cluster);
   return choose_node(cluster, records, endpoint, /*has_run=*/false, placement::Urgency::kAcceptsAny).value_or(0);
 }

@@ -1,6 +1,6 @@
 // Chooses the node of an endpoint, moves it to another one, and ends assignments (docs/decisions/0058).
 //
-// Without nodes, the functions do nothing. They block, and take the lock of the endpoint's timeline. The caller must
+// The functions block, and take the lock of the endpoint's timeline. The caller must
 // not hold the cluster lock.
 
 #pragma once
@@ -12,6 +12,9 @@ namespace helium::control {
 // Makes sure that the endpoint's node neither runs nor wakes it any more. If the node does not confirm that, a primary
 // is fenced. Returns the errors of fence_timeline().
 Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files = false);
+
+// Like end_assignment() for a stopped endpoint, but if the node confirms, the assignment and the saved roles stay.
+Status forbid_wakes_by_node(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Ends the assignment if it is for another timeline than the endpoint's. A recovery or a restore of the cluster leaves
 // such a compute behind, if it could not reach the node. The cluster must be up to date.

@@ -18,6 +18,8 @@
 #include "control/node/node_messages.h"
 #include "control/state/keys.h"
 #include "common/base/text/json.h"
+#include "control/core/frozen/frozen_endpoints.h"
+#include "control/node/front.h"
 
 namespace helium::control {
 namespace {
@@ -49,9 +51,10 @@ Error node_outage(const state::NodeConfig& node, std::string detail) {
           "Try again later."};
 }
 
-Result<ComputeReply> post_compute_order(const state::NodeConfig& node, const ComputeOrder& order, Timeout timeout) {
-  const Result<std::string> body = http::expect_ok(
-      http::post_as_operator({node.host, node.port}, kComputeOrderPath, node::encode_message(order), timeout));
+Result<ComputeReply> post_compute_order(const state::NodeConfig& node, const HostPort& address,
+                                        const ComputeOrder& order, Timeout timeout) {
+  const Result<std::string> body =
+      http::expect_ok(http::post_as_operator(address, kComputeOrderPath, node::encode_message(order), timeout));
   silent_nodes.record(node.id, body || body.error().code != ErrorCode::kTimeout);
   if (!body) return fail(node_outage(node, body.error().description()));
   return decode_compute_reply(*body);
@@ -95,8 +98,8 @@ Result<ComputeReply> send_compute_order(const state::Cluster& cluster, state::No
   // The caller may hold the locks that the endpoint's failover needs, so it must not wait for the whole timeout.
   const auto promise = std::make_shared<std::promise<Result<ComputeReply>>>();
   std::future<Result<ComputeReply>> reply = promise->get_future();
-  const auto post = [promise, target = *node, order, timeout] {
-    promise->set_value(post_compute_order(target, order, timeout));
+  const auto post = [promise, target = *node, address = node::node_agent_address(cluster, *node), order, timeout] {
+    promise->set_value(post_compute_order(target, address, order, timeout));
   };
   HELIUM_ASSIGN(std::thread thread, start_thread(post));
   thread.detach();
@@ -106,12 +109,15 @@ Result<ComputeReply> send_compute_order(const state::Cluster& cluster, state::No
   return reply.get();
 }
 
-Result<ComputeReply> list_computes_on(const state::NodeConfig& node, bool is_complete) {
-  return post_compute_order(node, {.action = ComputeAction::kList, .is_complete = is_complete}, kComputeQueryTimeout);
+Result<ComputeReply> list_computes_on(const state::Cluster& cluster, const state::NodeConfig& node, bool is_complete) {
+  return post_compute_order(node, node::node_agent_address(cluster, node),
+                            {.action = ComputeAction::kList, .is_complete = is_complete}, kComputeQueryTimeout);
 }
 
-Result<LaunchedCompute> launch_on_node(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
+Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
                                        const std::vector<std::string>& flags) {
+  HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
+  drop_stale_role_caches(cluster, endpoint);
   const state::NodeId node = node_of(cluster.config, endpoint);
   const bool is_own_node = node == cluster.config.own_node;
   ComputeOrder order{.action = ComputeAction::kStart,
@@ -124,9 +130,9 @@ Result<LaunchedCompute> launch_on_node(const state::Cluster& cluster, const Endp
   } else {
     HELIUM_ASSIGN(order.system_settings, stored_system_settings(cluster, endpoint.name));
   }
-  HELIUM_ASSIGN(const std::optional<Assignment> before, load_assignment(cluster, endpoint.name));
-  HELIUM_ASSIGN(order.start_number, choose_start_number(cluster, endpoint, before ? before->last_start : 0));
-  {
+  HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
+  HELIUM_ASSIGN(order.start_number, choose_start_number(cluster, endpoint, last));
+  if (cluster.config.auth) {
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     order.credentials =
         auth::encode_credentials(keys.credentials_for(compute_claims(endpoint, order.start_number, node)));
@@ -257,6 +263,7 @@ Result<ComputeReply> fetch_endpoint_file(const state::Cluster& cluster, const En
 
 Status renew_compute_tokens(const state::Cluster& cluster, state::NodeId node,
                             const std::vector<ListedCompute>& computes) {
+  if (!cluster.config.auth) return {};
   std::vector<ComputeOrder> orders;
   std::optional<auth::Keyring> keys;
   for (const ListedCompute& listed : computes) {
@@ -284,7 +291,7 @@ Status renew_compute_tokens(const state::Cluster& cluster, state::NodeId node,
 Status renew_all_compute_tokens(const state::Cluster& cluster) {
   for (const state::NodeConfig& node : cluster.config.nodes) {
     if (!may_run_endpoints(node) || node.id == cluster.config.own_node) continue;
-    HELIUM_ASSIGN(const ComputeReply listed, list_computes_on(node, /*is_complete=*/true));
+    HELIUM_ASSIGN(const ComputeReply listed, list_computes_on(cluster, node, /*is_complete=*/true));
     HELIUM_TRY(renew_compute_tokens(cluster, node.id, listed.computes));
   }
   return {};

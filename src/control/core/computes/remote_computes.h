@@ -21,11 +21,8 @@ Result<ComputeReply> send_compute_order(const state::Cluster& cluster, state::No
                                         Timeout timeout = kComputeQueryTimeout);
 // Sends a kList to helium_node, even if the node is known to be down. That also tells the node that a control plane is
 // at work, so that it leaves wakes to it.
-Result<ComputeReply> list_computes_on(const state::NodeConfig& node, bool is_complete);
+Result<ComputeReply> list_computes_on(const state::Cluster& cluster, const state::NodeConfig& node, bool is_complete);
 
-// Implements launch_compute() in a cluster with nodes, also for the own node. Stores the assignment first.
-Result<LaunchedCompute> launch_on_node(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
-                                       const std::vector<std::string>& flags);
 Status wait_for_remote_compute(const state::Cluster& cluster, const Endpoint& endpoint, const LaunchedCompute& compute);
 // Asks the node for the agent's pid, which is 0 if no agent runs.
 Result<pid_t> query_remote_pid(const state::Cluster& cluster, const std::string& name);

@@ -13,7 +13,7 @@ inline constexpr const char* kEndpointHostLabel = "endpoint-host";
 // connection strings, and open ports without TLS to the network.
 inline std::string endpoint_host(const state::ClusterConfig& config) {
   const state::NodeConfig* const own = config.find_node(config.own_node);
-  if (own == nullptr) return config.host;
+  if (!config.has_network() || own == nullptr) return config.host;
   const auto label = own->labels.find(kEndpointHostLabel);
   return label == own->labels.end() ? "127.0.0.1" : label->second;
 }

@@ -49,21 +49,19 @@ Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoi
     highest_known =
         std::max({highest_known, latest_start_at_safekeepers(cluster.config, id), term / wire::kTermsPerStart});
   }
-  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  return keys.next_start_number(highest_known);
+  return auth::Keyring::next_start_number(state::keys_dir(cluster), highest_known);
 }
 
 Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_t highest_known) {
-  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  HELIUM_ASSIGN(const uint64_t number, keys.next_start_number(highest_known));
+  HELIUM_ASSIGN(const uint64_t number, auth::Keyring::next_start_number(state::keys_dir(cluster), highest_known));
   // One machine has no other leader, and must be able to fence on a full disk.
-  if (!cluster.config.nodes.empty())
+  if (cluster.config.has_network())
     HELIUM_TRY(cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", number))}));
   return number;
 }
 
 void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (!cluster.config.pgpass || endpoint.pg_port == 0) return;
+  if (!cluster.config.auth || !cluster.config.pgpass || endpoint.pg_port == 0) return;
   const Result<auth::Keyring> keys = state::open_keys(cluster);
   const auto add = [&](const std::string& text) {
     return state::with_admin_password(text, {endpoint_host(cluster.config), endpoint.pg_port},
@@ -74,26 +72,12 @@ void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoin
                    state::pgpass_file().string(), updated.error().message);
 }
 
-Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
-                                           std::vector<std::string>& argv) {
-  if (!cluster.config.auth) return 0;
-  HELIUM_ASSIGN(const uint64_t number, choose_start_number(cluster, endpoint, 0));
-  {
-    HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-    HELIUM_ASSIGN(const std::filesystem::path file,
-                  keys.issue(compute_credentials_name(endpoint.name), compute_claims(endpoint, number)));
-    argv.insert(argv.end(), {"--credentials", file.string()});
-  }
-  add_to_password_file(cluster, endpoint);
-  return number;
-}
-
 Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id) {
   const uint64_t latest_start = latest_start_at_safekeepers(cluster.config, id);
   HELIUM_ASSIGN(const uint64_t number, commit_next_start_number(cluster, latest_start));
   HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
   const auth::Claims claims{auth::Role::kCompute, number, id, cluster.config.own_node};
-  return FenceToken{number, auth::sign_token(keys.state().signer, claims)};
+  return FenceToken{number, keys.credentials_for(claims).token};
 }
 
 Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name) {
@@ -134,13 +118,8 @@ void remove_credentials(const state::Cluster& cluster, const std::string& name) 
 }
 
 bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint) {
-  if (!is_local(cluster.config, endpoint)) {
-    const uint64_t number = recorded_start_number(cluster, endpoint.name).value_or(0);
-    return number != 0 && latest_start_at_safekeepers(cluster.config, {endpoint.tenant, endpoint.timeline}) > number;
-  }
-  const auto claims =
-      auth::unverified_claims(agent_credentials(cluster, endpoint.name).value_or(auth::ClientToken()).token);
-  return claims && latest_start_at_safekeepers(cluster.config, claims->timeline) > claims->number;
+  const uint64_t number = recorded_start_number(cluster, endpoint.name).value_or(0);
+  return number != 0 && latest_start_at_safekeepers(cluster.config, {endpoint.tenant, endpoint.timeline}) > number;
 }
 
 Result<std::string> read_registration(const state::Cluster& cluster, const std::filesystem::path& path) {

@@ -19,12 +19,6 @@ Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_
 // Adds the password of cloud_admin for the endpoint's TCP port to the user's password file. Prints errors as warnings.
 void add_to_password_file(const state::Cluster& cluster, const Endpoint& endpoint);
 
-// Prepares the launch of an agent: assigns a new start number (which determines the terms that a primary may use in
-// elections), issues credentials and adds them to `argv`, and updates the user's password file. The caller must hold
-// the timeline's lock, so that start numbers follow the order of launches.
-// Returns the start number, which is 0 if authentication is off.
-Result<uint64_t> issue_compute_credentials(const state::Cluster& cluster, const Endpoint& endpoint,
-                                           std::vector<std::string>& argv);
 struct FenceToken {
   uint64_t start_number = 0;
   std::string token;

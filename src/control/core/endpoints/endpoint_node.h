@@ -6,11 +6,10 @@
 
 namespace helium::control {
 
-// Returns the node that the endpoint is assigned to, or 0 in a cluster without nodes. An endpoint that names no node
-// belongs to the control node with the lowest id, which is the machine that ran `helium cluster enable`. The result may
+// Returns the node that the endpoint is assigned to. An endpoint that names no node
+// belongs to the control node with the lowest id, which is the machine that ran `helium init`. The result may
 // be the id of a node that has been removed.
 inline state::NodeId node_of(const state::ClusterConfig& config, const Endpoint& endpoint) {
-  if (config.nodes.empty()) return 0;
   if (endpoint.node != 0) return endpoint.node;
   state::NodeId first = 0;
   for (const state::NodeConfig& each : config.nodes) {
@@ -27,7 +26,7 @@ inline std::string node_name_of(const state::ClusterConfig& config, const Endpoi
 
 // Returns true if the endpoint's directory and processes are on this machine.
 inline bool is_local(const state::ClusterConfig& config, const Endpoint& endpoint) {
-  return config.nodes.empty() || node_of(config, endpoint) == config.own_node;
+  return node_of(config, endpoint) == config.own_node;
 }
 
 }  // namespace helium::control

@@ -263,15 +263,8 @@ Status remove_endpoint_record(const state::Cluster& cluster, const std::string& 
 }
 
 std::vector<state::Document> launch_documents(const Endpoint& endpoint, uint64_t start_number) {
-  std::vector<state::Document> writes{
-      {kLaunchKind, endpoint.name, to_string(endpoint.tenant), std::to_string(start_number)}};
-  if (start_number != 0)
-    writes.push_back(state::file_document(state::kLastStartFile, fmt::format("{}\n", start_number)));
-  return writes;
-}
-
-void record_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t start_number) {
-  (void)cluster.state().put(launch_documents(endpoint, start_number));
+  return {{kLaunchKind, endpoint.name, to_string(endpoint.tenant), std::to_string(start_number)},
+          state::file_document(state::kLastStartFile, fmt::format("{}\n", start_number))};
 }
 
 Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std::string& name) {

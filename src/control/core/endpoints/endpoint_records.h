@@ -17,11 +17,9 @@ std::vector<std::string> endpoints_with_port(const state::Cluster& cluster, uint
 // without a document would be imported again.
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name);
 
-// Records that the endpoint's agent has been launched, so that RunningEndpoints finds it. This is best effort.
-void record_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t start_number);
-// Returns the writes of record_launch().
+// Returns the writes that record a launch of the endpoint's agent.
 std::vector<state::Document> launch_documents(const Endpoint& endpoint, uint64_t start_number);
-// Returns the start number that the last record_launch() stored.
+// Returns the start number of the last recorded launch, or 0.
 Result<uint64_t> recorded_start_number(const state::Cluster& cluster, const std::string& name);
 
 // Copies the settings that ALTER SYSTEM has saved in the endpoint's directory to control.db, if they have changed.

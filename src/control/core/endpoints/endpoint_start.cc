@@ -27,6 +27,7 @@
 #include "control/core/units/local_limits.h"
 #include "control/core/frozen/frozen_endpoints.h"
 #include "control/core/units/isolation.h"
+#include "control/core/computes/compute_maintenance.h"
 
 namespace helium::control {
 namespace {
@@ -194,84 +195,135 @@ Result<std::optional<pid_t>> find_compute_for_launch(const state::Cluster& clust
   return pid == 0 ? std::nullopt : std::optional(pid);
 }
 
-// Starts the endpoint. Sets `attempted` before it does anything that could stop another primary, so that the caller
-// knows to restart that primary after a failure.
-Status launch_and_wait(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
-                       CacheStartOptions cache_options, const LaunchCondition& condition,
-                       std::optional<Endpoint>& attempted) {
-  constexpr int kPortAttempts = 3;
-  bool takes_over = false;
-  for (int attempt = 1;; ++attempt) {
-    Endpoint endpoint;
-    LaunchedCompute compute;
-    std::vector<RunningPrimary> primaries;
-    std::vector<pid_t> primary_agents;
-    ClusterIdentity storage;
-    {
-      HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
-      endpoint = lock.endpoint;
-      HELIUM_TRY(check_may_start(cluster, endpoint));
-      if (cache_options.cold) HELIUM_TRY(stop_frozen(cluster, {endpoint}));
-      if (is_frozen_on_its_node(cluster, endpoint)) {
-        if (condition) HELIUM_TRY(condition(endpoint));
-        HELIUM_ASSIGN(const bool is_thawed, thaw_endpoint(cluster, endpoint));
-        if (is_thawed) print_line("endpoint {} was frozen, and is running again", name);
-        if (is_thawed && endpoint.autostart && !awaits_catalog(cluster, endpoint)) return {};
-      }
-      HELIUM_TRY(place_endpoint(cluster, endpoint));
-      HELIUM_ASSIGN(const std::optional<pid_t> pid, find_compute_for_launch(cluster, endpoint));
-      if (pid) {
-        print_line("endpoint {} is already running, pid: {}", name, *pid);
-        compute.pid = *pid;
-        if (is_local(cluster.config, endpoint))
-          compute.log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
-      } else {
-        if (condition) HELIUM_TRY(condition(endpoint));
-        if (!is_temporary(endpoint)) HELIUM_TRY(check_settings_fit_size(cluster.config, endpoint));
-        HELIUM_ASSIGN(storage, clients::check_pageserver(cluster.config, endpoint.tenant));
-        if (const Status quota = check_quota(cluster, endpoint); !quota) {
-          if (quota.error().code != kNotAllowed || if_in_use != IfBranchInUse::kSkip) return quota;
-          print_line("endpoint {} is not started, because {}", name, quota.error().message);
-          return {};
-        }
-        primaries = conflicting_primaries(cluster, endpoint);
-        for (const RunningPrimary& primary : primaries)
-          primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
-        const auto serving = std::ranges::find_if(primaries, &RunningPrimary::is_serving);
-        if (serving != primaries.end() && if_in_use == IfBranchInUse::kSkip) {
-          print_line("endpoint {} is not started, because {} serves branch '{}'", name, serving->endpoint.name,
-                     endpoint.branch_name);
-          return {};
-        }
-        HELIUM_TRY(check_conflicting_primaries(endpoint, primaries, if_in_use == IfBranchInUse::kTakeOver));
-        if (attempt == 1)
-          print_line("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", name, endpoint.pg_version,
-                     to_string(endpoint.timeline));
-        HELIUM_TRY(prepare_timeline(cluster, endpoint));
-        HELIUM_TRY(check_state_is_current(cluster, endpoint));
-        takes_over |= !primaries.empty();
-        // An agent on another node makes no trial start before it replaces the primary.
-        if (takes_over && !is_local(cluster.config, endpoint)) HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
-        // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
-        HELIUM_ASSIGN(const state::WorkLock launching,
-                      register_launch(cluster, endpoint, storage, /*sets_autostart=*/!takes_over));
-        attempted = endpoint;
-        HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
-        const bool has_running_primary = std::ranges::any_of(
-            primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
-        HELIUM_ASSIGN(compute, launch_compute(cluster, endpoint, has_running_primary, agent_flags(cache_options)));
-      }
+// Chooses the endpoint's ports and stores its registration with the current addresses of storage. Fails if the endpoint
+// may no longer start. With `sets_autostart`, the endpoint becomes the one that 'helium start' starts on its branch.
+// The caller must hold a LaunchLock, and must keep the returned lock until launch_compute() has returned. Reloads the
+// cluster and `endpoint`.
+Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
+                                        bool sets_autostart) {
+  Endpoint with_free_ports = endpoint;
+  HELIUM_TRY(acquire_ports(cluster, with_free_ports));
+  free_space_for_launch(cluster, endpoint);
+  HELIUM_ASSIGN(state::WorkLock launching, state::WorkLock::acquire(cluster, launch_lock_name(endpoint)));
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  HELIUM_TRY(cluster.load(endpoint.tenant));
+  HELIUM_ASSIGN(Endpoint current, load_endpoint(cluster, endpoint.name));
+  HELIUM_TRY(check_may_start(cluster, current));
+  if (current.timeline != endpoint.timeline)
+    return fail(kObjectLocked, fmt::format("branch '{}' was restored during the start", current.branch_name),
+                "Try again.");
+  if (with_free_ports != endpoint) {
+    current.pg_port = with_free_ports.pg_port;
+    current.http_port = with_free_ports.http_port;
+    if (!check_ports_unused(cluster, current)) {  // Another endpoint has just been given the same ports.
+      HELIUM_ASSIGN(std::tie(current.pg_port, current.http_port), choose_endpoint_ports(cluster));
     }
+  }
+  current.node = node_of(cluster.config, current);
+  endpoint = std::move(current);
+  HELIUM_TRY(sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage));
+  return launching;
+}
+
+struct LaunchRequest {
+  IfBranchInUse if_in_use;
+  CacheStartOptions cache_options{};
+  LaunchCondition condition{};
+};
+
+struct Launch {
+  Endpoint endpoint;
+  LaunchedCompute compute;
+  std::vector<RunningPrimary> primaries;  // The other primaries of the branch.
+  std::vector<pid_t> primary_agents;
+  ClusterIdentity storage;
+  bool takes_over = false;
+  bool is_attempted = false;  // If so, it may have stopped another primary, which must restart after a failure.
+};
+
+// Launches an endpoint that has no agent. The caller holds its LaunchLock. Returns false if the start is skipped.
+Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& request, Launch& launch) {
+  Endpoint& endpoint = launch.endpoint;
+  const bool may_skip = request.if_in_use == IfBranchInUse::kSkip;
+  if (request.condition) HELIUM_TRY(request.condition(endpoint));
+  if (!is_temporary(endpoint)) HELIUM_TRY(check_settings_fit_size(cluster.config, endpoint));
+  HELIUM_ASSIGN(launch.storage, clients::check_pageserver(cluster.config, endpoint.tenant));
+  if (const Status quota = check_quota(cluster, endpoint); !quota) {
+    if (quota.error().code != kNotAllowed || !may_skip) return fail(quota.error());
+    print_line("endpoint {} is not started, because {}", endpoint.name, quota.error().message);
+    return false;
+  }
+  const std::vector<RunningPrimary>& primaries = launch.primaries = conflicting_primaries(cluster, endpoint);
+  for (const RunningPrimary& primary : primaries)
+    launch.primary_agents.push_back(find_compute(cluster, primary.endpoint).value_or(0));
+  const auto serving = std::ranges::find_if(primaries, &RunningPrimary::is_serving);
+  if (serving != primaries.end() && may_skip) {
+    print_line("endpoint {} is not started, because {} serves branch '{}'", endpoint.name, serving->endpoint.name,
+               endpoint.branch_name);
+    return false;
+  }
+  HELIUM_TRY(check_conflicting_primaries(endpoint, primaries, request.if_in_use == IfBranchInUse::kTakeOver));
+  if (!launch.is_attempted)
+    print_line("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", endpoint.name, endpoint.pg_version,
+               to_string(endpoint.timeline));
+  HELIUM_TRY(prepare_timeline(cluster, endpoint));
+  HELIUM_TRY(check_state_is_current(cluster, endpoint));
+  launch.takes_over |= !primaries.empty();
+  // An agent on another node makes no trial start before it replaces the primary.
+  if (launch.takes_over && !is_local(cluster.config, endpoint)) HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
+  // During a takeover, the previous primary keeps the autostart flag until this endpoint has replaced it.
+  HELIUM_ASSIGN(const state::WorkLock launching,
+                register_launch(cluster, endpoint, launch.storage, /*sets_autostart=*/!launch.takes_over));
+  launch.is_attempted = true;
+  HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
+  const bool has_running_primary = std::ranges::any_of(
+      primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
+  HELIUM_ASSIGN(launch.compute,
+                launch_compute(cluster, endpoint, has_running_primary, agent_flags(request.cache_options)));
+  return true;
+}
+
+// Gives the endpoint an agent unless it has one. Every start by the control plane or a command goes through here.
+// Returns false if there is nothing to wait for.
+Result<bool> launch_endpoint(state::Cluster& cluster, const std::string& name, const LaunchRequest& request,
+                             Launch& launch) {
+  HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
+  launch = {.endpoint = lock.endpoint, .takes_over = launch.takes_over, .is_attempted = launch.is_attempted};
+  Endpoint& endpoint = launch.endpoint;
+  HELIUM_TRY(check_may_start(cluster, endpoint));
+  if (request.cache_options.cold) HELIUM_TRY(stop_frozen(cluster, {endpoint}));
+  if (is_frozen_on_its_node(cluster, endpoint)) {
+    if (request.condition) HELIUM_TRY(request.condition(endpoint));
+    HELIUM_ASSIGN(const bool is_thawed, thaw_endpoint(cluster, endpoint));
+    if (is_thawed) print_line("endpoint {} was frozen, and is running again", name);
+    if (is_thawed && endpoint.autostart && !awaits_catalog(cluster, endpoint)) return false;
+  }
+  HELIUM_TRY(place_endpoint(cluster, endpoint));
+  HELIUM_ASSIGN(const std::optional<pid_t> pid, find_compute_for_launch(cluster, endpoint));
+  if (!pid) return launch_stopped(cluster, request, launch);
+  print_line("endpoint {} is already running, pid: {}", name, *pid);
+  launch.compute.pid = *pid;
+  if (is_local(cluster.config, endpoint))
+    launch.compute.log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
+  return true;
+}
+
+Status launch_and_wait(state::Cluster& cluster, const std::string& name, const LaunchRequest& request, Launch& launch) {
+  constexpr int kPortAttempts = 3;
+  for (int attempt = 1;; ++attempt) {
+    HELIUM_ASSIGN(const bool must_wait, launch_endpoint(cluster, name, request, launch));
+    if (!must_wait) return {};
+    const Endpoint& endpoint = launch.endpoint;
     notify_primaries(cluster, endpoint);
-    const Status ready = wait_for_compute(cluster, endpoint, compute);
+    const Status ready = wait_for_compute(cluster, endpoint, launch.compute);
     if (!ready) {
-      compute.cancel_pipe.reset();  // Closing the pipe makes the agent exit, unless it was already elected.
+      launch.compute.cancel_pipe.reset();  // Closing the pipe makes the agent exit, unless it was already elected.
       wait_for_compute_exit(cluster, endpoint, kFencedExitTimeout);
     }
-    if (ready) kill_replaced_primaries(cluster, primaries, primary_agents);
-    if (ready || has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, primaries);
+    if (ready) kill_replaced_primaries(cluster, launch.primaries, launch.primary_agents);
+    if (ready || has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, launch.primaries);
     if (ready) {
-      if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, storage));
+      if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, launch.storage));
       if (endpoint.is_primary() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
       print_line("Starting postgres at '{}'", direct_uri(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
@@ -324,32 +376,6 @@ Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& n
   }
 }
 
-Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
-                                        bool sets_autostart) {
-  Endpoint with_free_ports = endpoint;
-  HELIUM_TRY(acquire_ports(cluster, with_free_ports));
-  free_space_for_launch(cluster, endpoint);
-  HELIUM_ASSIGN(state::WorkLock launching, state::WorkLock::acquire(cluster, launch_lock_name(endpoint)));
-  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
-  HELIUM_TRY(cluster.load(endpoint.tenant));
-  HELIUM_ASSIGN(Endpoint current, load_endpoint(cluster, endpoint.name));
-  HELIUM_TRY(check_may_start(cluster, current));
-  if (current.timeline != endpoint.timeline)
-    return fail(kObjectLocked, fmt::format("branch '{}' was restored during the start", current.branch_name),
-                "Try again.");
-  if (with_free_ports != endpoint) {
-    current.pg_port = with_free_ports.pg_port;
-    current.http_port = with_free_ports.http_port;
-    if (!check_ports_unused(cluster, current)) {  // Another endpoint has just been given the same ports.
-      HELIUM_ASSIGN(std::tie(current.pg_port, current.http_port), choose_endpoint_ports(cluster));
-    }
-  }
-  current.node = node_of(cluster.config, current);
-  endpoint = std::move(current);
-  HELIUM_TRY(sets_autostart ? set_autostart(cluster, endpoint, storage) : store_endpoint(cluster, endpoint, storage));
-  return launching;
-}
-
 bool is_running_or_launching(const state::Cluster& cluster, const Endpoint& endpoint) {
   // Check the lock first, because a launch releases it only after the agent exists.
   return state::WorkLock::is_held(cluster, launch_lock_name(endpoint)) || find_compute(cluster, endpoint);
@@ -357,9 +383,9 @@ bool is_running_or_launching(const state::Cluster& cluster, const Endpoint& endp
 
 Status start_one_endpoint(state::Cluster& cluster, const std::string& name, IfBranchInUse if_in_use,
                           CacheStartOptions cache_options, const LaunchCondition& condition) {
-  std::optional<Endpoint> attempted;
-  Status started = launch_and_wait(cluster, name, if_in_use, cache_options, condition, attempted);
-  if (!started && attempted) restart_previous_primary(cluster, *attempted);
+  Launch launch;
+  Status started = launch_and_wait(cluster, name, {if_in_use, cache_options, condition}, launch);
+  if (!started && launch.is_attempted) restart_previous_primary(cluster, launch.endpoint);
   return started;
 }
 
@@ -392,8 +418,7 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
   const Result<state::WorkLock> launches = state::lock_launches(cluster, state::WorkLock::Mode::kShared);
   const Result<state::WorkLock> timeline = state::lock_timeline(cluster, endpoint.timeline);
   if (!launches || !timeline || !cluster.load() || find_compute(cluster, endpoint)) return;
-  const Result<ClusterIdentity> storage = clients::check_pageserver(cluster.config, endpoint.tenant);
-  if (!storage) return;
+  if (!clients::check_pageserver(cluster.config, endpoint.tenant)) return;
   for (Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
     if (!other.conflicts_with(endpoint) || !other.autostart) continue;
     if (std::ranges::any_of(conflicting_primaries(cluster, other), &RunningPrimary::is_serving) ||
@@ -404,9 +429,9 @@ void restart_previous_primary(state::Cluster& cluster, const Endpoint& endpoint)
         continue;
       if (!stop_compute(cluster, other.name, node::StopMode::kImmediate)) continue;
     }
-    // Rewrite the previous primary's endpoint.json, because safekeepers may have been replaced since its last start.
-    const Result<state::WorkLock> stored = register_launch(cluster, other, *storage, /*sets_autostart=*/false);
-    const Result<LaunchedCompute> launched = stored ? launch_compute(cluster, other, false) : fail(stored.error());
+    Launch launch;
+    const Result<bool> launched = launch_endpoint(cluster, other.name, {IfBranchInUse::kSkip}, launch);
+    if (launched && !*launched) continue;
     print_line("{}", launched ? fmt::format("Endpoint '{}' was restarted", other.name) : launched.error().full_text());
   }
 }
@@ -422,9 +447,9 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_TRY(end_assignment(cluster, endpoint, /*removes_files=*/true));
   // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
+  delete_removed_endpoints(cluster);
   unmount_sandbox(dir);
   std::error_code error;
-  for (const char* part : {"kept_cache", "cache", "pgdata", "trash"}) fs::remove_all(dir / part, error);
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(endpoint.tenant));
   if (is_replaced()) return {};

@@ -32,12 +32,6 @@ struct LaunchLock {
 };
 // Takes the locks, and reloads the cluster. The caller must not hold the cluster lock.
 Result<LaunchLock> lock_for_launch(state::Cluster& cluster, const std::string& name);
-// Chooses the endpoint's ports and stores its registration with the current addresses of storage. Fails if the endpoint
-// may no longer start. With `sets_autostart`, the endpoint becomes the one that 'helium start' starts on its branch.
-// The caller must hold a LaunchLock, and must keep the returned lock until launch_compute() has returned. Reloads the
-// cluster and `endpoint`.
-Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpoint, const ClusterIdentity& storage,
-                                        bool sets_autostart);
 // Returns true if the endpoint's agent runs, or is about to start with a registration that may already be written. If
 // it returns false under the cluster lock, the endpoint's next launch sees what the caller stores under that lock.
 bool is_running_or_launching(const state::Cluster& cluster, const Endpoint& endpoint);

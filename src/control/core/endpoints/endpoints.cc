@@ -99,7 +99,7 @@ json pageserver_fields(const state::ClusterConfig& config, const Endpoint& endpo
 // may have no access to the cluster directory.
 // On a node, the address leads through the relay, so it stays valid when either endpoint moves.
 std::string peer_address(const state::Cluster& cluster, const Endpoint& caller, const Endpoint& endpoint) {
-  if (!cluster.config.nodes.empty() && endpoint.http_port == 0)
+  if (cluster.config.has_network() && endpoint.http_port == 0)
     return fmt::format("{}{}/{}:0", wire::kRelayedAgentPrefix, caller.id(), endpoint.id());
   return to_string(endpoint.http_port != 0
                        ? agent_address(cluster, endpoint)
@@ -560,7 +560,7 @@ void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpo
     if (!other.conflicts_with(endpoint)) continue;
     if (::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
     // Its node must not wake it either. If that cannot be ensured, this endpoint's election still fences it.
-    if (!cluster.config.nodes.empty() && !find_compute(cluster, other)) (void)end_assignment(cluster, other);
+    if (!find_compute(cluster, other)) (void)end_assignment(cluster, other);
   }
 }
 
@@ -624,19 +624,6 @@ Result<LaunchedCompute> spawn_agent(const state::Cluster& cluster, const Endpoin
   const auto enter_limits = [&] { return reservation.enter(); };
   HELIUM_ASSIGN(launched.pid,
                 process::spawn_daemon(argv, files, cancel_pipe_read_end, &launched.ready_pipe, enter_limits));
-  return launched;
-}
-
-Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
-                                       const std::vector<std::string>& flags) {
-  HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
-  drop_stale_role_caches(cluster, endpoint);
-  if (!cluster.config.nodes.empty()) return launch_on_node(cluster, endpoint, takes_over, flags);
-  HELIUM_TRY(sync_system_settings(cluster, endpoint));
-  std::vector<std::string> all_flags = flags;
-  HELIUM_ASSIGN(const uint64_t start_number, issue_compute_credentials(cluster, endpoint, all_flags));
-  HELIUM_ASSIGN(LaunchedCompute launched, spawn_agent(cluster, endpoint, takes_over, all_flags));
-  record_launch(cluster, endpoint, start_number);
   return launched;
 }
 

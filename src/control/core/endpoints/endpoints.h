@@ -90,7 +90,7 @@ Result<Endpoint> decode_endpoint(std::string_view text);
 Result<Endpoint> load_endpoint(const state::Cluster& cluster, const std::string& name);
 // Like load_endpoint(), but the kNotFound error is cheap and does not list the other endpoints.
 Result<Endpoint> find_endpoint(const state::Cluster& cluster, const std::string& name);
-// Returns all endpoints, sorted by name. Periodic tasks use RunningEndpoints instead.
+// Returns all endpoints, sorted by name. Periodic tasks use running_endpoints() instead.
 std::vector<Endpoint> load_endpoints(const state::Cluster& cluster);
 // Returns the endpoints of a timeline, or of the whole tenant if `id` has no timeline.
 std::vector<Endpoint> endpoints_on(const state::Cluster& cluster, const TenantTimelineId& id);

@@ -33,18 +33,6 @@ std::optional<HeartbeatWatch::Heartbeat> read_heartbeat(const process::DaemonFil
   return HeartbeatWatch::Heartbeat{*pid, int64_t{file.st_mtim.tv_sec} * 1'000'000'000 + file.st_mtim.tv_nsec};
 }
 
-// Returns true if a stop signal is pending. A hung agent does not handle its signals, so they stay pending.
-bool has_pending_stop(pid_t pid) {
-  constexpr std::string_view kField = "\nShdPnd:\t";
-  constexpr uint64_t kStopSignals = 1 << (SIGTERM - 1) | 1 << (SIGINT - 1) | 1 << (SIGQUIT - 1);
-  const std::string status = read_text_file(fmt::format("/proc/{}/status", pid)).value_or("");
-  const size_t position = status.find(kField);
-  uint64_t pending = 0;
-  if (position != std::string::npos)
-    std::from_chars(status.data() + position + kField.size(), status.data() + status.size(), pending, 16);
-  return (pending & kStopSignals) != 0;
-}
-
 // Records that the endpoint did not stop cleanly. The file is always newly created, because the directory belongs to
 // PostgreSQL's user, who could have put a symlink under its name.
 void write_unclean_stop_file(const process::DaemonFiles& files) {
@@ -60,27 +48,6 @@ bool kill_hung_agent(const Endpoint& endpoint, const process::DaemonFiles& files
   if (endpoint.is_primary()) write_unclean_stop_file(files);
   process::signal_daemon(files.pid_file, SIGKILL);
   return process::wait_until_stopped(files.pid_file, kKilledAgentTimeout);
-}
-
-Status replace_hung_agent(state::Cluster& cluster, const std::string& name,
-                          const HeartbeatWatch::Heartbeat& heartbeat) {
-  HELIUM_ASSIGN(const LaunchLock lock, lock_for_launch(cluster, name));
-  Endpoint endpoint = lock.endpoint;
-  const process::DaemonFiles files = cluster.endpoint_files(name);
-  // The agent may have recovered or exited while this thread waited for the locks.
-  if (read_heartbeat(files) != heartbeat || !is_local(cluster.config, endpoint)) return {};
-  const bool was_stopping = has_pending_stop(heartbeat.pid);
-  log::warn("killing an agent that does not respond", {{"endpoint", name}, {"pid", heartbeat.pid}});
-  if (!kill_hung_agent(endpoint, files)) return fail(ErrorCode::kTimeout, "the agent did not exit after SIGKILL");
-  if (was_stopping || !endpoint.autostart || !check_may_start(cluster, endpoint)) return {};
-  // A new agent would win an election, and so take the branch back from an endpoint that has replaced this one.
-  if (std::ranges::any_of(conflicting_primaries(cluster, endpoint), &RunningPrimary::is_serving)) return {};
-  const ClusterIdentity storage =
-      clients::check_pageserver(cluster.config, endpoint.tenant).value_or(ClusterIdentity());
-  HELIUM_ASSIGN(const state::WorkLock launching, register_launch(cluster, endpoint, storage, /*sets_autostart=*/false));
-  HELIUM_ASSIGN(const LaunchedCompute launched, launch_compute(cluster, endpoint, false));
-  log::info("started a new agent in place of the hung one", {{"endpoint", name}, {"pid", launched.pid}});
-  return {};
 }
 
 }  // namespace
@@ -116,7 +83,7 @@ Timeout HeartbeatWatch::observe(Clock::time_point now, const std::optional<Heart
 bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoint, Timeout timeout) {
   using Clock = HeartbeatWatch::Clock;
   const process::DaemonFiles files = cluster.endpoint_files(endpoint.name);
-  // Kill a hung agent sooner than HungAgentMonitor would, so that the monitor does not restart an endpoint that is
+  // Kill a hung agent sooner than its node would, so that the leader does not restart an endpoint that is
   // being stopped.
   const Timeout limit = agent_timeout() * 2 / 5;
   const std::optional<pid_t> pid = process::running_pid(files.pid_file);
@@ -152,25 +119,9 @@ bool kill_if_hung(const state::Cluster& cluster, const Endpoint& endpoint, Heart
   const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(files);
   if (limit == Timeout(0) || watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) return false;
   watch = {};
-  return !waits_for_disk(heartbeat->pid) && kill_hung_agent(endpoint, files);
-}
-
-void HungAgentMonitor::replace_hung(state::Cluster& cluster) {
-  const Timeout limit = agent_timeout();
-  if (limit == Timeout(0)) return;
-  std::map<std::string, HeartbeatWatch> before = std::exchange(watches_, {});
-  for (const Endpoint& endpoint : running_endpoints_.list(cluster)) {
-    if (!is_local(cluster.config, endpoint)) continue;  // Its own node watches it.
-    HeartbeatWatch& watch = watches_[endpoint.name] = before[endpoint.name];
-    const std::optional<HeartbeatWatch::Heartbeat> heartbeat = read_heartbeat(cluster.endpoint_files(endpoint.name));
-    if (watch.observe(HeartbeatWatch::Clock::now(), heartbeat) < limit) continue;
-    watch = {};
-    if (waits_for_disk(heartbeat->pid)) continue;
-    replacements_.start(endpoint.name, [name = endpoint.name, heartbeat](state::Cluster& own) {
-      if (const Status replaced = replace_hung_agent(own, name, *heartbeat); !replaced)
-        log::error("could not replace a hung agent", {{"endpoint", name}, {"error", replaced.error()}});
-    });
-  }
+  if (waits_for_disk(heartbeat->pid)) return false;
+  log::warn("killing an agent that does not respond", {{"endpoint", endpoint.name}, {"pid", heartbeat->pid}});
+  return kill_hung_agent(endpoint, files);
 }
 
 }  // namespace helium::control

@@ -1,4 +1,4 @@
-// Detects agents whose heartbeat (common/wire/agent_heartbeat.h) has stopped, and kills or replaces them.
+// Detects agents whose heartbeat (common/wire/agent_heartbeat.h) has stopped, and kills them.
 // docs/operations/failover.md, "An agent that hangs", describes the behaviour.
 //
 // Threads: each object is used by one thread.
@@ -12,7 +12,6 @@
 
 #include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
-#include "control/core/endpoints/running_endpoints.h"
 
 namespace helium::control {
 
@@ -52,18 +51,5 @@ bool wait_for_stop_or_kill(const state::Cluster& cluster, const Endpoint& endpoi
 // Observes the agent's heartbeat. Kills the agent and returns true if it has been missing for `limit`, unless that is
 // 0.
 bool kill_if_hung(const state::Cluster& cluster, const Endpoint& endpoint, HeartbeatWatch& watch, Timeout limit);
-
-class HungAgentMonitor {
- public:
-  explicit HungAgentMonitor(Engine& engine) : replacements_(engine) {}
-  // Call this about once a second. In the background, it kills each hung agent and starts a new one
-  // unless the endpoint was being stopped or another endpoint serves its branch. Failures are logged.
-  void replace_hung(state::Cluster& cluster);
-
- private:
-  std::map<std::string, HeartbeatWatch> watches_;  // by endpoint name
-  RunningEndpoints running_endpoints_;
-  BackgroundWork replacements_;
-};
 
 }  // namespace helium::control

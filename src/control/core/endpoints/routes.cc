@@ -53,7 +53,7 @@ std::string routes_revision_prefix(const state::Cluster& cluster) {
 fs::path routes_revision_file(const state::Cluster& cluster) { return routes_dir(cluster) / ".revision"; }
 
 bool uses_routes_revision(const state::Cluster& cluster) {
-  return cluster.config.nodes.empty() && cluster.config.tenants.size() > kTenantsCheckedAtStartMax;
+  return !cluster.config.has_network() && cluster.config.tenants.size() > kTenantsCheckedAtStartMax;
 }
 
 Status replace_route(const fs::path& file, const std::string& text) {

@@ -18,7 +18,6 @@ bool is_frozen_on_its_node(const state::Cluster& cluster, const Endpoint& endpoi
 Result<bool> thaw_endpoint(const state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_TRY(check_quota(cluster, endpoint));
   HELIUM_ASSIGN(const std::string registration, build_registration(cluster, endpoint, {}));
-  if (cluster.config.nodes.empty()) return resume_or_stop(cluster, endpoint, registration);
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment || assignment->is_moving || assignment->timeline != to_string(endpoint.timeline)) {
     HELIUM_TRY(stop_frozen(cluster, {endpoint}));

@@ -46,15 +46,14 @@ Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint
   // Wait for launches that began before the endpoints were closed or disabled.
   for (Endpoint& endpoint : endpoints) {
     HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
-    if (cluster.config.nodes.empty()) continue;
     endpoint.node = find_endpoint(cluster, endpoint.name).value_or(endpoint).node;  // Such a launch may have moved it.
     HELIUM_TRY(cancel_pending_start(cluster, endpoint.name));
   }
-  std::vector<Endpoint> to_check = running_among(cluster, endpoints);
-  // On one machine, all timelines share the safekeepers, and each check would wait again for one that hangs.
-  if (cluster.config.nodes.empty() && !to_check.empty()) to_check.erase(to_check.begin() + 1, to_check.end());
-  const bool can_commit = std::ranges::all_of(to_check, [&](const Endpoint& each) {
-    return clients::check_member_majority(cluster, {each.tenant, each.timeline}).has_value();
+  std::set<std::vector<uint64_t>> checked;  // Each check of the same members would wait again for one that hangs.
+  const bool can_commit = std::ranges::all_of(running_among(cluster, endpoints), [&](const Endpoint& each) {
+    const state::TimelineConfig* const timeline = cluster.config.find_timeline({each.tenant, each.timeline});
+    return (timeline != nullptr && !checked.insert(timeline->members).second) ||
+           clients::check_member_majority(cluster, {each.tenant, each.timeline});
   });
   if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
   Status stopped = stop_computes(cluster, endpoints, node::StopMode::kImmediate, kSuspendTimeout / 3);
@@ -67,13 +66,14 @@ Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint
 
 enum class NodeMayWake { kNo, kYes };
 
-// Like stop_or_kill_computes(). With nodes, it also ends the assignments, so that no node starts an endpoint again. If
-// a node may do that, its assignment ends only if the compute could not be stopped.
+// Like stop_or_kill_computes(), but no node starts an endpoint again unless `node_may_wake` allows it. If a compute
+// could not be stopped, its assignment ends.
 Status force_stop_computes(const state::Cluster& cluster, std::vector<Endpoint> endpoints,
                            NodeMayWake node_may_wake = NodeMayWake::kNo) {
   const Status stopped = stop_or_kill_computes(cluster, endpoints);
-  if (cluster.config.nodes.empty() || (stopped && node_may_wake == NodeMayWake::kYes)) return stopped;
-  for (const Endpoint& endpoint : endpoints) HELIUM_TRY(end_assignment(cluster, endpoint));
+  if (stopped && node_may_wake == NodeMayWake::kYes) return stopped;
+  for (const Endpoint& endpoint : endpoints)
+    HELIUM_TRY(stopped ? forbid_wakes_by_node(cluster, endpoint) : end_assignment(cluster, endpoint));
   return running_among(cluster, endpoints).empty() ? Status() : stopped;
 }
 

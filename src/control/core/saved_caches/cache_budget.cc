@@ -9,7 +9,7 @@
 #include "common/io/untrusted_file.h"
 #include "control/core/computes/saved_assignments.h"
 #include "control/core/endpoints/endpoint_records.h"
-#include "control/core/endpoints/running_endpoints.h"
+#include "control/core/computes/assignments.h"
 #include "control/state/work_lock.h"
 
 namespace helium::control {
@@ -36,14 +36,6 @@ uint64_t saved_cache_budget_bytes(const state::Cluster& cluster) {
   std::error_code ignored;  // The capacity is then the largest number.
   return std::max<uint64_t>(kDefaultBudgetBytesMin,
                             std::filesystem::space(cluster.endpoints_dir(), ignored).capacity / 4);
-}
-
-// Returns the lock that each launch of the endpoint on this machine holds until its agent exists.
-Result<state::WorkLock> lock_against_launch(const state::Cluster& cluster, const std::string& name) {
-  if (!cluster.config.nodes.empty()) return lock_saved_assignment(cluster, name);
-  // If a restore has just replaced the timeline, the launch discards the cache anyway.
-  HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
-  return state::lock_timeline(cluster, endpoint.timeline, Timeout(0));
 }
 
 }  // namespace
@@ -108,7 +100,7 @@ void SavedCacheBudget::enforce(const state::Cluster& cluster) {
   }
   if (const auto now = std::chrono::steady_clock::now(); now >= next_full_scan_) {
     next_full_scan_ = now + kCacheScanInterval;
-    for (const std::string& name : endpoint_dir_names(cluster)) used.insert(name);
+    for (const std::string& name : saved_assignment_names(cluster)) used.insert(name);
   }
   for (const std::string& name : used) update(cluster, name);
   const uint64_t budget_bytes = saved_cache_budget_bytes(cluster);
@@ -129,7 +121,7 @@ Status SavedCacheBudget::remove(const state::Cluster& cluster, const std::string
   const SavedCacheInfo info = caches_.at(name);
   // The kernel frees the space when these descriptors are closed. That can take long, so it happens after the lock.
   std::vector<Fd> files;
-  HELIUM_ASSIGN(const state::WorkLock lock, lock_against_launch(cluster, name));
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, name));
   if (update(cluster, name)) return {};  // The endpoint has been started in the meantime.
   const std::filesystem::path path = saved_cache_dir(cluster, name);
   HELIUM_ASSIGN(const Fd dir, open_file(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));

@@ -118,7 +118,8 @@ Status publish_sandbox_addresses(const state::Cluster& cluster) {
     addresses.storage.insert(to_string(config.advertised_address(each)));
     addresses.storage_apis.insert(to_string(config.http_address(each)));
   }
-  for (const state::NodeConfig& node : config.nodes) addresses.hosts.insert(node.host);
+  for (const state::NodeConfig& node : config.nodes)
+    if (!node.host.empty()) addresses.hosts.insert(node.host);
   const std::string text = nlohmann::json(addresses).dump(2) + "\n";
   const std::filesystem::path file = cluster.dir() / sandbox::kAddressesFile;
   if (read_text_file(file) == text) return {};

@@ -55,7 +55,7 @@ Result<limits::EndpointGroups> open_endpoint_groups(const state::Cluster& cluste
   std::error_code ignored;
   const std::string identity = cluster.config.cluster_id + std::filesystem::canonical(cluster.dir(), ignored).string();
   // A single machine becomes node 1 when the cluster grows.
-  const state::NodeId node = std::max<state::NodeId>(cluster.config.own_node, 1);
+  const state::NodeId node = cluster.config.own_node;
   auto groups = open_endpoint_groups(cluster.config.compute_limits,
                                      fmt::format("helium-{:08x}-{}", crc32c(as_bytes(identity)), node));
   if (groups) groups->set_frozen_endpoints(frozen_names(cluster));

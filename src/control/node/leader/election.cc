@@ -143,8 +143,8 @@ Status take_over_from_last_leader(state::Cluster& cluster, etcd::Epoch epoch) {
   } else if (stored.error().code != ErrorCode::kNotFound) {
     return fail(stored.error());
   }
-  HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
-  HELIUM_ASSIGN(start_number, keys.next_start_number(start_number + kSkippedStartNumbers));
+  HELIUM_ASSIGN(start_number,
+                auth::Keyring::next_start_number(state::keys_dir(cluster), start_number + kSkippedStartNumbers));
   HELIUM_ASSIGN(self.epoch_file, etcd::share_epoch(self.dir, epoch));
   return cluster.state().put({state::file_document(state::kLastStartFile, fmt::format("{}\n", start_number))});
 }

@@ -11,7 +11,7 @@ namespace helium::state {
 namespace {
 
 TEST(UnknownFields, StayInTheConfigurationOfAClusterWithNodes) {
-  ClusterConfig config;
+  ClusterConfig config{.pageservers = {{.advertised = HostPort{"a", 1}}}, .nodes = {}};
   for (const NodeId id : {1, 2, 3}) config.nodes.push_back({.id = id, .roles = all_node_roles(), .is_excluded = true});
   EXPECT_EQ(decode_config(encode_config(config)).value().unknown_fields, "");
   nlohmann::json later = parse_json(encode_config(config));
