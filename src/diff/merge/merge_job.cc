@@ -89,6 +89,7 @@ class MergeAttempt {
   Status lock_rows();
   Status decide();
   Status write();
+  Status advance();
   Status run_second_script();
   Status check_schema();
   Status record();
@@ -455,11 +456,17 @@ Status MergeAttempt::decide() {
   return {};
 }
 
+Status MergeAttempt::advance() {
+  const Status advanced = advance_sequences(session_, wanted_sequences(), outcome_);
+  job_.should_retry = !advanced && advanced.error().code == ErrorCode::kTimeout;
+  return advanced;
+}
+
 Status MergeAttempt::write() {
   activity_ = "write the rows";
   report_progress("write", "writing the rows");
   // The sequences come first, because the defaults of the target's own columns may use them.
-  HELIUM_TRY(advance_sequences(session_, wanted_sequences(), outcome_));
+  HELIUM_TRY(advance());
   for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_identities(table));
   HELIUM_ASSIGN(outcome_.problems, write_rows(session_, tables_, suspensions_));
   HELIUM_TRY(suspensions_.restore());
@@ -481,7 +488,7 @@ Status MergeAttempt::run_second_script() {
   activity_ = "advance the sequences";  // The script may have created one, or raised its limit.
   HELIUM_ASSIGN(std::vector<Lock> locks, find_sequence_locks(session_, wanted_sequences()));
   HELIUM_TRY(take_locks(session_, std::move(locks), lock_deadline()));
-  return advance_sequences(session_, wanted_sequences(), outcome_);
+  return advance();
 }
 
 Status MergeAttempt::check_schema() {

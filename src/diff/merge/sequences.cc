@@ -142,9 +142,13 @@ Status advance_sequences(Session& session, const std::vector<SequenceValue>& wan
     if (!sequence || !is_ahead_of(value.last_value, value.is_called, *sequence)) continue;
     if (is_in_range(value.last_value, *sequence)) {
       if (const std::optional<int64_t> calls = count_calls_to(value, *sequence)) {
-        HELIUM_TRY(
-            session.query("SELECT count(nextval($1::regclass)) FROM (SELECT generate_series(1, $2::bigint)) calls",
-                          {quoted_name(relation), std::to_string(*calls)}));
+        HELIUM_ASSIGN(
+            const Row got,
+            session.query_one(
+                "SELECT bool_or(value = $3::bigint AND call = $2::bigint) FROM (SELECT generate_series(1, $2::bigint) AS call, nextval($1::regclass) AS value) calls",
+                {quoted_name(relation), std::to_string(*calls), std::to_string(value.last_value)}));
+        if (!got.boolean(0))
+          return fail(ErrorCode::kTimeout, "they took the same values of " + relation.display_name());
       } else {
         HELIUM_TRY(set_sequence(session, relation, value.last_value, value.is_called));
       }

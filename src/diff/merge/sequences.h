@@ -43,6 +43,8 @@ std::optional<ReservedRange> plan_reservation(const Sequence& parent, const Sequ
 // transaction. An ordinary sequence needs none. It advances as for an INSERT, so a rollback does not set it back.
 Result<std::vector<Lock>> find_sequence_locks(Session& session, const std::vector<SequenceValue>& wanted);
 // Adds the sequences that it has advanced, and those that it could not advance, to `outcome`.
+// Returns kTimeout if another session has taken one of the values meanwhile. The merge must then compare its keys
+// again.
 Status advance_sequences(Session& session, const std::vector<SequenceValue>& wanted, Outcome& outcome);
 
 // The job "reserve_ids" (docs/internals/merge.md).

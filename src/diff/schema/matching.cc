@@ -236,13 +236,17 @@ bool Comparison::is_moved(ObjectId id) const {
 void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& fork) {
   auto& [a, b, matching] = comparison;
   if (!fork) return;
-  std::set<ObjectId> tables, with_default;  // Setting a default or an identity also writes the column's row.
+  std::set<ObjectId> tables, with_other_default;  // Setting a default or an identity also writes the column's row.
   for (const Catalog* catalog : {&a, &b}) {
-    for (const Object& each : catalog->objects) {
+    for (ObjectId id = 0; id < catalog->size(); ++id) {
+      const Object& each = (*catalog)[id];
       const ObjectId column = each.kind == Kind::kDefault    ? each.parent
                               : each.kind == Kind::kSequence ? each.link
                                                              : kNone;
-      if (column != kNone) with_default.insert(catalog == &a ? matching.to_b[column] : column);
+      const ObjectId old = catalog == &a ? id : matching.to_a[id];
+      if (column != kNone &&
+          (old == kNone || matching.to_b[old] == kNone || !comparison.changed_properties(old).empty()))
+        with_other_default.insert(catalog == &a ? matching.to_b[column] : column);
     }
   }
   for (ObjectId id = 0; id < b.size(); ++id) {
@@ -262,7 +266,7 @@ void mark_rewritten_columns(Comparison& comparison, const std::optional<Fork>& f
       continue;
     }
     // VACUUM FULL also makes a new file, and it removes the value that ADD COLUMN has stored for the old rows.
-    const bool has_other_cause = with_default.contains(id) || comparison.is_renamed(old) ||
+    const bool has_other_cause = with_other_default.contains(id) || comparison.is_renamed(old) ||
                                  a[old].has_detail("missing") != b[id].has_detail("missing") ||
                                  !comparison.changed_properties(old).empty();
     b.objects[id].details["rewritten"] = has_other_cause ? "perhaps" : "yes";

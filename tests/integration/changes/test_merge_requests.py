@@ -2,6 +2,7 @@
 Method: the `helium` command and the API, against one cluster.
 """
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -325,6 +326,22 @@ def test_a_merged_conversion_stops_no_later_merge_but_a_new_one_does(shop):
     merge(other, shop)
     dev.sql("INSERT INTO product VALUES (5, 'e', 50)")
     open_merge(dev, shop).expect("conflicts", "the target converted column public.product.price").post("close")
+
+
+@pytest.mark.long
+def test_exchanged_values_leave_no_reference_with_the_wrong_row(shop):
+    shop.sql("""CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2);
+                CREATE TABLE ticket (place int REFERENCES seat (place) ON UPDATE CASCADE); INSERT INTO ticket VALUES (2)""")
+    dev = shop.child()
+    dev.sql("UPDATE seat SET place = -place; UPDATE seat SET place = 3 + place")
+    request = open_merge(dev, shop).expect("ready")
+    with concurrent.futures.ThreadPoolExecutor() as pool, shop.connect() as application:
+        application.execute("BEGIN; INSERT INTO ticket VALUES (1)")
+        merging = pool.submit(lambda: request.post("merge").expect("conflicts"))
+        wait_until(lambda: shop.sql("SELECT count(*) FROM pg_locks WHERE NOT granted"), 120, "the merge to wait")
+        application.execute("COMMIT")
+        merging.result().post("close")
+    assert rows(shop, "TABLE seat ORDER BY id") == [(1, 1), (2, 2)]
 
 
 def test_the_base_stays_if_the_target_had_no_commit_after_the_fork(shop):

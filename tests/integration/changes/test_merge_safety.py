@@ -95,6 +95,14 @@ def test_a_migration_does_not_hide_another_conversion_of_its_column(fork, side):
     assert f"the {side} converted column public.account.role" in message
 
 
+def test_a_default_or_overlapping_keys_do_not_hide_a_conversion(fork):
+    base, insert = "CREATE TABLE t (id serial PRIMARY KEY, x int, price int DEFAULT 0); INSERT INTO t (x) VALUES (1), (2)", "INSERT INTO t VALUES (9)"
+    fork(base).change("ALTER TABLE t ALTER price TYPE int USING price * 100", insert).blocked("missed_rows")
+    widen = "ALTER TABLE t ALTER id TYPE bigint"
+    f = fork(base).change([widen, widen + " USING 3 - id"], insert)
+    f.blocked("missed_rows", **f.migration(widen, with_rows=True))
+
+
 def test_a_new_column_an_index_and_renames_do_not_stop_a_merge_and_the_schema_can_be_merged_alone(fork):
     f = fork(ACCOUNTS + """CREATE TYPE state AS ENUM ('new', 'paid'); CREATE TABLE invoice (id int PRIMARY KEY, state state, past state[]);
                            INSERT INTO invoice VALUES (1, 'new', '{new}'), (2, 'new', '{new, NULL}'), (3, 'new', NULL)""")

@@ -68,7 +68,8 @@ class MoveFinder {
       if (signs_.rewritten_columns.contains(id) && std::ranges::count(changes.key, i) > 0 &&
           !signs_.has_replaced_enum) {
         HELIUM_ASSIGN(const bool is_suspect, may_have_converted_keys(changes));
-        if (!is_suspect) continue;
+        if (is_suspect) result_.converted_columns.insert(id);
+        continue;
       }
       if (in_base(id) == kNone || signs_.retyped_columns.contains(id) || signs_.rewritten_columns.contains(id) ||
           (signs_.has_replaced_enum && !source_[id].dependencies.empty()))
@@ -108,22 +109,24 @@ class MoveFinder {
     return {};
   }
 
-  // Returns false if some changed rows still have their key, and no deleted row has come back under another one.
+  // Returns true if a row's values have come back under another key, or if rows were replaced and none was updated.
   Result<bool> may_have_converted_keys(const DiffTable& changes) const {
-    std::map<size_t, Change> seen;  // by the hash of the other values
-    bool is_suspect = changes.updated == 0;
-    HELIUM_TRY(diff_.read_rows(changes.id, {}, [&](const RowChange& row) -> Result<bool> {
-      const auto values =
-          split_copy_line(row.change == Change::kDelete ? row.old_line : row.new_line, changes.columns.size());
-      if (row.change == Change::kUpdate || !values) return true;
+    std::map<size_t, bool> is_old_by_hash;  // of the other values
+    bool has_moved = false;
+    const auto note = [&](std::string_view line, bool is_old) {
+      const auto values = split_copy_line(line, changes.columns.size());
       std::string others;
-      for (size_t i = 0; i < changes.columns.size(); ++i)
+      for (size_t i = 0; values && i < changes.columns.size(); ++i)
         if (std::ranges::count(changes.key, i) == 0 && !changes.columns[i].is_generated)
           others.append((*values)[i]) += '\t';
-      is_suspect |= seen.emplace(std::hash<std::string>()(others), row.change).first->second != row.change;
-      return !is_suspect;
+      has_moved |= is_old_by_hash.emplace(std::hash<std::string>()(others), is_old).first->second != is_old;
+    };
+    HELIUM_TRY(diff_.read_rows(changes.id, {}, [&](const RowChange& row) -> Result<bool> {
+      if (row.change != Change::kInsert) note(row.old_line, true);
+      if (row.change != Change::kDelete) note(row.new_line, false);
+      return !has_moved;
     }));
-    return is_suspect;
+    return has_moved || (changes.updated == 0 && changes.deleted > 0 && changes.inserted > 0);
   }
 
   // Returns the watched columns that have another value in a row of the base.

@@ -89,7 +89,8 @@ Status MissedRows::warn_of_statements(Outcome& outcome) {
       add_table_of(source.a, id);
   }
   for (schema::ObjectId id = 0; id < source.b.size(); ++id)
-    if (merge_.selection().b[id] && source.matching.to_a[id] == schema::kNone) add_table_of(source.b, id);
+    if (merge_.selection().b[id] && (source.matching.to_a[id] == schema::kNone || source.b[id].has_detail("rewritten")))
+      add_table_of(source.b, id);
   for (const DiffTable& changes : summary_.tables) {
     const schema::ObjectId id = changes.a ? source.a.find_relation(changes.a->oid) : schema::kNone;
     if (id != schema::kNone) add_table_of(source.a, id);

@@ -132,6 +132,19 @@ std::string RowSql::lock_rows() const {
       target(), stage_, keys_match());
 }
 
+std::string RowSql::rows_losing_values(const std::vector<std::string>& names) const {
+  if (!table_.has_key)
+    return fmt::format("FROM {} t, {}_delete s WHERE t.ctid = s.tid AND t.tableoid = s.relation", target(), stage_);
+  std::vector<std::string> unchanged;
+  for (size_t i = 0; i < table_.columns.size(); ++i) {
+    const Column& column = table_.columns[i];
+    if (column.role != ColumnRole::kKey && std::ranges::count(names, column.name) > 0)
+      unchanged.push_back(column.is_written() ? is_unchanged(i) : "NULL");
+  }
+  return fmt::format("FROM {} t, {} s WHERE {} AND (s.op = 'd' OR s.op = 'u' AND NOT ({}))", target(), stage_,
+                     keys_match(), join_or(unchanged, " AND ", "true"));
+}
+
 std::string RowSql::find_row_deleted_by_both() const {
   return fmt::format("SELECT FROM {} s WHERE op = 'd' AND NOT EXISTS (SELECT FROM {} t WHERE {}) LIMIT 1", stage_,
                      target(), keys_match());

@@ -56,6 +56,8 @@ class RowSql {
 
   // Locks the rows that will be updated or deleted, and returns their number.
   std::string lock_rows() const;
+  // Returns "FROM ... WHERE ..." for the rows `t` that will be deleted, or will get another value in these columns.
+  std::string rows_losing_values(const std::vector<std::string>& names) const;
 
   // Returns a row if the target lacks a row that the source deleted.
   std::string find_row_deleted_by_both() const;

@@ -4,10 +4,12 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <nlohmann/json.hpp>
 #include <set>
 #include <utility>
 
 #include "diff/base/quote.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -77,6 +79,43 @@ constexpr const char* kFindImmediateIndex = R"(
   WHERE indexrelid = to_regclass($1) AND indimmediate
     AND NOT (indisreplident AND indrelid IN (SELECT relid FROM pg_publication, pg_get_publication_tables(pubname::text))))";
 
+// Returns the foreign keys whose ON UPDATE CASCADE does not act while an index is deferred.
+constexpr const char* kFindCascades = R"(
+  SELECT conrelid::regclass, coalesce(pg_partition_root(conrelid)::oid, conrelid), json_agg(c.attname),
+         coalesce(pg_partition_root(confrelid)::oid, confrelid), json_agg(p.attname),
+         string_agg(format('p.%I OPERATOR(%s.%s) c.%I', p.attname, oprnamespace::regnamespace, oprname, c.attname), ' AND '),
+         bool_or(p.attgenerated <> '')
+  FROM pg_constraint k, unnest(conkey, confkey, conpfeqop) keys (own, other, equality), pg_attribute c, pg_attribute p, pg_operator o
+  WHERE conindid = to_regclass($1) AND confupdtype = 'c' AND o.oid = equality
+    AND (c.attrelid, c.attnum, p.attrelid, p.attnum) = (conrelid, own, confrelid, other)
+  GROUP BY k.oid, conrelid, confrelid)";
+
+// Returns true if the merge itself writes every reference that those foreign keys would have changed.
+Result<bool> writes_all_references(Session& session, const std::list<StagedTable>& tables, const std::string& index) {
+  HELIUM_ASSIGN(const std::vector<Row> cascades, session.query(kFindCascades, {index}));
+  for (const Row& cascade : cascades) {
+    if (cascade.boolean(6)) return false;
+    std::string except_written;
+    for (const StagedTable& each : tables) {
+      if (each.layout().root_oid == cascade.oid(1) && each.outcome().writes.updated + each.outcome().writes.deleted > 0)
+        except_written +=
+            " EXCEPT SELECT t.tableoid, t.ctid " + each.sql().rows_losing_values(parse_json(cascade.text(2)));
+    }
+    for (const StagedTable& each : tables) {
+      if (each.layout().root_oid != cascade.oid(3) || each.outcome().writes.updated == 0) continue;
+      const std::string moved = each.sql().rows_losing_values(parse_json(cascade.text(4)));
+      // This waits for the transactions that are adding references, and keeps others from doing so.
+      HELIUM_TRY(session.query(fmt::format("SELECT count(*) FROM (SELECT {} FOR UPDATE OF t) locked", moved)));
+      HELIUM_ASSIGN(
+          const std::vector<Row> missed,
+          session.query(fmt::format("SELECT c.tableoid, c.ctid FROM {} c JOIN (SELECT t.* {}) p ON {}{} LIMIT 1",
+                                    cascade.text(0), moved, cascade.text(5), except_written)));
+      if (!missed.empty()) return false;
+    }
+  }
+  return true;
+}
+
 void add_counts(WriteCounts& sum, const WriteCounts& counts, int sign) {
   sum.inserted += sign * counts.inserted;
   sum.updated += sign * counts.updated;
@@ -130,7 +169,8 @@ Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, s
   if ((error.sqlstate != "23505" && error.sqlstate != "23P01") || !has_updates || !deferred.insert(index).second)
     return fail(written.error());
   HELIUM_TRY(session.execute("ROLLBACK TO write; RELEASE write"));
-  HELIUM_TRY(suspensions.defer_index(index));
+  HELIUM_ASSIGN(const bool may_defer, writes_all_references(session, tables, index));
+  if (may_defer) HELIUM_TRY(suspensions.defer_index(index));  // Otherwise the next attempt reports the same error.
   return false;
 }
 
