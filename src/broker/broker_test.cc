@@ -82,12 +82,15 @@ std::unique_ptr<BrokerServer> start_broker(uint16_t port = 0) {
 }
 HostPort address(const BrokerServer& server) { return {"127.0.0.1", server.port()}; }
 
-TEST(Broker, UpdatesReachFilteredAndUnfilteredSubscribers) {
+TenantTimelineId whole_tenant() { return {progress(1, 1, 1).id.tenant, {}}; }
+
+TEST(Broker, UpdatesReachSubscribersOfATenantAndOfATimeline) {
   Inbox all, one;
   const auto server = start_broker();
-  BrokerClient safekeeper(address(*server)), pageserver(address(*server));
-  pageserver.subscribe(std::nullopt, all.receiver());
-  pageserver.subscribe(progress(1, 1, 1).id, one.receiver());
+  BrokerClient safekeeper(address(*server)), pageserver(address(*server), all.receiver());
+  pageserver.subscribe(whole_tenant());
+  BrokerClient peer(address(*server), one.receiver());
+  peer.subscribe(progress(1, 1, 1).id);
   safekeeper.publish(progress(2, 1, 100));
   safekeeper.publish(progress(1, 1, 200));
   EXPECT_TRUE(all.wait_for(progress(1, 1, 200)));
@@ -104,8 +107,8 @@ TEST(Broker, LateSubscriberGetsTheLastValues) {
   safekeeper.publish(progress(1, 2, 30));
   const auto deadline = Clock::now() + 5s;
   while (server->counts().entries < 2 && Clock::now() < deadline) std::this_thread::sleep_for(5ms);
-  BrokerClient pageserver(address(*server));
-  pageserver.subscribe(std::nullopt, inbox.receiver());
+  BrokerClient pageserver(address(*server), inbox.receiver());
+  pageserver.subscribe(whole_tenant());
   EXPECT_TRUE(inbox.wait_for(progress(1, 1, 50)));
   EXPECT_TRUE(inbox.wait_for(progress(1, 2, 30)));
 }
@@ -117,16 +120,16 @@ TEST(Broker, PublishersResendTheirLastValuesAfterARestart) {
   Inbox after;
   auto server = start_broker();
   const uint16_t port = server->port();
-  BrokerClient safekeeper(address(*server)), pageserver(address(*server));
-  pageserver.subscribe(std::nullopt, before.receiver());
+  BrokerClient safekeeper(address(*server)), pageserver(address(*server), before.receiver());
+  pageserver.subscribe(whole_tenant());
   safekeeper.publish(progress(1, 1, 10));
   safekeeper.publish(progress(2, 1, 20));
   ASSERT_TRUE(before.wait_for(progress(1, 1, 10)) && before.wait_for(progress(2, 1, 20)));
   server.reset();
   server = start_broker(port);
   ASSERT_TRUE(server);
-  BrokerClient newcomer({"127.0.0.1", port});
-  newcomer.subscribe(std::nullopt, after.receiver());
+  BrokerClient newcomer({"127.0.0.1", port}, after.receiver());
+  newcomer.subscribe(whole_tenant());
   EXPECT_TRUE(after.wait_for(progress(1, 1, 10)));
   EXPECT_TRUE(after.wait_for(progress(2, 1, 20)));
   safekeeper.publish(progress(1, 1, 11));
@@ -138,8 +141,8 @@ TEST(Broker, ClientsStartedBeforeTheBrokerConnectLater) {
   auto placeholder = start_broker();
   const uint16_t port = placeholder->port();
   placeholder.reset();
-  BrokerClient safekeeper({"127.0.0.1", port}), pageserver({"127.0.0.1", port});
-  pageserver.subscribe(std::nullopt, inbox.receiver());
+  BrokerClient safekeeper({"127.0.0.1", port}), pageserver({"127.0.0.1", port}, inbox.receiver());
+  pageserver.subscribe(whole_tenant());
   safekeeper.publish(progress(1, 1, 5));
   std::this_thread::sleep_for(200ms);
   const auto server = start_broker(port);
@@ -151,13 +154,13 @@ TEST(Broker, ClientsStartedBeforeTheBrokerConnectLater) {
 TEST(Broker, ClientsStopWithOrWithoutARunningBroker) {
   auto server = start_broker();
   for (const bool gone : {false, true}) {
-    auto client = std::make_unique<BrokerClient>(address(*server));
     Inbox inbox;
     auto callback_state = std::make_shared<int>();
     const std::weak_ptr<int> callback_is_alive = callback_state;
-    client->subscribe(std::nullopt, [state = std::move(callback_state), receive = inbox.receiver()](const auto& value) {
-      receive(value);
-    });
+    auto client = std::make_unique<BrokerClient>(
+        address(*server),
+        [state = std::move(callback_state), receive = inbox.receiver()](const auto& value) { receive(value); });
+    client->subscribe(whole_tenant());
     client->publish(progress(1, 1, 5));
     ASSERT_TRUE(inbox.wait_for(progress(1, 1, 5)));
     if (gone) {
@@ -175,8 +178,8 @@ TEST(Broker, ClientsStopWithOrWithoutARunningBroker) {
 TEST(Broker, StopsWithStreamsOpen) {
   Inbox inbox;
   auto server = start_broker();
-  BrokerClient client(address(*server));
-  client.subscribe(std::nullopt, inbox.receiver());
+  BrokerClient client(address(*server), inbox.receiver());
+  client.subscribe(whole_tenant());
   client.publish(progress(1, 1, 5));
   ASSERT_TRUE(inbox.wait_for(progress(1, 1, 5)));
   const HostPort listened_at = address(*server);
@@ -189,11 +192,12 @@ TEST(Broker, StopsWithStreamsOpen) {
 TEST(Broker, SlowSubscriberSkipsToTheNewestValue) {
   Inbox inbox;
   const auto server = start_broker();
-  BrokerClient safekeeper(address(*server)), pageserver(address(*server));
-  pageserver.subscribe(std::nullopt, [receive = inbox.receiver()](const TimelineProgress& value) {
-    std::this_thread::sleep_for(2ms);
-    receive(value);
-  });
+  BrokerClient safekeeper(address(*server)),
+      pageserver(address(*server), [receive = inbox.receiver()](const TimelineProgress& value) {
+        std::this_thread::sleep_for(2ms);
+        receive(value);
+      });
+  pageserver.subscribe(whole_tenant());
   for (uint64_t flush = 1; flush <= 20000; ++flush) safekeeper.publish(progress(1, 1, flush));
   EXPECT_TRUE(inbox.wait_for(progress(1, 1, 20000), 20s));
   EXPECT_LT(inbox.received(), 10000u);
@@ -229,14 +233,14 @@ TEST(Broker, AnotherClustersProcessIsRefused) {
       << refused.error_message();
   grpc::ClientContext subscriber;
   introduce(subscriber);
-  const auto subscribed = stub->Subscribe(&subscriber, v1::SubscribeRequest());
+  const auto subscribed = stub->Subscribe(&subscriber);
   v1::TimelineProgress message;
   EXPECT_FALSE(subscribed->Read(&message));
   EXPECT_EQ(subscribed->Finish().error_code(), grpc::StatusCode::FAILED_PRECONDITION);
   EXPECT_EQ(server->counts().entries, 0u);
   Inbox inbox;
-  BrokerClient ours(address(*server));
-  ours.subscribe(std::nullopt, inbox.receiver());
+  BrokerClient ours(address(*server), inbox.receiver());
+  ours.subscribe(whole_tenant());
   ours.publish(progress(1, 2, 7));
   EXPECT_TRUE(inbox.wait_for(progress(1, 2, 7), 20s));
   set_own_cluster({});
@@ -260,7 +264,8 @@ TEST(Broker, SafekeepersPublishOnlyTheirOwnProgressAndOnlyDaemonsSubscribe) {
   const auto hears = [&](const std::string& token) {
     grpc::ClientContext context;
     context.AddMetadata(kTokenMetadata, token);
-    const auto stream = stub->Subscribe(&context, make_subscribe_request(std::nullopt));
+    const auto stream = stub->Subscribe(&context);
+    stream->Write(make_subscribe_request(whole_tenant()));
     v1::TimelineProgress message;
     const bool got_message = stream->Read(&message);
     // Rotating the signing key invalidates the subscriber's token, which makes the broker end the stream.
@@ -300,8 +305,9 @@ TEST(Broker, MalformedMessagesEndTheStreamWithAReason) {
   {
     grpc::ClientContext context;
     v1::SubscribeRequest request;
-    request.set_tenant_id(std::string(16, 'x'));
-    const auto stream = stub->Subscribe(&context, request);
+    request.set_tenant_id(std::string(15, 'x'));
+    const auto stream = stub->Subscribe(&context);
+    stream->Write(request);
     v1::TimelineProgress message;
     EXPECT_FALSE(stream->Read(&message));
     EXPECT_EQ(stream->Finish().error_code(), grpc::StatusCode::INVALID_ARGUMENT);

@@ -14,7 +14,7 @@ void Hub::publish(const TimelineProgress& progress) {
     store(key, progress);
     ++published_;
     for (auto& [id, subscriber] : subscribers_) {
-      if (subscriber.filter && *subscriber.filter != progress.id) continue;
+      if (!subscriber.filters.contains(progress.id) && !subscriber.filters.contains({progress.id.tenant, {}})) continue;
       // The key is already queued, and next_update() will return its newest value.
       if (!subscriber.queued.insert(key).second) continue;
       if (subscriber.queue.empty()) {
@@ -39,27 +39,32 @@ void Hub::store(const Key& key, const TimelineProgress& progress) {
   entries_.emplace(key, Entry{progress, lru_.insert(lru_.end(), key)});
 }
 
-Result<Hub::SubscriberId> Hub::subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker) {
+Result<Hub::SubscriberId> Hub::subscribe(std::weak_ptr<Wakeable> waker) {
   const MutexLock lock(mutex_);
   if (subscribers_.size() >= limits_.subscribers_max) {
     return fail(ErrorCode::kUnavailable, "the storage broker has too many subscribers");
   }
-  Subscriber& subscriber = subscribers_[++last_id_];
-  subscriber.filter = filter;
-  subscriber.waker = std::move(waker);
-  const auto enqueue = [&](const Key& key) {
-    subscriber.queue.push_back(key);
-    subscriber.queued.insert(key);
-  };
-  if (filter) {
-    for (auto entry = entries_.lower_bound({*filter, 0}); entry != entries_.end() && entry->first.first == *filter;
-         ++entry) {
-      enqueue(entry->first);
-    }
-  } else {
-    for (const auto& [key, entry] : entries_) enqueue(key);
-  }
+  subscribers_[++last_id_].waker = std::move(waker);
   return last_id_;
+}
+
+Status Hub::add_filter(SubscriberId id, const TenantTimelineId& filter) {
+  const MutexLock lock(mutex_);
+  Subscriber& subscriber = subscribers_.at(id);
+  if (subscriber.filters.size() >= limits_.filters_max)
+    return fail(ErrorCode::kUnavailable, "the subscriber has too many filters");
+  subscriber.filters.insert(filter);
+  for (auto entry = entries_.lower_bound({filter, 0}); entry != entries_.end(); ++entry) {
+    const Key& key = entry->first;
+    if (filter.timeline.is_valid() ? key.first != filter : key.first.tenant != filter.tenant) break;
+    if (subscriber.queued.insert(key).second) subscriber.queue.push_back(key);
+  }
+  return {};
+}
+
+void Hub::remove_filter(SubscriberId id, const TenantTimelineId& filter) {
+  const MutexLock lock(mutex_);
+  subscribers_.at(id).filters.erase(filter);
 }
 
 void Hub::unsubscribe(SubscriberId id) {

@@ -36,6 +36,7 @@ class Hub {
   struct Limits {
     size_t entries_max = 100'000;
     size_t subscribers_max = 1'000;
+    size_t filters_max = 1'000'000;  // For each subscriber.
   };
   explicit Hub(Limits limits) : limits_(limits) {}
 
@@ -43,9 +44,13 @@ class Hub {
   void publish(const TimelineProgress& progress);
 
   using SubscriberId = uint64_t;
-  // Adds a subscriber. All existing values that match `filter` are immediately available from next_update(), without a
-  // call to wake(). Returns kUnavailable if there are too many subscribers.
-  Result<SubscriberId> subscribe(std::optional<TenantTimelineId> filter, std::weak_ptr<Wakeable> waker);
+  // Adds a subscriber that has no filter yet. Returns kUnavailable if there are too many subscribers.
+  Result<SubscriberId> subscribe(std::weak_ptr<Wakeable> waker);
+  // A filter matches a timeline, or all of a tenant if it has no timeline. All existing values that match are
+  // immediately available from next_update(), without a call to wake(). Returns kUnavailable if the subscriber has too
+  // many filters.
+  Status add_filter(SubscriberId id, const TenantTimelineId& filter);
+  void remove_filter(SubscriberId id, const TenantTimelineId& filter);
   void unsubscribe(SubscriberId id);
   // Returns the subscriber's next value, or nullopt if there is none. After nullopt, the hub calls the subscriber's
   // wake() as soon as a new value is available.
@@ -68,7 +73,7 @@ class Hub {
     std::list<Key>::iterator lru_position;
   };
   struct Subscriber {
-    std::optional<TenantTimelineId> filter;
+    std::set<TenantTimelineId> filters;
     std::weak_ptr<Wakeable> waker;
     std::deque<Key> queue;
     std::set<Key> queued;

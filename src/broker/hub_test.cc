@@ -32,6 +32,13 @@ class CountingWaker : public Wakeable {
   int wakes = 0;
 };
 
+// timeline(0) stands for the whole tenant.
+Result<Hub::SubscriberId> subscribe_to(Hub& hub, const TenantTimelineId& filter, std::weak_ptr<Wakeable> waker) {
+  HELIUM_ASSIGN(const Hub::SubscriberId id, hub.subscribe(std::move(waker)));
+  HELIUM_TRY(hub.add_filter(id, filter));
+  return id;
+}
+
 using Flushed = std::vector<uint64_t>;
 
 // A subscriber that arrives after values were published must still receive the latest ones.
@@ -42,8 +49,8 @@ TEST(Hub, LateSubscriberGetsTheLastValueOfEverySafekeeper) {
   hub.publish(hub_progress(1, 2, 150));
   hub.publish(hub_progress(2, 1, 900));
   const auto waker = std::make_shared<CountingWaker>();
-  const auto one = hub.subscribe(timeline(1), waker);
-  const auto all = hub.subscribe(std::nullopt, waker);
+  const auto one = subscribe_to(hub, timeline(1), waker);
+  const auto all = subscribe_to(hub, timeline(0), waker);
   ASSERT_TRUE(one && all);
   EXPECT_EQ(drain_updates(hub, *one), (Flushed{200, 150}));
   EXPECT_EQ(drain_updates(hub, *all), (Flushed{200, 150, 900}));
@@ -53,7 +60,7 @@ TEST(Hub, LateSubscriberGetsTheLastValueOfEverySafekeeper) {
 TEST(Hub, SlowSubscriberGetsTheNewestValueOnceAndIsWokenOnce) {
   Hub hub({});
   const auto waker = std::make_shared<CountingWaker>();
-  const auto id = hub.subscribe(std::nullopt, waker);
+  const auto id = subscribe_to(hub, timeline(0), waker);
   for (uint64_t flush = 1; flush <= 1000; ++flush) hub.publish(hub_progress(1, 1, flush));
   EXPECT_EQ(waker->wakes, 1);
   EXPECT_EQ(drain_updates(hub, *id), (Flushed{1000}));
@@ -65,7 +72,7 @@ TEST(Hub, SlowSubscriberGetsTheNewestValueOnceAndIsWokenOnce) {
 TEST(Hub, SubscriberOfOneTimelineIsNotWokenForAnother) {
   Hub hub({});
   const auto waker = std::make_shared<CountingWaker>();
-  const auto id = hub.subscribe(timeline(1), waker);
+  const auto id = subscribe_to(hub, timeline(1), waker);
   hub.publish(hub_progress(2, 1, 5));
   EXPECT_EQ(waker->wakes, 0);
   EXPECT_FALSE(hub.next_update(*id));
@@ -75,12 +82,12 @@ TEST(Hub, SubscriberOfOneTimelineIsNotWokenForAnother) {
 TEST(Hub, EvictsTheLeastRecentlyUpdatedEntryWhenFull) {
   Hub hub({.entries_max = 3, .subscribers_max = 2});
   const auto waker = std::make_shared<CountingWaker>();
-  const auto early = hub.subscribe(std::nullopt, waker);
+  const auto early = subscribe_to(hub, timeline(0), waker);
   for (uint8_t number = 1; number <= 3; ++number) hub.publish(hub_progress(number, 1, number));
   hub.publish(hub_progress(1, 1, 11));  // Timeline 2 is now the oldest.
   hub.publish(hub_progress(4, 1, 4));
   EXPECT_EQ(hub.counts().entries, 3u);
-  const auto late = hub.subscribe(std::nullopt, waker);
+  const auto late = subscribe_to(hub, timeline(0), waker);
   EXPECT_EQ(drain_updates(hub, *late), (Flushed{11, 3, 4}));
   EXPECT_EQ(drain_updates(hub, *early), (Flushed{11, 3, 4}));
 }
@@ -88,19 +95,33 @@ TEST(Hub, EvictsTheLeastRecentlyUpdatedEntryWhenFull) {
 TEST(Hub, RejectsSubscribersOnlyWhileAtItsLimit) {
   Hub hub({.entries_max = 10, .subscribers_max = 1});
   const auto waker = std::make_shared<CountingWaker>();
-  const auto first = hub.subscribe(std::nullopt, waker);
+  const auto first = subscribe_to(hub, timeline(0), waker);
   ASSERT_TRUE(first);
-  const auto second = hub.subscribe(std::nullopt, waker);
+  const auto second = subscribe_to(hub, timeline(0), waker);
   ASSERT_FALSE(second);
   EXPECT_EQ(second.error().code, ErrorCode::kUnavailable);
   hub.unsubscribe(*first);
-  EXPECT_TRUE(hub.subscribe(std::nullopt, waker));
+  EXPECT_TRUE(subscribe_to(hub, timeline(0), waker));
+}
+
+TEST(Hub, SendsNothingOfOtherTenantsOrAfterTheRemovalOfAFilter) {
+  Hub hub({});
+  TimelineProgress foreign = hub_progress(1, 1, 5);
+  foreign.id.tenant.bytes[0] = 2;
+  hub.publish(foreign);
+  const auto id = subscribe_to(hub, timeline(0), {});
+  hub.publish(foreign);
+  hub.publish(hub_progress(1, 1, 6));
+  EXPECT_EQ(drain_updates(hub, *id), (Flushed{6}));
+  hub.remove_filter(*id, timeline(0));
+  hub.publish(hub_progress(1, 1, 7));
+  EXPECT_FALSE(hub.next_update(*id));
 }
 
 TEST(Hub, ToleratesADestroyedWaker) {
   Hub hub({});
   auto waker = std::make_shared<CountingWaker>();
-  const auto id = hub.subscribe(std::nullopt, waker);
+  const auto id = subscribe_to(hub, timeline(0), waker);
   waker.reset();
   hub.publish(hub_progress(1, 1, 1));
   hub.unsubscribe(*id);

@@ -98,25 +98,20 @@ class PublishReactor final : public grpc::ServerBidiReactor<v1::TimelineProgress
 };
 
 // Handles one subscriber's stream. The object lives until OnDone(), or slightly longer if the hub is about to wake it.
-class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgress>,
+class SubscribeReactor final : public grpc::ServerBidiReactor<v1::SubscribeRequest, v1::TimelineProgress>,
                                public Wakeable,
                                public std::enable_shared_from_this<SubscribeReactor> {
  public:
   explicit SubscribeReactor(Hub& hub) : hub_(hub) {}
 
-  void start(const v1::SubscribeRequest& request, StreamPeer peer) {
+  void start(StreamPeer peer) {
     self_ = shared_from_this();
     watch_ = std::move(peer.watch);
     if (!peer.auth_status.ok()) {
       finish(peer.auth_status);
       return;
     }
-    const auto filter = parse_subscription_filter(request);
-    if (!filter) {
-      finish({grpc::StatusCode::INVALID_ARGUMENT, filter.error().message});
-      return;
-    }
-    auto id = hub_.subscribe(*filter, weak_from_this());
+    auto id = hub_.subscribe(weak_from_this());
     if (!id) {
       finish({grpc::StatusCode::RESOURCE_EXHAUSTED, id.error().message});
       return;
@@ -126,7 +121,17 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
       id_ = *id;
     }
     StartSendInitialMetadata();
+    StartRead(&request_);
+  }
+
+  // Only the end of the reads ends the stream, so no read starts after Finish(). A cancellation ends them too.
+  void OnReadDone(bool ok) override {
+    MutexLock lock(mutex_);
+    const grpc::Status applied = ok ? apply_request() : grpc::Status::CANCELLED;
+    end_status_ = applied;
+    lock.unlock();
     write_next();
+    if (applied.ok()) StartRead(&request_);
   }
 
   void wake() override { write_next(); }
@@ -134,14 +139,7 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
     {
       const MutexLock lock(mutex_);
       writing_ = false;
-      canceled_ |= !ok;
-    }
-    write_next();
-  }
-  void OnCancel() override {
-    {
-      const MutexLock lock(mutex_);
-      canceled_ = true;
+      has_write_failed_ |= !ok;
     }
     write_next();
   }
@@ -155,6 +153,16 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   }
 
  private:
+  grpc::Status apply_request() REQUIRES(mutex_) {
+    const auto filter = parse_subscription_filter(request_);
+    if (!filter) return {grpc::StatusCode::INVALID_ARGUMENT, filter.error().message};
+    if (request_.removes())
+      hub_.remove_filter(id_, *filter);
+    else if (const Status added = hub_.add_filter(id_, *filter); !added)
+      return {grpc::StatusCode::RESOURCE_EXHAUSTED, added.error().message};
+    return grpc::Status::OK;
+  }
+
   void finish(grpc::Status status) {
     {
       const MutexLock lock(mutex_);
@@ -167,22 +175,23 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   // Starts the next write, or finishes a canceled stream. Only one operation runs at a time. The thread that sets
   // writing_ or finished_ starts that operation, after releasing the lock.
   void write_next() {
-    bool should_write = false;
+    grpc::Status end;
     {
       const MutexLock lock(mutex_);
       if (writing_ || finished_) return;
-      if (!canceled_) {
-        if (id_ == 0) return;
+      end = end_status_;
+      if (end.ok()) {
+        if (has_write_failed_) return;
         const auto progress = hub_.next_update(id_);
         if (!progress) return;
         message_ = to_message(*progress);
-        writing_ = should_write = true;
+        writing_ = true;
       }
     }
-    if (should_write) {
+    if (end.ok()) {
       StartWrite(&message_);
     } else {
-      finish(grpc::Status::CANCELLED);
+      finish(end);
     }
   }
 
@@ -192,7 +201,9 @@ class SubscribeReactor final : public grpc::ServerWriteReactor<v1::TimelineProgr
   Mutex mutex_;
   Hub::SubscriberId id_ GUARDED_BY(mutex_) = 0;
   bool writing_ GUARDED_BY(mutex_) = false;
-  bool canceled_ GUARDED_BY(mutex_) = false;
+  bool has_write_failed_ GUARDED_BY(mutex_) = false;
+  grpc::Status end_status_ GUARDED_BY(mutex_);  // It is OK until the reads have ended.
+  v1::SubscribeRequest request_;                // It belongs to the pending read.
   bool finished_ GUARDED_BY(mutex_) = false;
   // The message being sent. It is not guarded by the mutex, because it belongs to the thread that sets writing_, and
   // then to the pending write.
@@ -206,10 +217,10 @@ class Service final : public v1::Broker::CallbackService {
       grpc::CallbackServerContext* context) override {
     return new PublishReactor(hub_, authenticate_peer(*context, peers_, auth::Action::kPublish));
   }
-  grpc::ServerWriteReactor<v1::TimelineProgress>* Subscribe(grpc::CallbackServerContext* context,
-                                                            const v1::SubscribeRequest* request) override {
+  grpc::ServerBidiReactor<v1::SubscribeRequest, v1::TimelineProgress>* Subscribe(
+      grpc::CallbackServerContext* context) override {
     const auto reactor = std::make_shared<SubscribeReactor>(hub_);
-    reactor->start(*request, authenticate_peer(*context, peers_, auth::Action::kSubscribe));
+    reactor->start(authenticate_peer(*context, peers_, auth::Action::kSubscribe));
     return reactor.get();  // The reactor keeps itself alive through self_.
   }
 

@@ -227,6 +227,7 @@ void Safekeeper::register_timeline(const std::shared_ptr<Timeline>& timeline) {
                                    .on_progress = [this, id = timeline->id()] { on_timeline_changed(id); }});
   timelines_[timeline->id()] = {.timeline = timeline, .load_error = {}};
   activity_.add(timeline->id(), now());
+  if (broker_) broker_->subscribe(timeline->id());
 }
 
 Status Safekeeper::create_timeline(const ControlFile& initial) {
@@ -294,6 +295,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
     HELIUM_TRY(options_.environment.disk->replace_file(tombstone_path(id), as_bytes("deleted\n")));
     timelines_.erase(found);
     activity_.remove(id);
+    if (broker_) broker_->unsubscribe(id);
     metrics_.set_timelines(timelines_.size());
   }
   if (timeline) {
@@ -375,8 +377,12 @@ void Safekeeper::start(const HostPort& wal_address, const HostPort& http_address
   recovery_thread_ = std::thread([this] { recovery_loop(); });
   offload_thread_ = std::thread([this] { offload_loop(); });
   if (!options_.broker) return;
-  broker_ = std::make_unique<broker::BrokerClient>(*options_.broker);
-  broker_->subscribe(std::nullopt, [this](const broker::TimelineProgress& progress) { on_broker_message(progress); });
+  {
+    const MutexLock lock(mutex_);
+    broker_ =
+        std::make_unique<broker::BrokerClient>(*options_.broker, std::bind_front(&Safekeeper::on_broker_message, this));
+    for (const auto& [id, entry] : timelines_) broker_->subscribe(id);
+  }
   publish_thread_ = std::thread([this] { publish_loop(); });
   catch_up_thread_ = std::thread([this] { catch_up_loop(); });
 }
@@ -636,7 +642,7 @@ void Safekeeper::stop() {
   if (recovery_thread_.joinable()) recovery_thread_.join();
   if (offload_thread_.joinable()) offload_thread_.join();
   if (catch_up_thread_.joinable()) catch_up_thread_.join();
-  broker_.reset();
+  if (broker_) broker_->stop();
 }
 
 }  // namespace helium::safekeeper

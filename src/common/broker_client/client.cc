@@ -59,9 +59,13 @@ grpc::Status with_connection(const HostPort& broker, grpc::ClientContext& contex
 struct BrokerLink {
   using Key = std::pair<TenantTimelineId, uint64_t>;
 
-  explicit BrokerLink(const HostPort& broker) : address(broker) {
+  BrokerLink(const HostPort& broker, BrokerClient::OnProgress callback)
+      : address(broker), on_progress(std::move(callback)) {
     configure_grpc();
     grpc_init();  // Otherwise gRPC would initialize and shut down for every connection.
+    if (on_progress)
+      threads.emplace_back(
+          [this] { keep_connected("subscribe", std::bind_front(&BrokerLink::subscribe_stream, this)); });
   }
   ~BrokerLink() {
     stop();
@@ -69,6 +73,7 @@ struct BrokerLink {
   }
 
   const HostPort address;
+  const BrokerClient::OnProgress on_progress;
 
   Mutex mutex;
   CondVar changed;
@@ -80,15 +85,22 @@ struct BrokerLink {
   std::set<Key> unsent GUARDED_BY(mutex);
   std::list<std::thread> threads GUARDED_BY(mutex);
   bool publisher_started GUARDED_BY(mutex) = false;
+  std::set<TenantTimelineId> subscribed GUARDED_BY(mutex), unsent_subscriptions GUARDED_BY(mutex);
 
   void publish(const TimelineProgress& progress);
-  void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
+  void set_subscribed(const TenantTimelineId& id, bool is_subscribed);
   void stop();
 
   // Calls `run_stream` with a new connection and a context registered in `open_contexts`, repeatedly until stop().
   // `run_stream` returns the final status of its stream.
   void keep_connected(const char* purpose, const StreamFunction& run_stream);
   grpc::Status publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
+  grpc::Status subscribe_stream(v1::Broker::Stub& stub, grpc::ClientContext& context);
+  // Uses a stream until it breaks. It removes each key from `pending`, and sends what `encode` returns for it. Both are
+  // used under the mutex. A second thread passes the replies to `receive`, and so also detects a broken stream.
+  template <typename Request, typename Reply>
+  grpc::Status exchange(grpc::ClientReaderWriter<Request, Reply>& stream, grpc::ClientContext& context, auto* pending,
+                        const auto& encode, const auto& receive);
 };
 
 void BrokerLink::keep_connected(const char* purpose, const StreamFunction& run_stream) {
@@ -138,58 +150,58 @@ void BrokerLink::publish(const TimelineProgress& progress) {
   changed.notify_all();
 }
 
-grpc::Status BrokerLink::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
-  const auto stream = stub.Publish(&context);
+template <typename Request, typename Reply>
+grpc::Status BrokerLink::exchange(grpc::ClientReaderWriter<Request, Reply>& stream, grpc::ClientContext& context,
+                                  auto* pending, const auto& encode, const auto& receive) {
   bool broken = false;  // Guarded by mutex.
-  // The broker never sends replies. This thread reads only to detect a broken stream while there is nothing to publish.
   auto reader = start_thread([&] {
-    v1::PublishReply reply;
-    while (stream->Read(&reply)) {
-    }
+    for (Reply reply; stream.Read(&reply);) receive(reply);
     const MutexLock lock(mutex);
     broken = true;
     changed.notify_all();
   });
-  // If the reader thread could not be started, give up this stream. The caller reconnects, as it does when the broker
-  // is unreachable.
-  if (!reader) {
-    context.TryCancel();
-    return stream->Finish();
-  }
-
-  MutexLock lock(mutex);
-  for (const auto& [key, progress] : published) unsent.insert(key);
-  while (true) {
-    changed.wait(lock, [&]() REQUIRES(mutex) { return stopping || broken || !unsent.empty(); });
+  // Without that thread, the caller reconnects, as it does when the broker is unreachable.
+  while (reader) {
+    MutexLock lock(mutex);
+    changed.wait(lock, [&]() REQUIRES(mutex) { return stopping || broken || !pending->empty(); });
     if (stopping || broken) break;
-    const Key key = *unsent.begin();
-    unsent.erase(unsent.begin());
-    const v1::TimelineProgress message = to_message(published.at(key));
+    const Request request = encode(pending->extract(pending->begin()).value());
     lock.unlock();
-    const bool written = stream->Write(message);
-    lock.lock();
-    if (!written) break;
+    if (!stream.Write(request)) break;
   }
-  lock.unlock();
   context.TryCancel();
-  reader->join();
-  return stream->Finish();
+  if (reader) reader->join();
+  return stream.Finish();
 }
 
-void BrokerLink::subscribe(std::optional<TenantTimelineId> id,
-                           std::function<void(const TimelineProgress&)> on_progress) {
+grpc::Status BrokerLink::publish_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
+  MutexLock lock(mutex);
+  for (const auto& [key, progress] : published) unsent.insert(key);
+  lock.unlock();
+  const auto encode = [this](const Key& key) REQUIRES(mutex) { return to_message(published.at(key)); };
+  return exchange(*stub.Publish(&context), context, &unsent, std::cref(encode), [](const v1::PublishReply&) {});
+}
+
+grpc::Status BrokerLink::subscribe_stream(v1::Broker::Stub& stub, grpc::ClientContext& context) {
+  MutexLock lock(mutex);
+  unsent_subscriptions = subscribed;
+  lock.unlock();
+  const auto encode = [this](const TenantTimelineId& id) REQUIRES(mutex) {
+    v1::SubscribeRequest request = make_subscribe_request(id);
+    request.set_removes(!subscribed.contains(id));
+    return request;
+  };
+  return exchange(*stub.Subscribe(&context), context, &unsent_subscriptions, std::cref(encode),
+                  [this](const v1::TimelineProgress& message) {
+                    if (const auto progress = from_message(message)) on_progress(*progress);
+                  });
+}
+
+void BrokerLink::set_subscribed(const TenantTimelineId& id, bool is_subscribed) {
   const MutexLock lock(mutex);
-  if (stopping) return;
-  threads.emplace_back([this, id, on_progress = std::move(on_progress)] {
-    keep_connected("subscribe", [&](v1::Broker::Stub& stub, grpc::ClientContext& context) {
-      const auto stream = stub.Subscribe(&context, make_subscribe_request(id));
-      v1::TimelineProgress message;
-      while (stream->Read(&message)) {
-        if (const auto progress = from_message(message)) on_progress(*progress);
-      }
-      return stream->Finish();
-    });
-  });
+  if (stopping || (is_subscribed ? !subscribed.insert(id).second : subscribed.erase(id) == 0)) return;
+  unsent_subscriptions.insert(id);
+  changed.notify_all();
 }
 
 void BrokerLink::stop() {
@@ -226,9 +238,8 @@ struct BrokerClient::Impl {
     const MutexLock lock(mutex);
     for (const HostPort& address : brokers) {
       if (links.contains(address)) continue;
-      auto link = std::make_unique<BrokerLink>(address);
-      for (const TimelineProgress& progress : published_values()) link->publish(progress);
-      for (const auto& [id, on_progress] : subscriptions) link->subscribe(id, on_progress);
+      auto link = std::make_unique<BrokerLink>(address, on_progress);
+      if (!links.empty()) copy_values(*links.begin()->second, *link);  // All links have the same.
       links[address] = std::move(link);
     }
     for (auto each = links.begin(); each != links.end();) {
@@ -237,30 +248,34 @@ struct BrokerClient::Impl {
     }
   }
 
-  std::vector<TimelineProgress> published_values() REQUIRES(mutex) {
-    std::vector<TimelineProgress> values;
-    if (links.empty()) return values;
-    BrokerLink& link = *links.begin()->second;  // All links have the same values.
-    const MutexLock lock(link.mutex);
-    for (const auto& [key, progress] : link.published) values.push_back(progress);
-    return values;
+  static void copy_values(BrokerLink& from, BrokerLink& to) {
+    const MutexLock lock(from.mutex);
+    for (const auto& [key, progress] : from.published) to.publish(progress);
+    for (const TenantTimelineId& id : from.subscribed) to.set_subscribed(id, true);
   }
 
+  OnProgress on_progress;
   Mutex mutex;
-  std::vector<std::pair<std::optional<TenantTimelineId>, std::function<void(const TimelineProgress&)>>> subscriptions
-      GUARDED_BY(mutex);
   std::map<HostPort, std::unique_ptr<BrokerLink>> links GUARDED_BY(mutex);
   PeriodicTask list_reader;  // It is the last member, so it stops first.
 };
 
-BrokerClient::BrokerClient(HostPort broker) : impl_(std::make_unique<Impl>()) {
+BrokerClient::BrokerClient(HostPort broker, OnProgress on_progress) : impl_(std::make_unique<Impl>()) {
+  if (on_progress)
+    impl_->on_progress = [mutex = std::make_shared<Mutex>(),
+                          on_progress = std::move(on_progress)](const TimelineProgress& progress) {
+      const MutexLock lock(*mutex);
+      on_progress(progress);
+    };
   impl_->use_brokers({broker});
   if (!auth::has_nodes() || own_cluster().dir.empty()) return;
   impl_->list_reader = PeriodicTask(milliseconds(500), PeriodicTask::FirstRun::kImmediately,
                                     [impl = impl_.get()] { impl->use_brokers(read_broker_list()); });
 }
 
-BrokerClient::~BrokerClient() {
+BrokerClient::~BrokerClient() { stop(); }
+
+void BrokerClient::stop() {
   impl_->list_reader = PeriodicTask();
   // A callback may still call publish(), so the links end outside the lock.
   std::map<HostPort, std::unique_ptr<BrokerLink>> ended;
@@ -273,16 +288,14 @@ void BrokerClient::publish(const TimelineProgress& progress) {
   for (const auto& [address, link] : impl_->links) link->publish(progress);
 }
 
-void BrokerClient::subscribe(std::optional<TenantTimelineId> id,
-                             std::function<void(const TimelineProgress&)> on_progress) {
-  const auto serialized = [mutex = std::make_shared<Mutex>(),
-                           on_progress = std::move(on_progress)](const TimelineProgress& progress) {
-    const MutexLock lock(*mutex);
-    on_progress(progress);
-  };
+void BrokerClient::subscribe(const TenantTimelineId& id) {
   const MutexLock lock(impl_->mutex);
-  impl_->subscriptions.emplace_back(id, serialized);
-  for (const auto& [address, link] : impl_->links) link->subscribe(id, serialized);
+  for (const auto& [address, link] : impl_->links) link->set_subscribed(id, true);
+}
+
+void BrokerClient::unsubscribe(const TenantTimelineId& id) {
+  const MutexLock lock(impl_->mutex);
+  for (const auto& [address, link] : impl_->links) link->set_subscribed(id, false);
 }
 
 }  // namespace helium::broker

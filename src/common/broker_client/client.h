@@ -48,7 +48,10 @@ struct TimelineProgress {
 
 class BrokerClient {
  public:
-  explicit BrokerClient(HostPort broker);
+  using OnProgress = std::function<void(const TimelineProgress&)>;
+  // A thread of the client calls `on_progress` for its subscriptions. The callback must return quickly, and must not
+  // stop this client. It never runs concurrently with itself.
+  explicit BrokerClient(HostPort broker, OnProgress on_progress = {});
   // Stops all threads within a second and drops unsent values. No callback runs after the destructor returns.
   ~BrokerClient();
   BrokerClient(const BrokerClient&) = delete;
@@ -57,10 +60,13 @@ class BrokerClient {
   // Queues `progress` for sending, replacing any unsent value for the same timeline and safekeeper.
   void publish(const TimelineProgress& progress);
 
-  // Subscribes to timeline `id`, or to all timelines if `id` is nullopt. A client thread calls `on_progress` first with
-  // the last known value of every safekeeper (and again after each reconnect), and then with each update. The callback
-  // must return quickly and must not destroy this client. It never runs concurrently with itself.
-  void subscribe(std::optional<TenantTimelineId> id, std::function<void(const TimelineProgress&)> on_progress);
+  // Subscribes to a timeline, or to all of a tenant if `id` has no timeline. The callback first gets the last known
+  // value of every safekeeper (and again after each reconnect), and then each update. Repeating a call has no effect.
+  void subscribe(const TenantTimelineId& id);
+  // Ends the subscription with this id. Values that are on their way may still arrive.
+  void unsubscribe(const TenantTimelineId& id);
+  // Stops all threads, as the destructor does. Later calls have no effect.
+  void stop();
 
  private:
   struct Impl;

@@ -80,18 +80,16 @@ Result<TimelineProgress> from_message(const v1::TimelineProgress& message) {
   return progress;
 }
 
-Result<std::optional<TenantTimelineId>> parse_subscription_filter(const v1::SubscribeRequest& request) {
-  if (request.tenant_id().empty() && request.timeline_id().empty()) return std::nullopt;
-  HELIUM_ASSIGN(const TenantTimelineId id, parse_timeline_fields(request.tenant_id(), request.timeline_id()));
-  return id;
+Result<TenantTimelineId> parse_subscription_filter(const v1::SubscribeRequest& request) {
+  if (!request.timeline_id().empty()) return parse_timeline_fields(request.tenant_id(), request.timeline_id());
+  HELIUM_ASSIGN(const TenantId tenant, parse_id_field<TenantId>("tenant id", request.tenant_id()));
+  return TenantTimelineId{tenant, {}};
 }
 
-v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId>& filter) {
+v1::SubscribeRequest make_subscribe_request(const TenantTimelineId& filter) {
   v1::SubscribeRequest request;
-  if (filter) {
-    request.set_tenant_id(id_bytes(filter->tenant));
-    request.set_timeline_id(id_bytes(filter->timeline));
-  }
+  request.set_tenant_id(id_bytes(filter.tenant));
+  if (filter.timeline.is_valid()) request.set_timeline_id(id_bytes(filter.timeline));
   return request;
 }
 

@@ -17,10 +17,9 @@ v1::TimelineProgress to_message(const TimelineProgress& progress);
 // exceeds 255 bytes.
 Result<TimelineProgress> from_message(const v1::TimelineProgress& message);
 
-// Returns the timeline that a subscription is limited to, or nullopt for all timelines. Malformed ids give kInvalid.
-Result<std::optional<TenantTimelineId>> parse_subscription_filter(const v1::SubscribeRequest& request);
-// Builds the request for a subscription to one timeline, or to all timelines if `filter` is nullopt.
-v1::SubscribeRequest make_subscribe_request(const std::optional<TenantTimelineId>& filter);
+// Convert the id in a request, which may lack the timeline. Malformed ids give kInvalid.
+Result<TenantTimelineId> parse_subscription_filter(const v1::SubscribeRequest& request);
+v1::SubscribeRequest make_subscribe_request(const TenantTimelineId& filter);
 
 // Redirects gRPC's log to Helium's log at debug level. Otherwise gRPC would write to stderr in its own format.
 // It also stops Debian's build of Abseil from recording the order of all locks, which is slow. Idempotent.

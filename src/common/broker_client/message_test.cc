@@ -53,8 +53,8 @@ TEST(BrokerMessage, LimitsAnAddressTo255Bytes) {
 
 TEST(BrokerMessage, ASubscriptionFilterSurvivesARoundTrip) {
   const TenantTimelineId id = sample_progress().id;
-  EXPECT_EQ(parse_subscription_filter(make_subscribe_request(id)).value().value(), id);
-  EXPECT_FALSE(parse_subscription_filter(make_subscribe_request(std::nullopt)).value().has_value());
+  EXPECT_EQ(parse_subscription_filter(make_subscribe_request(id)).value(), id);
+  EXPECT_EQ(parse_subscription_filter(make_subscribe_request({id.tenant, {}})), (TenantTimelineId{id.tenant, {}}));
 }
 
 }  // namespace

@@ -34,21 +34,19 @@ Result<std::unique_ptr<Tenants>> Tenants::open(TenantsOptions options) {
   options.templates = std::make_shared<ProjectTemplates>(options.data_dir, options.store);
   options.timeline.maintenance_set = std::make_shared<MaintenanceSet>();
   std::unique_ptr<Tenants> tenants(new Tenants(std::move(options)));
+  if (const auto& address = tenants->options_.broker)
+    tenants->broker_ =
+        std::make_unique<broker::BrokerClient>(*address, std::bind_front(&Tenants::on_progress, tenants.get()));
   HELIUM_TRY(tenants->load());
   tenants->secondaries_->start();
   tenants->maintenance_ = std::make_unique<Maintenance>(*tenants);
-  if (tenants->options_.broker) {
-    tenants->broker_ = std::make_unique<broker::BrokerClient>(*tenants->options_.broker);
-    tenants->broker_->subscribe(
-        std::nullopt, [raw = tenants.get()](const broker::TimelineProgress& progress) { raw->on_progress(progress); });
-  }
   return tenants;
 }
 
 Tenants::~Tenants() { stop(); }
 
 void Tenants::stop() {
-  broker_.reset();  // No broker updates arrive after this.
+  if (broker_) broker_->stop();  // No broker updates arrive after this.
   maintenance_.reset();
   secondaries_->stop();
   for (const auto& tenant : tenants()) tenant->stop();
@@ -74,6 +72,8 @@ Status Tenants::load() {
   if (found.size() > kLoadedAtStartMax) {
     const MutexLock lock(mutex_);
     unloaded_.swap(found);
+    for (const TenantId& id : unloaded_)
+      if (broker_) broker_->subscribe({id, {}});
   }
   for (const TenantId& id : found) HELIUM_TRY(add(id));
   return {};
@@ -129,6 +129,7 @@ std::shared_ptr<Tenant> Tenants::construct(const TenantId& id, Tenant::AttachMod
     const MutexLock lock(mutex_);
     being_added_.insert(id);
   }
+  if (broker_) broker_->subscribe({id, {}});
   // Without the secondary's files the tenant is only slower, so an error here does not stop the attach.
   if (Status moved = secondaries_->hand_over(id, Tenant::dir(options_, id) / layer::TenantStore::kWarmDir); !moved)
     log::warn("could not take over the files of the secondary", {{"tenant", id}, {"error", moved.error()}});
@@ -160,6 +161,7 @@ Status Tenants::remove(const TenantId& id) {
     const MutexLock lock(mutex_);
     tenants_.erase(id);
   }
+  if (broker_) broker_->unsubscribe({id, {}});
   HELIUM_TRY(disk.sync_dir(dir.parent_path()));
   log::info("tenant was removed from this pageserver", {{"tenant", id}});
   return disk.remove_tree(deleted_dir);
