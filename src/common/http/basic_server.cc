@@ -398,7 +398,7 @@ class BasicServer::Impl {
       if (!exchange.parser.is_done()) return std::nullopt;
       exchange.request->body = std::move(exchange.parser.get().body());
       Response response = options_.handler(*exchange.request);
-      exchange.is_last = !limits_.allow_keep_alive || !exchange.parser.keep_alive();
+      exchange.is_last = !exchange.parser.keep_alive();
       return response;
     } catch (const std::exception& exception) {
       log::error("an HTTP handler threw an exception", {{"error", exception.what()}});

@@ -40,8 +40,7 @@ struct Limits {
   Timeout transfer_timeout = std::chrono::seconds(30);
   // The time for which a client may send or receive nothing during a transfer.
   Timeout idle_timeout = std::chrono::seconds(30);
-  bool allow_keep_alive = true;  // If false, each connection serves one request.
-  bool allow_chunked = true;     // If false, a request with a Transfer-Encoding is rejected with 411.
+  bool allow_chunked = true;  // If false, a request with a Transfer-Encoding is rejected with 411.
 };
 
 class BasicServer {

@@ -1,9 +1,14 @@
 #include "common/http/client.h"
 
 #include <fcntl.h>
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <fmt/format.h>
 #include <sys/socket.h>
 
+#include <atomic>
 #include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
@@ -19,6 +24,7 @@
 #include "common/io/unix_socket.h"
 #include "common/base/text/json_depth.h"
 #include "common/base/text/json.h"
+#include "common/auth/idle_channels.h"
 
 namespace helium::http {
 namespace {
@@ -32,11 +38,11 @@ constexpr uint64_t kMaxTrustedBodyBytes = 1 << 30;
 constexpr uint64_t kMaxUntrustedBodyBytes = 16 << 20;
 
 std::string format_headers(const auth::ClientToken& pass, std::string_view method, const std::string& path,
-                           size_t body_bytes) {
+                           size_t body_bytes, bool stays_open = false) {
   // The Host header is always localhost, because a server accepts only its own host names (see browser_guard.h), and
   // may not know the name under which it is advertised.
-  std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", method,
-                                    percent_encode(path, "-._~/?&=:%"));
+  std::string headers = fmt::format("{} {} HTTP/1.1\r\nHost: localhost\r\nConnection: {}\r\n", method,
+                                    percent_encode(path, "-._~/?&=:%"), stays_open ? "keep-alive" : "close");
   if (!pass.token.empty()) headers += fmt::format("Authorization: Bearer {}\r\n", pass.token);
   if (const ClusterIdentity& cluster = own_cluster(); cluster.is_known()) {
     headers +=
@@ -107,10 +113,10 @@ Result<Fd> connect_to_socket(const std::filesystem::path& path, const auth::Clie
 }
 
 Result<Response> exchange_on(auth::Channel& channel, const auth::ClientToken& pass, std::string_view method,
-                             const std::string& path, const std::string& body, Timeout timeout,
-                             uint64_t max_body_bytes) {
+                             const std::string& path, const std::string& body, Timeout timeout, uint64_t max_body_bytes,
+                             bool stays_open = false) {
   set_send_timeout(channel.fd(), timeout);
-  const std::string headers = format_headers(pass, method, path, body.size());
+  const std::string headers = format_headers(pass, method, path, body.size(), stays_open);
   if (const Status sent = channel.send_all({as_bytes(headers), as_bytes(body)}); !sent)
     return fail(ErrorCode::kUnavailable, sent.error().message);
   // A hostile server could otherwise keep the caller waiting for ever, by sending one byte at a time.
@@ -126,8 +132,10 @@ Result<Response> exchange_on(auth::Channel& channel, const auth::ClientToken& pa
   return response;
 }
 
-Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
-                                  const std::string& path, const std::string& body, Timeout timeout) {
+// It is never destroyed, because threads may still use it after main() returns.
+std::atomic<auth::IdleChannels*> idle_connections = nullptr;
+
+Result<auth::Channel> connect_to_server(const auth::ClientToken& pass, const HostPort& server, Timeout timeout) {
   Result<Fd> socket = is_socket_address(server) ? connect_to_socket(server.host, pass)
                                                 : tcp_connect(server, std::min(timeout, kMaxConnectTimeout));
   // Report every failure to connect as kUnavailable, even a timeout. kTimeout would mean that the server may have
@@ -135,10 +143,39 @@ Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort&
   if (!socket) return fail(ErrorCode::kUnavailable, socket.error().message);
   auth::Channel channel(std::move(*socket));
   if (!is_socket_address(server)) HELIUM_TRY(auth::check_server(channel, server, pass, timeout));
+  return channel;
+}
+
+Result<Response> send_and_receive(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
+                                  const std::string& path, const std::string& body, Timeout timeout,
+                                  ConnectionUse connection) {
+  auth::IdleChannels* const idle =
+      method == "GET" || connection == ConnectionUse::kMayReuse ? idle_connections.load() : nullptr;
   const bool is_trusted = pass.server_uid == ::geteuid() || pass.server_uid == uid_t{0} ||
                           (!pass.server_uid && path != "/v1/status" && !is_socket_address(server));
-  return exchange_on(channel, pass, method, path, body, timeout,
-                     is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes);
+  const auto exchange = [&](auth::Channel& channel) {
+    const bool stays_open = idle != nullptr && channel.is_encrypted();
+    Result<Response> response = exchange_on(channel, pass, method, path, body, timeout,
+                                            is_trusted ? kMaxTrustedBodyBytes : kMaxUntrustedBodyBytes, stays_open);
+    if (stays_open && response && response->status == 200) idle->put(server, std::move(channel));
+    return response;
+  };
+  if (std::optional<auth::Channel> open = idle != nullptr ? idle->take(server) : std::nullopt) {
+    // A node that acknowledges nothing gets as much time as for a new connection.
+    const auto limit = static_cast<unsigned>(kMaxConnectTimeout.count());
+    ::setsockopt(open->fd().get(), IPPROTO_TCP, TCP_USER_TIMEOUT, &limit, sizeof limit);
+    const auto begin = std::chrono::steady_clock::now();
+    Result<Response> response = exchange(*open);
+    if (response || method != "GET") return response;
+    // After an early failure, the server has closed the connection, and a new one may work.
+    if (std::chrono::steady_clock::now() - begin >= std::min(timeout, kMaxConnectTimeout) / 2) {
+      if (int unacknowledged = 0; ::ioctl(open->fd().get(), SIOCOUTQ, &unacknowledged) == 0 && unacknowledged > 0)
+        response.error().code = ErrorCode::kUnavailable;
+      return response;
+    }
+  }
+  HELIUM_ASSIGN(auth::Channel channel, connect_to_server(pass, server, timeout));
+  return exchange(channel);
 }
 
 bool is_success(const Response& response) { return response.status >= 200 && response.status < 300; }
@@ -166,10 +203,11 @@ std::optional<Error> decode_error(const Response& response) {
 
 // Repeats the request if a key rotation has replaced its token meanwhile.
 Result<Response> request_with(auth::ClientToken (*current_token)(), const HostPort& server, std::string_view method,
-                              const std::string& path, const std::string& body, Timeout timeout) {
+                              const std::string& path, const std::string& body, Timeout timeout,
+                              ConnectionUse connection = ConnectionUse::kNew) {
   while (true) {
     const auth::ClientToken pass = current_token();
-    Result<Response> response = request(pass, server, method, path, body, timeout);
+    Result<Response> response = request(pass, server, method, path, body, timeout, connection);
     const bool was_rotated_out = response && response->status == 401 && current_token().token != pass.token;
     if (!was_rotated_out) return response;
   }
@@ -184,14 +222,18 @@ Result<Response> request(const HostPort& server, std::string_view method, const 
   return request_with(auth::own_client_token, server, method, path, json_body, timeout);
 }
 
+// A server closes an idle connection after 5 seconds.
+void keep_connections_open() { idle_connections = new auth::IdleChannels(std::chrono::seconds(3)); }
+
 Result<Response> post_as_operator(const HostPort& server, const std::string& path, const std::string& body,
-                                  Timeout timeout) {
-  return request_with(auth::own_operator_token, server, "POST", path, body, timeout);
+                                  Timeout timeout, ConnectionUse connection) {
+  return request_with(auth::own_operator_token, server, "POST", path, body, timeout, connection);
 }
 
 Result<Response> request(const auth::ClientToken& pass, const HostPort& server, std::string_view method,
-                         const std::string& path, const std::string& json_body, Timeout timeout) {
-  Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout);
+                         const std::string& path, const std::string& json_body, Timeout timeout,
+                         ConnectionUse connection) {
+  Result<Response> response = send_and_receive(pass, server, method, path, json_body, timeout, connection);
   if (response) return response;
   return fail(std::move(response).error().context(fmt::format("{} http://{}{}", method, to_string(server), path)));
 }

@@ -32,7 +32,6 @@ constexpr Limits kManagementLimits{.max_body_bytes = 16 << 20,
                                    .max_idle_workers = 2,
                                    .reserved_workers = 2,
                                    .idle_timeout = std::chrono::seconds(5),
-                                   .allow_keep_alive = false,
                                    .allow_chunked = false};
 
 struct Route {

@@ -37,6 +37,7 @@
 #include "control/merges/merge_runner.h"
 #include "control/state/etcd/replica.h"
 #include "control/api/reconcilers.h"
+#include "common/http/client.h"
 
 namespace helium::api {
 namespace {
@@ -246,6 +247,7 @@ Status serve_cluster() {
 
 Error run_daemon() {
   output_to_log = true;
+  http::keep_connections_open();
   state::Cluster::ignores_invalid_edits = true;
   state::Cluster::on_change = control::publish_changes;
   state::Cluster::documents_for_changes = control::branch_event_documents;

@@ -214,11 +214,15 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
 }
 
 Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
-                         const state::TimelineConfig& timeline) {
+                         const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term) {
   const TenantTimelineId id{tenant, timeline.id};
   const std::vector<uint64_t> members = with_assumed_members(config, timeline).members;
   HELIUM_ASSIGN(const PageserverHistory pageserver, pageserver_history(config, id));
   const std::vector<SafekeeperTimeline> responses = query_safekeepers(config, members, id);
+  if (latest_term != nullptr) {
+    *latest_term = pageserver.latest_term;
+    for (const SafekeeperTimeline& each : responses) *latest_term = std::max(**latest_term, each.term);
+  }
   const HistoryVerdict verdict = evaluate_timeline(config, id, timeline, pageserver, responses);
   if (verdict.kind == HistoryVerdict::Kind::kConsistent) return {};
   if (verdict.kind == HistoryVerdict::Kind::kConflict)

@@ -47,8 +47,9 @@ HistoryVerdict compare_histories(const PageserverHistory& pageserver, std::span<
 // Checks that the next election on the timeline would keep all committed WAL. If a majority of the safekeepers lacks
 // WAL that another safekeeper has, it first makes them catch up. Returns kExists with recovery instructions if
 // committed WAL would be lost, or the error of a failed request to the pageserver.
+// If the pageserver responds, `latest_term` gets the highest term that it or a safekeeper knows.
 Status check_one_history(const state::ClusterConfig& config, const TenantId& tenant,
-                         const state::TimelineConfig& timeline);
+                         const state::TimelineConfig& timeline, std::optional<uint64_t>* latest_term = nullptr);
 
 // Like resolve_now(), but never returns a position before WAL that the pageserver knows to be committed. Returns the
 // errors of resolve_now() and check_one_history().

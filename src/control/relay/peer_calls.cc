@@ -7,50 +7,70 @@
 
 #include "common/auth/transport.h"
 #include "control/node/relay_client.h"
+#include "common/base/threads/thread.h"
 
 namespace helium::relay {
 namespace {
 
-constexpr size_t kIdleConnectionsPerNode = 16;
+// A login uses two streams, and a wake two more.
+constexpr size_t kSparesPerNode = 3;
+constexpr int kOpeningSparesMax = 8;
 constexpr Timeout kPeerConnectTimeout{3000};
 
 }  // namespace
 
-Result<wire::RelayResponse> PeerCalls::call_on(auth::Channel channel, state::NodeId node,
-                                               const wire::RelayRequest& request, Timeout timeout) {
-  Result<wire::RelayResponse> response = node::exchange_with_relay(channel, request, timeout);
-  const MutexLock lock(mutex_);
-  if (!response)
-    idle_.erase(node);  // The other connections have probably ended too.
-  else if (idle_[node].size() < kIdleConnectionsPerNode)
-    idle_[node].push_back(std::move(channel));
-  return response;
+Result<PeerCalls::Exchange> PeerCalls::exchange_on_new(const HostPort& relay, const wire::RelayRequest& request,
+                                                       Timeout timeout) {
+  HELIUM_ASSIGN(auth::Channel channel,
+                auth::connect_to_daemon(relay, auth::own_client_token(), std::min(timeout, kPeerConnectTimeout)));
+  enable_keepalive(channel.fd());
+  HELIUM_ASSIGN(wire::RelayResponse response, node::exchange_with_relay(channel, request, timeout));
+  return Exchange{std::move(channel), std::move(response)};
+}
+
+Result<PeerCalls::Exchange> PeerCalls::exchange(const HostPort& relay, const wire::RelayRequest& request,
+                                                Timeout timeout) {
+  if (std::optional<auth::Channel> open = idle_.take(relay)) {
+    const Result<wire::RelayResponse> response = node::exchange_with_relay(*open, request, timeout);
+    if (response) return Exchange{std::move(*open), *response};
+    idle_.close(relay);  // The other connections have probably ended too.
+    if (response.error().code == ErrorCode::kTimeout) return fail(response.error());
+  }
+  return exchange_on_new(relay, request, timeout);
+}
+
+// A relay waits for long only on a connection that has shown its token, so a spare one asks for an unknown route.
+void PeerCalls::add_spares(const HostPort& relay) {
+  const auto open = [this, relay] {
+    Result<Exchange> done =
+        exchange_on_new(relay, {.kind = wire::RelayKind::kConfirmRoute, .id = "spare"}, kPeerConnectTimeout);
+    if (done && done->response.status != wire::RelayStatus::kRefused) idle_.put(relay, std::move(done->channel));
+    --opening_spares_;
+  };
+  for (size_t spares = idle_.count(relay); spares < kSparesPerNode && opening_spares_ < kOpeningSparesMax; ++spares) {
+    Result<std::thread> thread = start_thread(open);
+    if (!thread) return;
+    ++opening_spares_;
+    thread->detach();
+  }
 }
 
 wire::RelayResponse PeerCalls::call(const state::NodeConfig& node, const wire::RelayRequest& request, Timeout timeout) {
-  const auto unavailable = [&node](const Error& error) {
-    return wire::RelayResponse{wire::RelayStatus::kUnavailable,
-                               fmt::format("node '{}' does not respond: {}", node.name, error.message)};
-  };
-  std::optional<auth::Channel> reused;
-  {
-    const MutexLock lock(mutex_);
-    if (std::vector<auth::Channel>& idle = idle_[node.id]; !idle.empty()) {
-      reused = std::move(idle.back());
-      idle.pop_back();
-    }
-  }
-  if (reused) {
-    const Result<wire::RelayResponse> response = call_on(std::move(*reused), node.id, request, timeout);
-    if (response) return *response;
-    if (response.error().code == ErrorCode::kTimeout) return unavailable(response.error());
-  }
-  Result<auth::Channel> channel = auth::connect_to_daemon(node::relay_address(node), auth::own_client_token(),
-                                                          std::min(timeout, kPeerConnectTimeout));
-  if (!channel) return unavailable(channel.error());
-  enable_keepalive(channel->fd());
-  const Result<wire::RelayResponse> response = call_on(std::move(*channel), node.id, request, timeout);
-  return response ? *response : unavailable(response.error());
+  Result<Exchange> done = exchange(node::relay_address(node), request, timeout);
+  if (!done)
+    return {wire::RelayStatus::kUnavailable,
+            fmt::format("node '{}' does not respond: {}", node.name, done.error().message)};
+  idle_.put(node::relay_address(node), std::move(done->channel));
+  return done->response;
+}
+
+Result<auth::Channel> PeerCalls::open_stream(const state::NodeConfig& node, const wire::RelayRequest& request,
+                                             Timeout timeout) {
+  Result<Exchange> done = exchange(node::relay_address(node), request, timeout);
+  if (done && !wire::is_between_agents(request.kind)) add_spares(node::relay_address(node));
+  if (done && done->response.is_ok()) return std::move(done->channel);
+  return fail(ErrorCode::kUnavailable, fmt::format("could not connect through the relay of node '{}': {}", node.name,
+                                                   done ? done->response.body : done.error().message));
 }
 
 }  // namespace helium::relay

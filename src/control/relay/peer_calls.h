@@ -3,13 +3,14 @@
 
 #pragma once
 
-#include <map>
+#include <atomic>
 #include <vector>
 
 #include "common/auth/channel.h"
 #include "common/base/threads/mutex.h"
 #include "common/wire/relay/relay.h"
 #include "control/state/nodes.h"
+#include "common/auth/idle_channels.h"
 
 namespace helium::relay {
 
@@ -17,13 +18,21 @@ class PeerCalls {
  public:
   // The status is kUnavailable if no response arrives within `timeout`. The request may be sent twice.
   wire::RelayResponse call(const state::NodeConfig& node, const wire::RelayRequest& request, Timeout timeout);
+  // Returns a connection on which the relay has accepted a request for a stream, or kUnavailable. A thread then opens a
+  // spare one for the next stream, so this object must exist until the process ends.
+  Result<auth::Channel> open_stream(const state::NodeConfig& node, const wire::RelayRequest& request, Timeout timeout);
 
  private:
-  Result<wire::RelayResponse> call_on(auth::Channel channel, state::NodeId node, const wire::RelayRequest& request,
-                                      Timeout timeout);
+  struct Exchange {
+    auth::Channel channel;
+    wire::RelayResponse response;
+  };
+  static Result<Exchange> exchange_on_new(const HostPort& relay, const wire::RelayRequest& request, Timeout timeout);
+  Result<Exchange> exchange(const HostPort& relay, const wire::RelayRequest& request, Timeout timeout);
+  void add_spares(const HostPort& relay);
 
-  Mutex mutex_;
-  std::map<state::NodeId, std::vector<auth::Channel>> idle_ GUARDED_BY(mutex_);
+  auth::IdleChannels idle_{std::chrono::seconds(55)};
+  std::atomic<int> opening_spares_ = 0;
 };
 
 }  // namespace helium::relay

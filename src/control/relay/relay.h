@@ -45,7 +45,7 @@ class Relay {
   // These functions are in relay_streams.cc.
   void serve_stream(auth::Channel& client, const wire::RelayRequest& request, Origin origin);
   void serve_link_or_session(auth::Channel& client, const wire::RelayRequest& request, Origin origin);
-  Result<auth::Channel> connect_to(state::NodeId node, const wire::RelayRequest& request) const;
+  Result<auth::Channel> connect_to(state::NodeId node, const wire::RelayRequest& request);
   Result<Fd> connect_locally(const wire::RelayRequest& request) const;
   Status check_target(const OpenStreams::Target& target, Origin origin) const;
 

@@ -71,7 +71,7 @@ Result<Fd> Relay::connect_locally(const wire::RelayRequest& request) const {
   return connect_in(sockets, std::filesystem::path(wire::kAgentHttpSocket).filename().string());
 }
 
-Result<auth::Channel> Relay::connect_to(state::NodeId node, const wire::RelayRequest& request) const {
+Result<auth::Channel> Relay::connect_to(state::NodeId node, const wire::RelayRequest& request) {
   if (node == nodes_.own()) {
     HELIUM_ASSIGN(Fd socket, connect_locally(request));
     ::fcntl(socket.get(), F_SETFL, 0);  // Make the socket blocking.
@@ -79,7 +79,7 @@ Result<auth::Channel> Relay::connect_to(state::NodeId node, const wire::RelayReq
   }
   const std::optional<state::NodeConfig> peer = nodes_.find(node);
   if (!peer) return fail(ErrorCode::kUnavailable, "the endpoint's node is not in the cluster");
-  return node::open_relay_stream(*peer, request, kStreamConnectTimeout);
+  return peers_.open_stream(*peer, request, kStreamConnectTimeout);
 }
 
 Status Relay::check_target(const OpenStreams::Target& target, Origin origin) const {

@@ -53,8 +53,8 @@ Error node_outage(const state::NodeConfig& node, std::string detail) {
 
 Result<ComputeReply> post_compute_order(const state::NodeConfig& node, const HostPort& address,
                                         const ComputeOrder& order, Timeout timeout) {
-  const Result<std::string> body =
-      http::expect_ok(http::post_as_operator(address, kComputeOrderPath, node::encode_message(order), timeout));
+  const Result<std::string> body = http::expect_ok(http::post_as_operator(
+      address, kComputeOrderPath, node::encode_message(order), timeout, http::ConnectionUse::kMayReuse));
   silent_nodes.record(node.id, body || body.error().code != ErrorCode::kTimeout);
   if (!body) return fail(node_outage(node, body.error().description()));
   return decode_compute_reply(*body);
@@ -115,7 +115,7 @@ Result<ComputeReply> list_computes_on(const state::Cluster& cluster, const state
 }
 
 Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
-                                       const std::vector<std::string>& flags) {
+                                       const std::vector<std::string>& flags, std::optional<uint64_t> latest_term) {
   HELIUM_TRY(stop_frozen_before_launch(cluster, endpoint));
   drop_stale_role_caches(cluster, endpoint);
   const state::NodeId node = node_of(cluster.config, endpoint);
@@ -131,7 +131,7 @@ Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endp
     HELIUM_ASSIGN(order.system_settings, stored_system_settings(cluster, endpoint.name));
   }
   HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
-  HELIUM_ASSIGN(order.start_number, choose_start_number(cluster, endpoint, last));
+  HELIUM_ASSIGN(order.start_number, choose_start_number(cluster, endpoint, last, latest_term));
   if (cluster.config.auth) {
     HELIUM_ASSIGN(const auth::Keyring keys, state::open_keys(cluster));
     order.credentials =

@@ -13,7 +13,9 @@ inline std::string compute_credentials_name(const std::string& name) { return "e
 // Returns the claims of the token with which the endpoint runs on a node.
 auth::Claims compute_claims(const Endpoint& endpoint, uint64_t start_number, state::NodeId node = 0);
 // Returns a new start number that is higher than `highest_known`, and than that of every earlier primary.
-Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known);
+// It asks storage for the latest term of the timeline, unless the caller has just done so.
+Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known,
+                                     std::optional<uint64_t> latest_term);
 // Returns a new start number above `highest_known`, after storing it in the state. Only the leader can do that.
 Result<uint64_t> commit_next_start_number(const state::Cluster& cluster, uint64_t highest_known);
 // Adds the password of cloud_admin for the endpoint's TCP port to the user's password file. Prints errors as warnings.

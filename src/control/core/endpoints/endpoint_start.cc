@@ -58,7 +58,8 @@ Status prepare_timeline(state::Cluster& cluster, const Endpoint& endpoint) {
 }
 
 // Refuses to start an endpoint on state that was restored from an older copy (docs/concepts/restored-state.md).
-Status check_state_is_current(const state::Cluster& cluster, const Endpoint& endpoint) {
+Status check_state_is_current(const state::Cluster& cluster, const Endpoint& endpoint,
+                              std::optional<uint64_t>& latest_term) {
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
   const TimelineId last_timeline =
@@ -78,7 +79,7 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
             "to give the branch its newest data.",
             endpoint.branch_name));
   }
-  Status checked = clients::check_one_history(cluster.config, endpoint.tenant, timeline);
+  Status checked = clients::check_one_history(cluster.config, endpoint.tenant, timeline, &latest_term);
   // Only a history conflict (kExists) prevents the start. After any other error, such as unreachable storage, the agent
   // starts anyway, and either waits for storage or reports the error itself.
   if (checked || checked.error().code != ErrorCode::kExists) return {};
@@ -267,7 +268,8 @@ Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& reques
     print_line("Starting new endpoint {} (PostgreSQL v{}) on timeline {} ...", endpoint.name, endpoint.pg_version,
                to_string(endpoint.timeline));
   HELIUM_TRY(prepare_timeline(cluster, endpoint));
-  HELIUM_TRY(check_state_is_current(cluster, endpoint));
+  std::optional<uint64_t> latest_term;
+  HELIUM_TRY(check_state_is_current(cluster, endpoint, latest_term));
   launch.takes_over |= !primaries.empty();
   // An agent on another node makes no trial start before it replaces the primary.
   if (launch.takes_over && !is_local(cluster.config, endpoint)) HELIUM_TRY(check_endpoint_settings(cluster, endpoint));
@@ -278,8 +280,8 @@ Result<bool> launch_stopped(state::Cluster& cluster, const LaunchRequest& reques
   HELIUM_TRY(stop_starting_primaries(cluster, endpoint, primaries));
   const bool has_running_primary = std::ranges::any_of(
       primaries, [](const RunningPrimary& primary) { return primary.state != ComputeState::kStarting; });
-  HELIUM_ASSIGN(launch.compute,
-                launch_compute(cluster, endpoint, has_running_primary, agent_flags(request.cache_options)));
+  HELIUM_ASSIGN(launch.compute, launch_compute(cluster, endpoint, has_running_primary,
+                                               agent_flags(request.cache_options), latest_term));
   return true;
 }
 

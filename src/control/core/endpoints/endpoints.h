@@ -186,8 +186,9 @@ struct LaunchedCompute {
   Fd cancel_pipe;
   Fd ready_pipe;
 };
+// choose_start_number() explains `latest_term`.
 Result<LaunchedCompute> launch_compute(const state::Cluster& cluster, const Endpoint& endpoint, bool takes_over,
-                                       const std::vector<std::string>& flags = {});
+                                       const std::vector<std::string>& flags, std::optional<uint64_t> latest_term);
 // If the disk has no space for the registration and the log, removes the stopped endpoint's saved cache and prints a
 // message.
 void free_space_for_launch(const state::Cluster& cluster, const Endpoint& endpoint);
