@@ -144,9 +144,9 @@ Status advance_sequences(Session& session, const std::vector<SequenceValue>& wan
       if (const std::optional<int64_t> calls = count_calls_to(value, *sequence)) {
         HELIUM_ASSIGN(
             const Row got,
-            session.query_one(
-                "SELECT bool_or(value = $3::bigint AND call = $2::bigint) FROM (SELECT generate_series(1, $2::bigint) AS call, nextval($1::regclass) AS value) calls",
-                {quoted_name(relation), std::to_string(*calls), std::to_string(value.last_value)}));
+            session.query_one("SELECT bool_or(ARRAY[call, nextval($1::regclass)] = ARRAY[$2::bigint, $3::bigint]) "
+                              "FROM (SELECT generate_series(1, $2::bigint) AS call) calls",
+                              {quoted_name(relation), std::to_string(*calls), std::to_string(value.last_value)}));
         if (!got.boolean(0))
           return fail(ErrorCode::kTimeout, "they took the same values of " + relation.display_name());
       } else {
