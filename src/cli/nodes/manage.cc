@@ -149,8 +149,8 @@ Status request_renewal(const state::Cluster& cluster, const state::NodeConfig& n
 
 Status check_has_network(const state::Cluster& cluster) {
   if (cluster.config.has_network()) return {};
-  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and its node has no address",
-              "Run 'helium cluster enable' to give it one.");
+  return fail(ErrorCode::kInvalid, "this cluster runs on one machine, and has no nodes with an address",
+              "Run 'helium cluster enable' to give this machine one.");
 }
 
 nlohmann::json nodes_as_json(const api::NodeOverview& overview) {

@@ -119,7 +119,7 @@ def test_an_upgrade_replaces_the_daemons_and_the_service_but_keeps_sessions(make
                 helium("restart", "--keep-endpoints")
                 session.commit()
                 assert session.execute("TABLE t").fetchall() == [(1,)]
-            assert len(daemons()) == len(before) == 7
+            assert len(daemons()) == len(before) == 8
             wait_until(lambda: not any(map(pid_alive, before)), 60)
             wait_until(lambda: os.readlink(f"/proc/{service.pid}/exe") == str(program), 60)
             after = daemons()
