@@ -106,10 +106,10 @@ foreach(component
     proxy/postgrest proxy
     diff/file diff/merge_report diff/base diff/schema diff/rows diff/row_read diff/merge
     diff
-    control/limits
-    control/state control/node control/clients control/backup control/core control/jobs control/people control/restore
+    node/limits
+    control/state control/records node/endpoints node/daemons control/clients control/backup control/core control/jobs control/people control/restore
     control/merges control/mcp
-    control/nodes control/relay control/node_agent control/placement control/controller
+    control/nodes node/relay node/supervisor control/placement control/controller
     control/api
     cli)
   add_subdirectory(src/${component})

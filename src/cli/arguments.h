@@ -10,6 +10,7 @@
 
 #include "cli/commands/commands.h"
 #include "cli/relative_time.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

@@ -2,6 +2,7 @@
 #include "cli/arguments.h"
 #include "cli/commands/systemd.h"
 #include "cli/settings/config_commands.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

@@ -2,6 +2,9 @@
 #include "cli/arguments.h"
 #include "cli/nodes/node_commands.h"
 #include "control/clients/timelines.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

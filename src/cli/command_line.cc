@@ -6,17 +6,17 @@
 #include "cli/changes/diff_command.h"
 #include "cli/changes/merge_commands.h"
 #include "cli/colour.h"
+#include "cli/commands/backup.h"
 #include "cli/nodes/leader_commands.h"
 #include "cli/nodes/local_node.h"
 #include "cli/projects/masking_commands.h"
 #include "cli/projects/project_commands.h"
 #include "cli/settings/config_commands.h"
-#include "control/node/leader/remote_command.h"
-#include "control/state/suggest.h"
-#include "control/core/endpoints/routes.h"
-#include "control/core/webhooks/events.h"
 #include "common/base/output.h"
-#include "cli/commands/backup.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/webhooks/events.h"
+#include "control/state/suggest.h"
+#include "node/daemons/leader/remote_command.h"
 
 namespace helium::cli {
 namespace {
@@ -149,7 +149,7 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 }  // namespace
 
 int run(int argc, char** argv) {
-  state::Cluster::on_change = control::publish_changes;
+  state::Cluster::on_change = control::write_derived_files;
   state::Cluster::documents_for_changes = control::branch_event_documents;
   CommandLine line;
   line.app.set_help_flag("-h,--help,--help-all", "Print an overview, or with --help-all this text, and exit.");

@@ -1,6 +1,7 @@
 """Checks the rules of docs/internals/style.md about the source tree that neither the compiler nor the linker checks."""
 
 import collections
+import graphlib
 import posixpath
 import re
 
@@ -36,11 +37,21 @@ def test_services_include_only_their_own_and_common_headers():
         if not path.startswith("src/") or is_test_code(path):
             continue
         service = path.split("/")[1]
-        allowed = {"common", service} | ({"control"} if service == "cli" else set())
+        allowed = {"common", service} | ({"control", "node"} if service in ("cli", "control") else set())
         violations += [f"{path} includes {header}" for header in re.findall(r'^#include "(.*)"', text, re.M)
                        if header.split("/")[0] not in allowed and not header.endswith(".pb.h")
+                       and not (service == "node" and header.startswith(("control/state/", "control/records/")))
                        and not (service in ("control", "cli") and header.startswith(("diff/file/", "diff/merge_report/")))]
     assert violations == []
+
+
+def test_the_modules_of_the_control_plane_have_no_include_cycle():
+    """A module is a header with its source file."""
+    modules = graphlib.TopologicalSorter()
+    for path, text in cpp_files().items():
+        if found := re.fullmatch(r"src/((?:control|node)/.*)\.(?:h|cc)", path):
+            modules.add(found[1], *set(re.findall(r'^#include "(.*)\.h"', text, re.M)) - {found[1]})
+    assert list(modules.static_order())  # CycleError names the modules.
 
 
 def test_no_header_opens_a_namespace_for_its_users():

@@ -3,22 +3,22 @@
 #include <nlohmann/json.hpp>
 #include <thread>
 
-#include "common/auth/identity.h"
 #include "cli/arguments.h"
 #include "cli/auth_probe.h"
 #include "cli/nodes/local_node.h"
 #include "cli/text.h"
+#include "common/auth/identity.h"
 #include "common/base/failpoint.h"
-#include "control/core/computes/remote_computes.h"
+#include "common/base/output.h"
+#include "control/clients/timelines.h"
+#include "control/core/computes/node_calls.h"
+#include "control/nodes/orders.h"
+#include "control/records/error_codes.h"
 #include "control/state/keys.h"
 #include "control/state/names.h"
-#include "common/base/output.h"
-#include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/error_codes.h"
-#include "control/clients/timelines.h"
-#include "control/nodes/orders.h"
 #include "control/state/work_lock.h"
-#include "control/node/leader/etcd_trust.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/leader/etcd_trust.h"
 
 namespace helium::cli {
 namespace {

@@ -18,10 +18,11 @@
 #include "control/backup/state_object.h"
 #include "control/backup/state_upload.h"
 #include "control/clients/timelines.h"
-#include "control/node/front.h"
 #include "control/restore/branch_recovery.h"
 #include "control/restore/cluster_restore.h"
 #include "control/state/etcd/replica.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -1,6 +1,7 @@
 #include "cli/commands/changes.h"
 
 #include "common/base/output.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/people/audit_log.h"
 #include "control/people/users.h"

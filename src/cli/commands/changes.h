@@ -4,11 +4,11 @@
 
 #include <string>
 
-#include "control/clients/storage_api.h"
+#include "control/clients/branch_point.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/command_operations.h"
-#include "control/clients/branch_point.h"
+#include "control/placement/plan.h"
 
 namespace helium::cli {
 

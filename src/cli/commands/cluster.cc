@@ -2,39 +2,41 @@
 
 #include <fmt/format.h>
 
-#include "cli/commands/object_store.h"
+#include "cli/commands/backup.h"
 #include "cli/commands/commands.h"
+#include "cli/commands/object_store.h"
 #include "cli/commands/transfer.h"
-#include "control/core/computes/saved_assignments.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/node/leader/etcd_member.h"
-#include "control/node/front.h"
-#include "control/node/node_orders.h"
-#include "control/node/relay_daemons.h"
-#include "control/node/node_marker.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/keys.h"
+#include "cli/settings/config_commands.h"
 #include "common/base/output.h"
-#include "common/process/ports.h"
-#include "control/core/catalog/catalog.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/operations/migration.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
-#include "control/state/postgres_builds.h"
-#include "control/clients/load_status.h"
-#include "control/clients/history_check.h"
-#include "control/clients/timelines.h"
 #include "common/object_store/open_store.h"
-#include "control/state/state_files.h"
-#include "control/state/work_lock.h"
-#include "control/core/operations/command_operations.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "cli/commands/backup.h"
+#include "common/process/ports.h"
 #include "control/backup/restore_record.h"
-#include "control/core/units/local_limits.h"
-#include "control/core/units/isolation.h"
-#include "cli/settings/config_commands.h"
+#include "control/clients/history_check.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/core/branch_rules.h"
+#include "control/core/catalog/catalog.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/operations/command_operations.h"
+#include "control/core/operations/migration.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/keys.h"
+#include "control/state/postgres_builds.h"
+#include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/node_marker.h"
+#include "node/daemons/node_orders.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/local_limits.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::cli {
 namespace {
@@ -210,8 +212,8 @@ Status init_cluster(InitOptions options) {
   HELIUM_TRY(check_new_certificate(config.proxy));
   if (options.isolation == "tenants" || (options.isolation.empty() && cluster.dir() == state::packaged_cluster_dir()))
     config.isolation.enabled = config.compute_limits.enabled = config.postgres.superuser = true;
-  Status supported = control::check_isolation_supported(config, cluster.dir());
-  if (supported) supported = control::check_limits_supported(config);
+  Status supported = node::check_isolation_supported(config, cluster.dir());
+  if (supported) supported = node::check_limits_supported(config);
   if (!supported && config.isolation.enabled)
     supported.error().hint =
         "docs/operations/isolation.md lists the requirements. To run without sandboxes, use '--isolation none'.";
@@ -322,13 +324,13 @@ Status stop_cluster(node::StopMode mode) {
   HELIUM_TRY(node::stop_daemons(front, mode));
   HELIUM_TRY(node::stop_etcd(cluster, mode));
   if (mode == node::StopMode::kFast) {
-    for (const control::Endpoint& endpoint : control::running_among(cluster, control::local_endpoints(cluster)))
+    for (const control::Endpoint& endpoint : control::running_among(cluster, node::local_endpoints(cluster)))
       (void)control::save_observed_catalog(cluster, endpoint);
   }
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
   HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kExclusive));
   HELIUM_TRY(cluster.load());
-  const std::vector<control::Endpoint> endpoints = control::local_endpoints(cluster);
+  const std::vector<control::Endpoint> endpoints = node::local_endpoints(cluster);
   const std::vector<control::Endpoint> running = control::running_among(cluster, endpoints);
   Status computes = control::stop_computes(cluster, endpoints, mode,
                                            mode == node::StopMode::kFast ? kFastStopTimeout : kImmediateStopTimeout);

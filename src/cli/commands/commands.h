@@ -10,10 +10,11 @@
 #include <vector>
 
 #include "common/base/result.h"
-#include "control/state/config.h"
-#include "control/core/endpoints/endpoint_start.h"
 #include "control/clients/branch_point.h"
+#include "control/core/endpoints/endpoint_start.h"
 #include "control/core/safekeeper_change.h"
+#include "control/state/config.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

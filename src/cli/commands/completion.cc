@@ -7,6 +7,8 @@
 #include "cli/projects/project_commands.h"
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::cli {
 namespace {

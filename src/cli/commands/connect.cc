@@ -10,17 +10,19 @@
 #include "cli/arguments.h"
 #include "cli/commands/backup.h"
 #include "cli/psql_session.h"
-#include "common/base/text/percent_encoding.h"
-#include "control/core/computes/endpoint_sockets.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/state/etcd/replica.h"
-#include "control/state/keys.h"
-#include "control/state/names.h"
 #include "common/base/output.h"
-#include "control/core/branch_rules.h"
+#include "common/base/text/json.h"
+#include "common/base/text/percent_encoding.h"
 #include "common/io/durable_file.h"
 #include "control/clients/timelines.h"
-#include "common/base/text/json.h"
+#include "control/core/branch_rules.h"
+#include "control/core/computes/endpoint_sockets.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/names.h"
+#include "node/endpoints/agents.h"
 
 namespace helium::cli {
 namespace {
@@ -165,7 +167,7 @@ Status print_connection_string(const ConnectTarget& target, const std::string& d
     print_progress("This URI works only on node '{}', where the endpoint runs now. 'helium branch connection-string' "
                    "prints one that works on all nodes.",
                    control::node_name_of(cluster.config, endpoint));
-  print_line("{}", control::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
+  print_line("{}", node::direct_uri(cluster, with_current_port(cluster, endpoint), user, uri_part(database)));
   return {};
 }
 

@@ -2,38 +2,41 @@
 
 #include <sys/resource.h>
 
-#include "common/base/quantity.h"
 #include "cli/arguments.h"
-#include "cli/colour.h"
 #include "cli/auth_probe.h"
+#include "cli/colour.h"
+#include "cli/commands/backup.h"
 #include "cli/nodes/local_node.h"
-#include "control/api/console/node_overview.h"
 #include "cli/running_computes.h"
-#include "control/node/disk_reserve.h"
-#include "control/node/front.h"
-#include "control/state/keys.h"
-#include "control/state/branch_records.h"
 #include "common/base/output.h"
-#include "control/state/pgpass.h"
-#include "common/process/ports.h"
-#include "control/core/operations/stale_deletion.h"
+#include "common/base/quantity.h"
+#include "common/base/text/json.h"
 #include "common/io/pg_distribution.h"
-#include "control/state/postgres_builds.h"
 #include "common/io/privileges.h"
-#include "control/clients/load_status.h"
+#include "common/object_store/open_store.h"
+#include "common/process/ports.h"
+#include "control/api/console/node_overview.h"
+#include "control/backup/restore_record.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
 #include "control/clients/recovery_point.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
-#include "common/object_store/open_store.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "cli/commands/backup.h"
-#include "control/backup/restore_record.h"
-#include "control/core/units/local_limits.h"
-#include "control/core/units/isolation.h"
-#include "control/core/frozen/frozen_records.h"
-#include "common/base/text/json.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/operations/stale_deletion.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/branch_records.h"
+#include "control/state/pgpass.h"
+#include "control/state/postgres_builds.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/disk_reserve.h"
+#include "node/daemons/front.h"
+#include "node/endpoints/frozen_records.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -96,11 +99,11 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
   const bool runs_endpoints =
       config.runs_role(state::NodeRole::kCompute) || config.runs_role(state::NodeRole::kControl);
   if (config.isolation.enabled && runs_endpoints &&
-      findings.check(control::check_isolation_supported(config, cluster.dir())))
+      findings.check(node::check_isolation_supported(config, cluster.dir())))
     findings.ok("each endpoint runs in its own sandbox");
-  if (!config.compute_limits.enabled || !runs_endpoints || !findings.check(control::check_limits_supported(config)))
+  if (!config.compute_limits.enabled || !runs_endpoints || !findings.check(node::check_limits_supported(config)))
     return;
-  const Result<limits::MachineLoad> load = control::measure_own_machine(cluster);
+  const Result<limits::MachineLoad> load = node::measure_own_machine(cluster);
   if (!findings.check(load)) return;
   findings.ok(fmt::format("endpoints may use {} of memory, of which {} is guaranteed to running endpoints",
                           format_size(load->capacity.memory_bytes),
@@ -118,7 +121,7 @@ void diagnose_limits(const state::Cluster& cluster, Findings& findings) {
   std::error_code error;
   for (fs::directory_iterator it(cluster.endpoints_dir(), error), end; !error && it != end; it.increment(error)) {
     const std::string name = it->path().filename().string();
-    if (process::running_pid(cluster.endpoint_files(name).pid_file) && !control::is_frozen(cluster, name) &&
+    if (process::running_pid(cluster.endpoint_files(name).pid_file) && !node::is_frozen(cluster, name) &&
         std::ranges::count(load->groups, name, &limits::RunningGroup::endpoint) == 0)
       findings.warning(fmt::format("endpoint {0} runs without limits. Run 'helium endpoint restart {0}'.", name));
   }
@@ -255,7 +258,7 @@ void diagnose_histories(const state::Cluster& cluster, Findings& findings) {
     for (const state::TimelineConfig& timeline : tenant.timelines)
       check_deletion(timeline.id, "branch " + timeline.branch.id);
     for (const state::TimelineConfig& timeline : tenant.timelines) {
-      if (!state::has_outdated_expiry(cluster, timeline.branch)) continue;
+      if (!state::has_outdated_expiry(cluster.dir(), timeline.branch)) continue;
       findings.problem(fmt::format("control.db has an expiry for branch {} that was changed later, so it is ignored. "
                                    "Set 'expires_at' again through the API. See docs/concepts/restored-state.md",
                                    timeline.branch.id));

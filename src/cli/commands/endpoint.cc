@@ -5,22 +5,30 @@
 #include <algorithm>
 #include <map>
 
-#include "common/base/quantity.h"
+#include "cli/commands/changes.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
-#include "control/core/endpoints/endpoint_host.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/state/names.h"
 #include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/base/text/json.h"
 #include "common/process/ports.h"
-#include "control/core/catalog/catalog.h"
-#include "control/core/endpoints/endpoint_start.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "cli/commands/changes.h"
+#include "control/core/branch_rules.h"
+#include "control/core/catalog/catalog.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/endpoint_start.h"
+#include "control/core/endpoints/forced_stop.h"
+#include "control/core/endpoints/ports.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/operations/effects.h"
-#include "control/core/units/local_limits.h"
-#include "common/base/text/json.h"
+#include "control/core/units/size_rules.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/names.h"
+#include "node/daemons/daemons.h"
+#include "node/endpoints/agents.h"
 
 namespace helium::cli {
 namespace {
@@ -393,7 +401,7 @@ Status list_endpoints(const std::string& tenant_id, bool as_json) {
     list.push_back({{"name", endpoint.name},
                     {"address", address},
                     {"http_port", endpoint.http_port},
-                    {"connection_string", control::direct_uri(cluster, endpoint)},
+                    {"connection_string", node::direct_uri(cluster, endpoint)},
                     {"tenant_id", to_string(endpoint.tenant)},
                     {"timeline_id", to_string(endpoint.timeline)},
                     {"branch_name", endpoint.branch_name},

@@ -5,24 +5,23 @@
 #include <cstdlib>
 #include <nlohmann/json.hpp>
 
-#include "common/auth/certificates.h"
-#include "common/base/quantity.h"
-#include "common/base/timestamp.h"
 #include "cli/arguments.h"
 #include "cli/settings/config_commands.h"
 #include "cli/text.h"
-#include "control/node/front.h"
+#include "common/auth/certificates.h"
 #include "common/base/output.h"
+#include "common/base/quantity.h"
+#include "common/base/timestamp.h"
+#include "common/io/durable_file.h"
+#include "control/clients/timelines.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/core/endpoints/routes.h"
 #include "control/people/audit_log.h"
-#include "common/io/durable_file.h"
-#include "control/clients/timelines.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/work_lock.h"
-#include "control/state/state_files.h"
-#include "control/node/local_daemons.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -7,7 +7,7 @@
 #include "control/core/hidden_snapshots.h"
 #include "control/state/notice.h"
 #include "common/base/output.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 
 namespace helium::cli {

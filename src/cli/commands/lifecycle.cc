@@ -3,20 +3,23 @@
 
 #include <algorithm>
 
+#include "cli/commands/changes.h"
 #include "cli/commands/commands.h"
+#include "cli/prompt.h"
+#include "common/base/output.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/core/admin_socket.h"
+#include "control/core/branch_rules.h"
+#include "control/core/computes/frozen_endpoints.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/hidden_snapshots.h"
+#include "control/core/operations/operation_store.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
-#include "common/base/output.h"
-#include "control/core/branch_rules.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/operations/operation_store.h"
-#include "control/clients/pageserver_call.h"
-#include "control/clients/timelines.h"
-#include "cli/commands/changes.h"
-#include "control/core/admin_socket.h"
-#include "control/core/frozen/frozen_endpoints.h"
-#include "cli/prompt.h"
 
 namespace helium::cli {
 namespace {

@@ -4,14 +4,16 @@
 
 #include <ranges>
 
-#include "common/base/daemon.h"
 #include "cli/arguments.h"
 #include "cli/colour.h"
 #include "cli/log_reader.h"
-#include "control/core/computes/saved_assignments.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/node/front.h"
+#include "common/base/daemon.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/names.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::cli {
 namespace {
@@ -40,7 +42,7 @@ std::map<std::string, std::filesystem::path> logs_of(const state::Cluster& clust
 
 Result<std::map<std::string, LogReader>> choose_logs(const state::Cluster& cluster,
                                                      const std::vector<std::string>& names) {
-  const std::vector<control::Endpoint> endpoints = control::local_endpoints(cluster);
+  const std::vector<control::Endpoint> endpoints = node::local_endpoints(cluster);
   const auto logs = logs_of(cluster, endpoints);
   std::map<std::string, LogReader> chosen;
   for (const std::string& requested : names.empty() ? std::vector<std::string>{""} : names) {

@@ -8,11 +8,13 @@
 #include "cli/text.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/operations/migration.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/node/local_daemons.h"
+#include "control/core/operations/migration.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 namespace {

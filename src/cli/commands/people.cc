@@ -6,12 +6,12 @@
 #include "cli/text.h"
 #include "common/base/output.h"
 #include "control/clients/timelines.h"
-#include "control/core/error_codes.h"
-#include "control/node/front.h"
 #include "control/people/audit_log.h"
 #include "control/people/invitations.h"
 #include "control/people/sessions.h"
 #include "control/people/sso.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -6,11 +6,13 @@
 
 #include "cli/commands/commands.h"
 #include "common/base/output.h"
-#include "control/core/endpoints/endpoints.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/frozen/frozen_endpoints.h"
+#include "control/core/computes/frozen_endpoints.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::cli {
 namespace {

@@ -10,11 +10,12 @@
 #include "cli/nodes/local_node.h"
 #include "cli/text.h"
 #include "common/base/output.h"
+#include "common/base/text/json.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/node/node_marker.h"
 #include "control/state/work_lock.h"
-#include "common/base/text/json.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/node_marker.h"
 
 namespace helium::cli {
 namespace {

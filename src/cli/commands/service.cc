@@ -7,12 +7,12 @@
 #include "common/base/daemon.h"
 #include "cli/arguments.h"
 #include "cli/commands/systemd.h"
-#include "control/node/front.h"
+#include "node/daemons/front.h"
 #include "control/state/names.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
 #include "control/state/work_lock.h"
-#include "control/node/local_daemons.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 namespace {

@@ -1,12 +1,13 @@
 // Implements `endpoint status`, which prints an agent's state, cache, storage and backpressure.
 
-#include "common/base/quantity.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
 #include "common/base/output.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/core/endpoints/endpoints.h"
+#include "common/base/quantity.h"
 #include "common/base/text/json.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::cli {
 namespace {

@@ -9,7 +9,7 @@
 
 #include "cli/commands/commands.h"
 #include "common/base/output.h"
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::cli {
 namespace {

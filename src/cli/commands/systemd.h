@@ -2,7 +2,7 @@
 #pragma once
 
 #include "common/base/result.h"
-#include "control/node/daemons.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 

@@ -7,21 +7,21 @@
 #include <nlohmann/json.hpp>
 #include <set>
 
+#include "cli/commands/changes.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
-#include "control/core/hidden_snapshots.h"
-#include "control/state/names.h"
 #include "common/base/output.h"
-#include "control/core/branch_rules.h"
-#include "control/core/catalog/catalog.h"
-#include "control/core/operations/operation_store.h"
 #include "common/io/pg_distribution.h"
-#include "control/state/postgres_builds.h"
 #include "control/clients/placement/choice.h"
-#include "control/clients/load_status.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "cli/commands/changes.h"
+#include "control/core/branch_rules.h"
+#include "control/core/catalog/catalog.h"
+#include "control/core/hidden_snapshots.h"
+#include "control/core/operations/operation_store.h"
+#include "control/placement/plan.h"
+#include "control/state/names.h"
+#include "control/state/postgres_builds.h"
 
 namespace helium::cli {
 namespace {

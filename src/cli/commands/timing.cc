@@ -1,10 +1,11 @@
 // Implements `helium endpoint start --timing`, which prints the lines that the agent and PostgreSQL logged during the
 // start, sorted by time.
 
-#include "common/base/timestamp.h"
 #include "cli/commands/commands.h"
 #include "cli/log_reader.h"
 #include "common/base/output.h"
+#include "common/base/timestamp.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::cli {
 

@@ -10,19 +10,19 @@
 #include <csignal>
 #include <thread>
 
+#include "cli/commands/changes.h"
+#include "common/base/output.h"
+#include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
-#include "control/state/keys.h"
-#include "control/state/notice.h"
-#include "common/base/output.h"
-#include "control/core/catalog/catalog.h"
-#include "common/io/durable_file.h"
 #include "control/clients/imports.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "cli/commands/changes.h"
+#include "control/core/catalog/catalog.h"
+#include "control/placement/plan.h"
+#include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
-#include "control/core/units/isolation.h"
+#include "node/endpoints/launcher.h"
 
 namespace helium::cli {
 namespace {
@@ -66,7 +66,7 @@ Result<std::string> stage_import(const state::Cluster& cluster, const ImportDir&
                                           : process::restricted_environment(),
       .stdout_fd = report.get(),
       .die_with_parent = true};
-  HELIUM_ASSIGN(const pid_t child, control::spawn_transfer(cluster, dir.id.tenant, command));
+  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, dir.id.tenant, command));
   int status = -1;
   while (::waitpid(child, &status, WNOHANG) == 0)
     if (!sleep_unless_interrupted()) ::kill(child, SIGKILL);

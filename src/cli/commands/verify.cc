@@ -9,16 +9,17 @@
 
 #include "cli/commands/commands.h"
 #include "cli/text.h"
-#include "control/state/names.h"
 #include "common/base/output.h"
-#include "control/core/endpoints/endpoints.h"
+#include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/now.h"
-#include "control/clients/pageserver_call.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "common/base/text/json.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/names.h"
 
 namespace helium::cli {
 namespace {

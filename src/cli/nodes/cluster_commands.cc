@@ -13,10 +13,12 @@
 #include "common/base/output.h"
 #include "control/api/console/node_overview.h"
 #include "control/backup/state_upload.h"
-#include "control/node/leader/etcd_member.h"
 #include "control/nodes/releases.h"
+#include "control/state/etcd/external.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_trust.h"
 
 namespace helium::cli {
 namespace {

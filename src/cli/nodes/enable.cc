@@ -12,12 +12,13 @@
 #include "common/auth/node_identity.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/core/endpoints/endpoint_host.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/error_codes.h"
+#include "control/core/computes/node_calls.h"
 #include "control/nodes/node_rules.h"
-#include "control/state/keys.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
 #include "control/state/release.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::cli {
 namespace {

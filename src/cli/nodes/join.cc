@@ -1,6 +1,7 @@
 // Implements `helium node join`.
 
 #include <unistd.h>
+
 #include <list>
 #include <thread>
 
@@ -18,11 +19,13 @@
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/node/leader/etcd_member.h"
-#include "control/node/node_orders.h"
 #include "control/nodes/node_rules.h"
 #include "control/state/etcd/replica.h"
-#include "control/state/keys.h"
+#include "control/state/sqlite/sqlite_record_store.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_trust.h"
+#include "node/daemons/node_orders.h"
 
 namespace helium::cli {
 namespace {
@@ -192,7 +195,7 @@ Status become_control_node(state::Cluster& cluster, const node::JoinResponse& re
   // The member serves reads after it has caught up and the leader has promoted it.
   const auto deadline = std::chrono::steady_clock::now() + 2 * kJoinTimeout;
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
-    const Status copied = state::etcd::catch_up(cluster.dir(), replica);
+    const Status copied = state::catch_up(cluster.dir(), replica);
     if (copied) return cluster.load();
     if (std::chrono::steady_clock::now() > deadline ||
         (has_member && !node::find_daemon(node::etcd_daemon(cluster, *own))))

@@ -11,9 +11,10 @@
 #include <string_view>
 #include <thread>
 
-#include "control/node/leader/remote_command.h"
-#include "control/state/etcd/replica.h"
 #include "common/base/output.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/sqlite/sqlite_record_store.h"
+#include "node/daemons/leader/remote_command.h"
 
 namespace helium::cli {
 namespace {
@@ -70,7 +71,7 @@ Result<std::optional<int>> forward_command(const state::Cluster& cluster, const 
     print_to(stdout, "{}", result->output);
     // The user's next command may read this node's replica. helium_control catches up too, but a moment later.
     if (state::SqliteRecordStore replica; replica.open(cluster.dir() / "control.db", false))
-      (void)state::etcd::catch_up(cluster.dir(), replica);
+      (void)state::catch_up(cluster.dir(), replica);
     return std::optional(result->status);
   }
 }

@@ -5,8 +5,8 @@
 #include "cli/remote/api_command.h"
 #include "cli/remote/contexts.h"
 #include "common/http/client.h"
-#include "control/node/front.h"
-#include "control/node/node_orders.h"
+#include "node/daemons/front.h"
+#include "node/daemons/node_orders.h"
 
 namespace helium::cli {
 namespace {

@@ -11,16 +11,18 @@
 #include "common/http/client.h"
 #include "control/api/console/node_overview.h"
 #include "control/core/computes/compute_moves.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/node/front.h"
-#include "control/node/node_orders.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
 #include "control/nodes/orders.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
 #include "control/state/notice.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/daemons/node_orders.h"
 
 namespace helium::cli {
 namespace {

@@ -16,10 +16,11 @@
 #include "common/base/output.h"
 #include "common/base/quantity.h"
 #include "common/http/client.h"
-#include "control/node/front.h"
-#include "control/node/leadership.h"
-#include "control/node/node_orders.h"
-#include "control/node/restart_messages.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/daemons/leadership.h"
+#include "node/daemons/node_orders.h"
+#include "node/daemons/restart_messages.h"
 
 namespace helium::cli {
 namespace {

@@ -5,7 +5,7 @@
 #include "common/base/output.h"
 #include "common/base/threads/backoff.h"
 #include "control/api/operator_client.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/state/cluster.h"
 #include "common/base/text/json.h"
 

@@ -11,15 +11,17 @@
 #include "common/http/tls.h"
 #include "common/io/durable_file.h"
 #include "common/io/pg_distribution.h"
-#include "control/state/postgres_builds.h"
 #include "common/object_store/open_store.h"
 #include "common/process/ports.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/error_codes.h"
-#include "control/node/front.h"
+#include "control/core/endpoints/registration.h"
+#include "control/records/endpoint.h"
+#include "control/records/error_codes.h"
+#include "control/state/postgres_builds.h"
 #include "control/state/work_lock.h"
-#include "control/core/units/local_limits.h"
-#include "control/core/units/isolation.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -107,8 +109,8 @@ Status check_new_settings(const state::ClusterConfig& before, const state::Clust
   if (affects_proxy) HELIUM_TRY(check_new_certificate(after.proxy));
   if (!after.pageservers.back().disk_budget.empty() && after.object_store == "none")
     return fail(ErrorCode::kInvalid, "disk-budget requires an object store, to which layers can be evicted");
-  if (after.compute_limits != before.compute_limits) HELIUM_TRY(control::check_limits_supported(after));
-  HELIUM_TRY(control::check_isolation_settings(after));
+  if (after.compute_limits != before.compute_limits) HELIUM_TRY(node::check_limits_supported(after));
+  HELIUM_TRY(node::check_isolation_settings(after));
   if (after.s3 != before.s3) HELIUM_TRY(open_store({after.object_store, after.s3}));
   if (after.pg_distrib_dir == before.pg_distrib_dir) return {};
   return check_pg_distrib_dir(after.pg_distrib_dir);

@@ -3,13 +3,18 @@
 #include "cli/prompt.h"
 #include "cli/settings/config_commands.h"
 #include "common/base/output.h"
-#include "control/core/computes/compute_moves.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "control/core/units/isolation.h"
-#include "control/core/units/local_limits.h"
-#include "control/nodes/orders.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/computes/remote_computes.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/endpoints/system_settings.h"
+#include "control/nodes/orders.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "node/daemons/daemons.h"
+#include "node/endpoints/compute_messages.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/local_limits.h"
 
 namespace helium::cli {
 namespace {
@@ -47,8 +52,8 @@ Status stop_endpoints_and_isolate(state::Cluster& cluster) {
   for (const control::Endpoint& endpoint : endpoints) HELIUM_TRY(discard_local_files(cluster, endpoint));
   for (const state::NodeConfig& node : cluster.config.nodes) {  // Ending an assignment tolerates a silent node.
     if (node.id == cluster.config.own_node) continue;
-    HELIUM_ASSIGN(const control::ComputeReply listed, control::list_computes_on(cluster, node, /*is_complete=*/false));
-    if (std::ranges::any_of(listed.computes, &control::ListedCompute::is_running))
+    HELIUM_ASSIGN(const node::ComputeReply listed, control::list_computes_on(cluster, node, /*is_complete=*/false));
+    if (std::ranges::any_of(listed.computes, &node::ListedCompute::is_running))
       return fail(ErrorCode::kUnavailable, fmt::format("node {} still runs an endpoint", node.name),
                   "Run the command again.");
   }
@@ -71,8 +76,8 @@ Status isolate_cluster() {
   if (!cluster.config.isolation.enabled) {
     state::ClusterConfig planned = cluster.config;
     HELIUM_TRY(turn_isolation_on(planned));
-    Status supported = control::check_isolation_supported(planned, cluster.dir());
-    if (supported) supported = control::check_limits_supported(planned);
+    Status supported = node::check_isolation_supported(planned, cluster.dir());
+    if (supported) supported = node::check_limits_supported(planned);
     if (!supported)
       supported.error().hint = "Nothing was changed. docs/operations/isolation.md lists the requirements.";
     HELIUM_TRY(supported);

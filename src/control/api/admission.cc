@@ -1,9 +1,11 @@
 #include "control/api/admission.h"
-#include "control/api/access/authorize.h"
 
+#include "control/api/access/authorize.h"
 #include "control/core/quotas.h"
 #include "control/people/attempt_limiter.h"
 #include "control/people/audit_log.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -15,14 +17,14 @@ TenantId tenant_to_wake(const state::Cluster& cluster, const std::string& id) {
 
 }  // namespace
 
-std::string share_owner(Call& call) {
+std::string share_owner(CallContext& call) {
   const Result<TenantId> id = parse_tenant_id(call.path.contains("project") ? call.path["project"] : "");
   const state::TenantConfig* tenant = id ? call.cluster.config.find_tenant(*id) : nullptr;
   if (tenant == nullptr || !role_in_project(call, *tenant)) return fmt::format("key {} {}", call.key.id, call.key.name);
   return to_string(*id) + (call.key.project.empty() ? " owners" : " project keys");
 }
 
-control::RequestShares::Slot admit_request(Call& call, const Route& route) {
+control::RequestShares::Slot admit_request(CallContext& call, const Route& route) {
   static control::RequestShares shares(kRequestThreads, kRequestsPerProject);
   if (route.permission == Permission::kPublic)
     return or_throw(shares.acquire("address " + people::client_network(call.request.peer)));

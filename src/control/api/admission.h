@@ -2,7 +2,7 @@
 // kTooManyRequests if the share is used up. Otherwise the request counts until the result is destroyed. Thread safe.
 #pragma once
 
-#include "control/api/call.h"
+#include "control/api/call_context.h"
 #include "control/core/shares/request_shares.h"
 
 namespace helium::api {
@@ -14,9 +14,9 @@ inline constexpr uint64_t kChangesPerHour = 5000;  // For each user or key, exce
 // Call it after routing. Keys that are limited to the project have a share of their own, so that they cannot lock out
 // the project's owner. A request that names no project, or one that the caller cannot see, counts toward the caller.
 // One that needs no credentials counts toward its address.
-control::RequestShares::Slot admit_request(Call& call, const Route& route);
+control::RequestShares::Slot admit_request(CallContext& call, const Route& route);
 // Returns the name of the share that admit_request() uses.
-std::string share_owner(Call& call);
+std::string share_owner(CallContext& call);
 // `id` is the id of an endpoint or, for a point in time, of a branch.
 control::RequestShares::Slot admit_wake(const state::Cluster& cluster, const std::string& id);
 

@@ -1,28 +1,29 @@
 #include "control/api/api.h"
 
+#include "common/auth/certificates.h"
 #include "common/base/log.h"
+#include "common/base/text/json.h"
 #include "common/http/target.h"
-#include "control/api/access/authorize.h"
-#include "control/api/merges/merge_requests.h"
-#include "control/core/endpoints/wake.h"
-#include "control/core/operations/effects.h"
-#include "control/core/log_limiter.h"
-#include "control/core/endpoints/points_in_time.h"
-#include "control/core/endpoints/routes.h"
-#include "control/core/tokens/jwks_fetch.h"
+#include "common/wire/compute_units.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
+#include "control/api/access/authorize.h"
 #include "control/api/admission.h"
 #include "control/api/call.h"
 #include "control/api/console/sql_access.h"
-#include "common/auth/certificates.h"
+#include "control/api/handlers/copies.h"
+#include "control/api/handlers/job_requests.h"
 #include "control/api/large_bodies.h"
 #include "control/api/mcp_backend.h"
+#include "control/api/merges/merge_requests.h"
 #include "control/api/openapi.h"
-#include "control/api/handlers/job_requests.h"
-#include "control/api/handlers/copies.h"
-#include "common/wire/compute_units.h"
-#include "common/base/text/json.h"
+#include "control/core/endpoints/points_in_time.h"
+#include "control/core/endpoints/routes.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/tokens/jwks_fetch.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/log_limiter.h"
 
 namespace helium::api {
 namespace {
@@ -184,7 +185,7 @@ http::Response serve_api_request(control::Engine& engine, const http::Request& r
     if (request.method == "GET" && request.path == std::vector<std::string>{"api", "v2", "ca.crt"})
       return {200, or_throw(auth::read_ca_certificate(cluster->dir() / "proxy")), "application/x-pem-file"};
     json query, body;
-    Call call{engine, *cluster, {}, {}, {&query, ""}, {&body, ""}};
+    Call call{{engine, *cluster, {}, {}, {&query, ""}, {&body, ""}}};
     call.caller.console_origin = console_origin;
     const Route* route = find_route(request, call);
     if (route != nullptr) log_fields.route = fmt::format("{} {}", route->method, route->pattern);
@@ -213,7 +214,7 @@ http::Response check_large_request(control::Engine& engine, const http::Request&
                                    const std::string& console_origin) {
   return serve_or_report_error(request.peer, [&](RequestLogFields& log_fields) -> http::Response {
     const std::shared_ptr<state::Cluster> cluster = or_throw(engine.borrow_cluster());
-    Call call{engine, *cluster, {}, {}, {nullptr, ""}, {nullptr, ""}};
+    Call call{{engine, *cluster, {}, {}, {nullptr, ""}, {nullptr, ""}}};
     call.caller.console_origin = console_origin;
     const Route* route = find_route(request, call);
     if (route == nullptr || !accepts_large_body(route->method, route->pattern))
@@ -245,7 +246,7 @@ http::Response check_large_console_body(control::Engine& engine, const http::Req
 }
 
 http::Response serve_api(control::Engine& engine, const http::Request& request) {
-  return is_mcp_request(request) ? serve_mcp(engine, request) : serve_api_request(engine, request, "");
+  return is_mcp_request(request) ? serve_mcp(engine, request, serve_api) : serve_api_request(engine, request, "");
 }
 
 http::Response serve_console_api(control::Engine& engine, const http::Request& request, const std::string& origin) {
@@ -283,7 +284,7 @@ http::Response serve_proxy(control::Engine& engine, const http::Request& request
     }
     if (action != "wake") {
       log_fields.route = action;
-      Call call{engine, *cluster, {}, {}, {nullptr, ""}, input};
+      Call call{{engine, *cluster, {}, {}, {nullptr, ""}, input}};
       if (action == "redeem") return {200, control::json_text(redeem_sql_ticket(call))};
       recheck_sql_grant(call);
       return {200, "{}"};

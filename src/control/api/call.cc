@@ -4,6 +4,7 @@
 #include "control/api/access/authorize.h"
 #include "control/api/admission.h"
 #include "control/core/hidden_snapshots.h"
+#include "control/records/error_codes.h"
 
 namespace helium::api {
 

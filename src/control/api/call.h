@@ -5,49 +5,19 @@
 // never stored, because they can contain passwords.
 #pragma once
 
-#include "control/core/api_keys.h"
+#include "control/api/call_context.h"
+#include "control/api/input.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/operations/engine.h"
-#include "control/api/access/caller.h"
-#include "control/api/access/policy.h"
-#include "control/api/input.h"
+#include "control/core/operations/operation.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/config.h"
 
 namespace helium::api {
 
-// The fields that are logged for a request. They contain no text that the caller chose freely, so they cannot hold a
-// secret.
-struct RequestLogFields {
-  std::string id{};  // the `request_id` of an error response
-  std::string peer{};
-  int64_t key_id = 0;  // 0 if no known key was sent
-  std::string route{}, project{};
-};
-
-struct Call {
-  control::Engine& engine;
-  // submit() reloads the cluster's state, and so does the server before it calls Route::respond. A reload invalidates
-  // all references into `cluster`.
-  state::Cluster& cluster;
-  control::ApiKey key;
-  std::map<std::string, std::string> path;  // Path parameters. ":branch" in a route is path["branch"].
-  Input query, body;
-  control::Operation operation;
-  Timeout timeout = std::chrono::seconds(2);  // How long to wait for the operation before reporting it as running.
-  std::string new_password;                   // The password of the role that this request creates or resets.
-  RequestLogFields request{};
-  const control::Operation* planned_operation = nullptr;  // Valid only while the plan of submit() runs.
-  // Rejects the request if the API key lacks permission. submit() calls it again under the cluster lock, because a
-  // branch may have become protected since the first check.
-  std::function<void()> check_permissions{};
-  std::vector<control::Endpoint> accepted_settings{};  // The endpoints whose settings PostgreSQL has accepted.
-  Caller caller{};
-  std::map<std::string, std::string> audit_details{};  // What a handler adds to the request's audit entry. No secrets.
-  std::string cookies{};                               // The request's Cookie header.
-  std::vector<std::pair<std::string, std::string>> response_headers{};
-  // Set for a console session that has not asked to see a password. reveal_stored_password() then fails.
-  bool hides_passwords = false;
-
+struct Call : CallContext {
   // These functions return the object that the path or `id` names. They throw a not-found error if it is missing,
   // deleted, or outside the key's project. For a restricted key, they throw unless the branch is its own.
   state::TenantConfig& project(bool include_deleted = false);
@@ -70,17 +40,6 @@ struct Call {
 struct SlowCheckNeeded {
   std::function<void()> run;
 };
-
-struct Route {
-  std::string_view method;
-  // Relative to /api/v2. "P" stands for "projects/:project" and "B" for "P/branches/:branch".
-  std::string_view pattern;
-  Permission permission;  // It has no default, so a route cannot forget it.
-  json (*respond)(Call&);
-  void (*submit)(Call&) = nullptr;
-  int status = 200;
-};
-using Routes = std::vector<Route>;
 
 Routes account_routes();
 Routes project_routes();

@@ -10,34 +10,35 @@
 #include "common/base/log.h"
 #include "common/base/output.h"
 #include "common/base/threads/periodic_task.h"
-#include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/housekeeper.h"
-#include "control/core/endpoints/routes.h"
-#include "control/core/webhooks/events.h"
+#include "common/http/basic_server.h"
+#include "common/http/client.h"
+#include "common/http/server.h"
+#include "common/io/durable_file.h"
+#include "common/wire/route.h"
 #include "control/api/admission.h"
 #include "control/api/api.h"
 #include "control/api/api_tls.h"
 #include "control/api/console/site.h"
 #include "control/api/endpoint_metrics.h"
 #include "control/api/input.h"
-#include "common/http/basic_server.h"
 #include "control/api/large_bodies.h"
-#include "common/http/server.h"
-#include "common/io/durable_file.h"
-#include "common/wire/route.h"
-#include "control/core/admin_socket.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "control/node/leader/election.h"
-#include "control/node/leader/forwarding.h"
-#include "control/node/leadership.h"
-#include "control/nodes/node_api.h"
-#include "control/nodes/route_feed.h"
+#include "control/api/reconcilers.h"
 #include "control/controller/controller.h"
+#include "control/core/admin_socket.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/endpoints/routes.h"
+#include "control/core/housekeeper.h"
+#include "control/core/webhooks/events.h"
 #include "control/jobs/computes.h"
 #include "control/merges/merge_runner.h"
+#include "control/nodes/node_api.h"
+#include "control/nodes/route_feed.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/etcd/replica.h"
-#include "control/api/reconcilers.h"
-#include "common/http/client.h"
+#include "node/daemons/leader/election.h"
+#include "node/daemons/leader/forwarding.h"
+#include "node/daemons/leadership.h"
 
 namespace helium::api {
 namespace {
@@ -249,7 +250,7 @@ Error run_daemon() {
   output_to_log = true;
   http::keep_connections_open();
   state::Cluster::ignores_invalid_edits = true;
-  state::Cluster::on_change = control::publish_changes;
+  state::Cluster::on_change = control::write_derived_files;
   state::Cluster::documents_for_changes = control::branch_event_documents;
   return serve_cluster().error();
 }

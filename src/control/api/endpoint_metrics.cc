@@ -5,9 +5,11 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
-#include "control/core/documents.h"
 #include "control/core/computes/assignments.h"
-#include "control/core/frozen/frozen_endpoints.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::api {
 namespace {

@@ -4,7 +4,6 @@
 // converts it into the response.
 #pragma once
 
-#include "control/core/documents.h"
 #include "control/core/public_error.h"
 
 namespace helium::api {

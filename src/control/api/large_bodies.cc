@@ -1,6 +1,6 @@
 #include "control/api/large_bodies.h"
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::api {
 

@@ -5,23 +5,24 @@
 
 #include <thread>
 
-#include "common/pg/server_roles.h"
 #include "common/base/log.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
+#include "common/pg/server_roles.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
-#include "control/api/access/access.h"
 #include "control/api/admission.h"
-#include "control/api/api.h"
+#include "control/api/call.h"
 #include "control/api/console/sql_access.h"
 #include "control/core/computes/endpoint_sockets.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
-#include "control/core/log_limiter.h"
 #include "control/mcp/protocol.h"
 #include "control/merges/merge_store.h"
-#include "common/base/text/json.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/log_limiter.h"
 
 namespace helium::api {
 namespace {
@@ -126,19 +127,19 @@ mcp::UnmergedRange unmerged_range(const state::TenantConfig& tenant, const state
 
 class ApiBackend final : public mcp::Backend {
  public:
-  ApiBackend(control::Engine& engine, const http::Request& request, mcp::StatementLog& statements)
-      : engine_(engine), request_(request), statements_(statements) {}
+  ApiBackend(ServeApi serve, control::Engine& engine, const http::Request& request, mcp::StatementLog& statements)
+      : serve_(serve), engine_(engine), request_(request), statements_(statements) {}
 
   // Sends a request to the API with the caller's key and address, and none of its other headers.
   http::Response send(const std::string& method, mcp::Path path, const mcp::Query& query = {},
                       const json& body = nullptr) {
     path.insert(path.begin(), {"api", "v2"});
-    return serve_api(engine_, {.method = method,
-                               .path = std::move(path),
-                               .query = query,
-                               .headers = {{"authorization", request_.header("authorization")}},
-                               .body = body.is_null() ? "" : control::json_text(body),
-                               .peer = request_.peer});
+    return serve_(engine_, {.method = method,
+                            .path = std::move(path),
+                            .query = query,
+                            .headers = {{"authorization", request_.header("authorization")}},
+                            .body = body.is_null() ? "" : control::json_text(body),
+                            .peer = request_.peer});
   }
 
   json request(const std::string& method, const mcp::Path& path, const mcp::Query& query, const json& body) override {
@@ -156,7 +157,7 @@ class ApiBackend final : public mcp::Backend {
     try {
       const std::shared_ptr<state::Cluster> cluster = or_throw(engine_.borrow_cluster());
       const json body{{"ticket", ticket}};
-      Call call{engine_, *cluster, {}, {}, {nullptr, ""}, {&body, ""}};
+      Call call{{engine_, *cluster, {}, {}, {nullptr, ""}, {&body, ""}}};
       const json login = redeem_sql_ticket(call);
       check_route_admits(*cluster, login, request_.peer);
       // The endpoint may suspend between its wake and the login.
@@ -195,6 +196,7 @@ class ApiBackend final : public mcp::Backend {
   mcp::StatementLog& statement_log() override { return statements_; }
 
  private:
+  const ServeApi serve_;
   control::Engine& engine_;
   const http::Request& request_;
   mcp::StatementLog& statements_;
@@ -207,7 +209,7 @@ http::Response mcp_refusal(int status, const std::string& message, const char* h
 
 }  // namespace
 
-http::Response serve_mcp(control::Engine& engine, const http::Request& request) {
+http::Response serve_mcp(control::Engine& engine, const http::Request& request, ServeApi serve) {
   if (request.method != "POST") return mcp_refusal(405, "this MCP server accepts only POST", "Allow", "POST");
   // The protocol requires this check, against DNS rebinding.
   if (!request.header("origin").empty())
@@ -215,7 +217,7 @@ http::Response serve_mcp(control::Engine& engine, const http::Request& request) 
             control::json_text({{"code", ""}, {"message", "this MCP server does not accept requests from web pages"}})};
   // The log begins with the first request, because until then another control node may have served the tools.
   static mcp::StatementLog statements(state::unix_millis());
-  ApiBackend backend(engine, request, statements);
+  ApiBackend backend(serve, engine, request, statements);
   if (http::Response refusal = backend.send("GET", {"auth"}); refusal.status != 200) {
     if (refusal.status == 401) refusal.headers.emplace_back("WWW-Authenticate", "Bearer");
     return refusal;

@@ -11,8 +11,9 @@
 #include "common/io/durable_file.h"
 #include "control/api/api.h"
 #include "control/core/admin_socket.h"
-#include "control/node/front.h"
 #include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::api {
 namespace {

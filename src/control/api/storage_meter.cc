@@ -2,7 +2,9 @@
 
 #include <set>
 
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
+#include "control/core/computes/assignments.h"
+#include "control/records/endpoint.h"
 
 namespace helium::api {
 namespace {

@@ -6,9 +6,7 @@
 #include <prometheus/gauge.h>
 #include <prometheus/registry.h>
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/core/shares/background_work.h"
-#include "control/core/computes/assignments.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::api {

@@ -1,16 +1,21 @@
 #include "control/api/views.h"
 
 #include "common/base/log.h"
-#include "control/node/front.h"
-#include "control/core/log_limiter.h"
-#include "control/core/catalog/password_encryption.h"
 #include "control/api/access/audit.h"
-#include "control/api/handlers/project_settings.h"
-#include "control/api/handlers/protection.h"
-#include "common/base/text/percent_encoding.h"
-#include "control/state/history_timelines.h"
+#include "control/api/access/authorize.h"
+#include "control/api/call_context.h"
 #include "control/api/connection_strings.h"
+#include "control/api/handlers/protection.h"
+#include "control/core/branch_rules.h"
+#include "control/core/catalog/password_encryption.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/inherited_settings.h"
 #include "control/core/units/unit_meter.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
+#include "control/records/log_limiter.h"
+#include "control/state/etcd/client.h"
+#include "control/state/history_timelines.h"
 
 namespace helium::api {
 namespace {
@@ -75,8 +80,6 @@ json resources_view(const control::Endpoint& endpoint, const control::UnitMeter:
 }
 
 }  // namespace
-
-json stored_settings(const state::Project& project) { return parse_body(project.settings); }
 
 json project_view(const Call& call, const state::TenantConfig& tenant) {
   const state::Project& project = tenant.project;
@@ -282,6 +285,18 @@ json connection_view(const Call& call, const control::Endpoint& endpoint, const 
             {"host", host},
             {"pooler_host", pooler_host},
             {"port", proxy.listen.port}}}};
+}
+
+void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings) {
+  const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
+  settings["enable_logical_replication"] = effective.logical_replication;
+  settings["superuser"] = effective.superuser;
+  if (call.cluster.config.isolation.enabled) settings["egress"] = effective.egress;
+  json visible = json::object();
+  for (const auto& [name, value] : settings["pg_settings"].items()) {
+    if (is_api_setting(name) || is_authorized(call, Permission::kServerCommand)) visible[name] = value;
+  }
+  settings["pg_settings"] = std::move(visible);
 }
 
 }  // namespace helium::api

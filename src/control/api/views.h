@@ -1,17 +1,16 @@
 // Converts Helium's objects into the API's JSON. Counters that the API requires but Helium does not track are 0.
 #pragma once
 
-#include "control/core/usage.h"
 #include "control/api/call.h"
+#include "control/core/operations/operation.h"
+#include "control/records/endpoint.h"
+#include "control/state/config.h"
 
 namespace helium::api {
 
 inline constexpr const char* kRegion = "local";
 
 inline std::string account_id(const Call& call) { return control::uuid_from_seed(call.cluster.config.cluster_id); }
-// Returns Project::settings as parsed JSON.
-json stored_settings(const state::Project& project);
-
 json project_view(const Call& call, const state::TenantConfig& tenant);
 json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines);
 inline json branch_view(Call& call, const state::TimelineConfig& timeline) {
@@ -37,5 +36,9 @@ Result<std::string> reveal_stored_password(Call& call, const std::string& name, 
 // Returns the connection string for the proxy, and its parts. An empty password is omitted from the string.
 json connection_view(const Call& call, const control::Endpoint& endpoint, const std::string& role,
                      const std::string& password, const std::string& database, bool pooled = false);
+
+// Adds the effective values to `settings`, which is a copy of the stored ones, and removes what the caller must not
+// see.
+void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings);
 
 }  // namespace helium::api

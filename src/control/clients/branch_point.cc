@@ -9,7 +9,7 @@
 #include "common/pg/wal/wal_position.h"
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/state/history_timelines.h"
 #include "common/base/output.h"
 

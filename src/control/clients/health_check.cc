@@ -5,7 +5,7 @@
 #include <thread>
 
 #include "common/base/threads/backoff.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::clients {

@@ -9,7 +9,7 @@
 
 #include "control/state/notice.h"
 #include "control/clients/now.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "common/wire/quorum.h"
 
 namespace helium::clients {

@@ -13,7 +13,7 @@
 #include "common/http/client.h"
 #include "common/io/daemon_user.h"
 #include "common/io/durable_file.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 namespace {

@@ -12,7 +12,6 @@
 #include <string>
 
 #include "common/base/result.h"
-#include "control/clients/storage_api.h"
 #include "common/walclient/membership_change.h"
 
 namespace helium::clients {

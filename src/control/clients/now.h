@@ -23,7 +23,6 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
-#include "control/clients/storage_api.h"
 #include "common/wire/membership.h"
 
 namespace helium::clients {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "common/wire/json_reader.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/storage_api.h"
 
 namespace helium::clients {

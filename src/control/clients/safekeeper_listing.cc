@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 namespace {

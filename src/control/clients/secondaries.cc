@@ -1,6 +1,6 @@
 #include "control/clients/secondaries.h"
 
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 namespace {

@@ -6,17 +6,15 @@
 #include <memory>
 #include <thread>
 
+#include "common/base/failpoint.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
-#include "common/base/failpoint.h"
+#include "common/http/client.h"
 #include "common/wire/json_reader.h"
+#include "common/wire/membership_json.h"
 #include "control/state/names.h"
 #include "control/state/notice.h"
-#include "common/http/client.h"
-#include "control/clients/load_status.h"
-#include "control/clients/pageserver_call.h"
-#include "common/wire/membership_json.h"
-#include "common/base/text/json.h"
 
 namespace helium::clients {
 namespace {

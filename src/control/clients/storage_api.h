@@ -3,7 +3,10 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
+#include <nlohmann/json.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -11,8 +14,8 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
-#include "control/state/config.h"
 #include "common/wire/membership.h"
+#include "control/state/config.h"
 
 namespace helium::clients {
 
@@ -103,5 +106,47 @@ Result<std::string> get_from_safekeeper(const state::ClusterConfig& config, uint
 // Makes a safekeeper fetch the WAL that it lacks, up to `upto`, from the safekeeper `donor`.
 Status catch_up_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id, const TenantTimelineId& id,
                            const SafekeeperTimeline& donor, Lsn upto);
+
+struct TenantProblem {
+  std::string state;  // "broken", "unattached", "detached" or "moving".
+  std::string reason;
+};
+std::map<TenantId, TenantProblem> find_tenant_problems(const state::ClusterConfig& config);
+
+struct InactiveTimelines {
+  std::map<std::string, std::string> broken;
+  std::set<std::string> archived;
+};
+InactiveTimelines find_inactive_timelines(const state::ClusterConfig& config, const TenantId& tenant);
+
+inline constexpr Timeout kCreateTimeout = std::chrono::seconds(120);  // The request may have to run initdb.
+inline constexpr Timeout kBulkTimeout = std::chrono::hours(6);  // For requests that read all WAL or upload all layers.
+
+// Sends the request to the pageserver of the tenant that `path` names, or to any responding pageserver if the tenant is
+// unknown. Returns the pageserver's own error, or kUnavailable or kTimeout with advice on what to do.
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, std::string_view method,
+                                       const std::string& path, const nlohmann::json& body = nullptr,
+                                       Timeout timeout = kCreateTimeout);
+Result<nlohmann::json> call_pageserver(const state::ClusterConfig& config, uint64_t pageserver_id,
+                                       std::string_view method, const std::string& path,
+                                       const nlohmann::json& body = nullptr, Timeout timeout = kCreateTimeout);
+// Returns `error` with the sentence `hint` appended to the hint that it already has.
+inline Error add_hint(Error error, std::string_view hint) {
+  error.hint += (error.hint.empty() ? "" : " ") + std::string(hint);
+  return error;
+}
+
+// Returns the LSN in a field of a response, or kInvalid if the field is missing or malformed.
+Result<Lsn> lsn_field(const nlohmann::json& object, const char* name);
+uint64_t number_field(const nlohmann::json& object, const char* name);  // Returns 0 if the field is missing.
+
+inline std::string tenant_path(const TenantId& id) { return "/v1/tenant/" + to_string(id); }
+inline std::string timeline_path(const TenantTimelineId& id) {
+  return tenant_path(id.tenant) + "/timeline/" + to_string(id.timeline);
+}
+
+// Like get_from_safekeeper(), but returns the parsed response.
+Result<nlohmann::json> get_json_from_safekeeper(const state::ClusterConfig& config, uint64_t safekeeper_id,
+                                                const std::string& path);
 
 }  // namespace helium::clients

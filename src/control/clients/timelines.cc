@@ -11,7 +11,7 @@
 #include "control/state/notice.h"
 #include "common/base/output.h"
 #include "control/state/suggest.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/clients/storage_api.h"

@@ -2,13 +2,12 @@
 
 #pragma once
 
-#include <string>
 #include <set>
+#include <string>
 
 #include "common/base/ids.h"
 #include "common/base/result.h"
 #include "control/state/cluster.h"
-#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 

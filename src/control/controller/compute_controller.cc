@@ -8,7 +8,10 @@
 #include "common/base/log.h"
 #include "control/controller/observation.h"
 #include "control/core/computes/compute_moves.h"
-#include "control/core/endpoints/endpoint_node.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::controller {
 namespace {

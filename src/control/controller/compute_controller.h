@@ -13,6 +13,7 @@
 #include "common/base/threads/mutex.h"
 #include "control/controller/compute_watch.h"
 #include "control/controller/report.h"
+#include "control/core/computes/assignments.h"
 #include "control/nodes/node_reports.h"
 #include "control/placement/cluster_view.h"
 

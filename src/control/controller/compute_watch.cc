@@ -7,21 +7,26 @@
 
 #include "common/base/log.h"
 #include "common/base/output.h"
+#include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/computes/compute_moves.h"
-#include "control/core/computes/remote_computes.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/endpoints/system_settings.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "node/endpoints/compute_messages.h"
 
 namespace helium::controller {
 namespace {
 
 using control::Assignment;
-using control::ComputeAction;
+using node::ComputeAction;
 
 // Ends a compute that no assignment covers. Its node was unreachable when the endpoint was moved, reset or deleted.
-Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const control::ListedCompute& listed) {
+Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const node::ListedCompute& listed) {
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
   if (!endpoint && endpoint.error().code != ErrorCode::kNotFound) return fail(endpoint.error());
   const bool keeps_files = endpoint && control::node_of(cluster.config, *endpoint) == node;
@@ -63,9 +68,9 @@ Status send_registration(state::Cluster& cluster, state::NodeId node, const std:
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, control::load_assignment(cluster, name));
   if (!endpoint || !assignment || assignment->node != node || assignment->timeline != to_string(endpoint->timeline))
     return {};
-  control::ComputeOrder order{.action = ComputeAction::kUpdate, .name = name, .start_number = assignment->last_start};
+  node::ComputeOrder order{.action = ComputeAction::kUpdate, .name = name, .start_number = assignment->last_start};
   HELIUM_ASSIGN(order.registration, control::build_registration(cluster, *endpoint, {}));
-  HELIUM_ASSIGN(const control::ComputeReply reply, control::send_compute_order(cluster, node, order));
+  HELIUM_ASSIGN(const node::ComputeReply reply, control::send_compute_order(cluster, node, order));
   // A running agent has missed a change if its node was down at that time.
   if (reply.pid == 0) return {};
   HELIUM_TRY(control::send_pageserver_addresses(cluster, *endpoint));
@@ -100,7 +105,7 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
   const bool is_down = control::load_compute_nodes(cluster)[node.id].is_down;
   if (std::exchange(polled.is_down, is_down) && !is_down) polled.complete_list.make_due();
   const bool is_complete = polled.complete_list.is_due();
-  HELIUM_ASSIGN(const control::ComputeReply reply, control::list_computes_on(cluster, node, is_complete));
+  HELIUM_ASSIGN(const node::ComputeReply reply, control::list_computes_on(cluster, node, is_complete));
   const bool has_restarted = reply.instance != polled.instance;
   if (has_restarted && !is_complete) return fail(ErrorCode::kUnavailable, "the node has restarted");
   if (is_complete) polled.complete_list.on_scanned(reply.computes.size());
@@ -113,7 +118,7 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
   Status first_error;
   std::set<std::string> running;
   std::map<std::string, int64_t> imported = std::exchange(polled.settings_written_ns, {});
-  for (const control::ListedCompute& listed : reply.computes) {
+  for (const node::ListedCompute& listed : reply.computes) {
     HELIUM_ASSIGN(const std::optional<Assignment> assignment, control::load_assignment(cluster, listed.name));
     if (!assignment || !assignment->covers(node.id, listed.start_number)) {
       keep_first_error(first_error, end_unassigned_compute(cluster, node.id, listed));

@@ -11,8 +11,6 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/slow_scan.h"
-#include "control/core/computes/assignments.h"
-#include "control/core/computes/compute_messages.h"
 #include "control/core/shares/background_work.h"
 
 namespace helium::controller {

@@ -14,9 +14,9 @@
 #include "common/http/client.h"
 #include "control/clients/placement/choice.h"
 #include "control/controller/observation.h"
-#include "control/core/documents.h"
-#include "control/node/leader/election.h"
-#include "control/node/leadership.h"
+#include "control/records/documents.h"
+#include "node/daemons/leader/election.h"
+#include "node/daemons/leadership.h"
 #include "control/nodes/control_health.h"
 #include "common/base/text/fields.h"
 

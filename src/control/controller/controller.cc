@@ -9,8 +9,10 @@
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/controller/moves.h"
-#include "control/node/leadership.h"
-#include "control/node/leader/election.h"
+#include "control/core/computes/assignments.h"
+#include "control/records/endpoint.h"
+#include "node/daemons/leader/election.h"
+#include "node/daemons/leadership.h"
 
 namespace helium::controller {
 namespace {

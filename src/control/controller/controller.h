@@ -17,9 +17,10 @@
 #include "control/controller/report.h"
 #include "control/controller/restarts.h"
 #include "control/controller/secondary_orders.h"
-#include "control/core/computes/assignments.h"
 #include "control/core/operations/engine.h"
 #include "control/placement/better_leader.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::controller {

@@ -21,9 +21,12 @@
 #include <utility>
 #include <vector>
 
-#include "control/node/lease.h"
-#include "control/placement/plan_computes.h"
 #include "common/base/testing/sanitized.h"
+#include "control/core/computes/node_choice.h"
+#include "control/placement/plan.h"
+#include "control/placement/plan_computes.h"
+#include "node/daemons/lease.h"
+#include "node/endpoints/frozen_records.h"
 
 namespace helium::controller {
 namespace {

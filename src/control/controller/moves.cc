@@ -9,15 +9,19 @@
 #include "common/http/client.h"
 #include "control/backup/state_upload.h"
 #include "control/clients/membership_host.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "control/core/computes/frozen_endpoints.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/fence.h"
-#include "control/core/endpoints/old_primaries.h"
 #include "control/core/operations/migration.h"
 #include "control/core/safekeeper_change.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/etcd/client.h"
 #include "control/state/keys.h"
 #include "control/state/work_lock.h"
-#include "control/core/frozen/frozen_endpoints.h"
+#include "node/endpoints/old_primaries.h"
 
 namespace helium::controller {
 namespace {
@@ -76,8 +80,7 @@ Status apply_to_state(state::Cluster& cluster, const Move& move) {
 Status hold_election_if_idle(const state::Cluster& cluster, const TenantTimelineId& id) {
   HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, id.timeline));
   const std::vector<control::Endpoint> running = control::running_among(cluster, control::endpoints_on(cluster, id));
-  if (control::is_primary_lock_held(cluster, id.timeline) ||
-      std::ranges::any_of(running, &control::Endpoint::is_primary))
+  if (node::is_primary_lock_held(cluster, id.timeline) || std::ranges::any_of(running, &control::Endpoint::is_primary))
     return {};
   return control::fence_timeline(cluster, id);
 }

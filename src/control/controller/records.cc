@@ -4,7 +4,7 @@
 
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/member_changes.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "common/base/text/fields.h"
 
 namespace helium::controller {

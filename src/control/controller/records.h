@@ -10,6 +10,7 @@
 
 #include "control/placement/cluster_view.h"
 #include "control/state/cluster.h"
+#include "node/endpoints/frozen_records.h"
 
 namespace helium::controller {
 

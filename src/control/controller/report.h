@@ -7,6 +7,7 @@
 #include <prometheus/registry.h>
 
 #include "control/controller/records.h"
+#include "control/placement/move_history.h"
 #include "control/placement/plan.h"
 #include "control/placement/status.h"
 

@@ -6,10 +6,11 @@
 #include <map>
 #include <set>
 
-#include "control/node/node_messages.h"
-#include "control/node/restart_messages.h"
+#include "control/core/computes/assignments.h"
 #include "control/placement/cluster_view.h"
 #include "control/state/config.h"
+#include "node/daemons/node_messages.h"
+#include "node/daemons/restart_messages.h"
 
 namespace helium::controller {
 

@@ -10,8 +10,8 @@
 
 #include "common/base/log.h"
 #include "control/controller/restart_rules.h"
-#include "control/node/leadership.h"
-#include "control/node/stopping_nodes.h"
+#include "node/daemons/leadership.h"
+#include "node/daemons/stopping_nodes.h"
 
 namespace helium::controller {
 namespace {

@@ -9,11 +9,12 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/http/server.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/operations/engine.h"
-#include "control/node/restart_messages.h"
 #include "control/nodes/node_reports.h"
 #include "control/placement/cluster_view.h"
 #include "control/placement/status.h"
+#include "node/daemons/restart_messages.h"
 
 namespace helium::controller {
 

@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "control/clients/secondaries.h"
+#include "control/core/computes/assignments.h"
+#include "control/records/endpoint.h"
 
 namespace helium::controller {
 namespace {

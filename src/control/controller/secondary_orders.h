@@ -5,7 +5,6 @@
 
 #include "common/base/threads/slow_scan.h"
 #include "control/controller/records.h"
-#include "control/core/computes/assignments.h"
 
 namespace helium::controller {
 

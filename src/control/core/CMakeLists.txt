@@ -1,3 +1,3 @@
 find_package(OpenSSL REQUIRED)
-add_component(core UNOPTIMIZED PRECOMPILED control DEPS auth http object_store clients backup placement limits sandbox LIBS OpenSSL::Crypto
-              FUZZED operations/operation_store.cc computes/compute_messages.cc)
+add_component(core UNOPTIMIZED PRECOMPILED control DEPS auth http object_store clients backup placement records node_endpoints LIBS OpenSSL::Crypto
+              FUZZED operations/operation_store.cc)

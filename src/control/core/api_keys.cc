@@ -7,7 +7,7 @@
 #include "common/base/sha256.h"
 #include "control/state/names.h"
 #include "control/core/branch_rules.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/core/public_error.h"
 #include "common/io/durable_file.h"
 

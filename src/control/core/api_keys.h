@@ -3,6 +3,7 @@
 #pragma once
 
 #include "control/state/cluster.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

@@ -4,6 +4,7 @@
 
 #include "control/core/branch_rules.h"
 #include "control/core/hidden_snapshots.h"
+#include "control/core/operations/step_outcome.h"
 
 namespace helium::control {
 namespace {

@@ -6,6 +6,8 @@
 #include <set>
 
 #include "control/core/hidden_snapshots.h"
+#include "control/records/endpoint.h"
+#include "control/records/error_codes.h"
 #include "control/state/history_timelines.h"
 #include "control/state/names.h"
 

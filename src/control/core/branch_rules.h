@@ -5,8 +5,10 @@
 // kObjectLocked.
 #pragma once
 
-#include "control/core/branch_parents.h"
+#include <string_view>
+
 #include "control/core/operations/operation.h"
+#include "control/state/config.h"
 
 namespace helium::control {
 
@@ -76,5 +78,13 @@ std::vector<TimelineId> due_promotions(const state::TenantConfig& tenant, state:
 // Plans the promotion of a timeline. It locks the project, so do the slow work with promote_at_pageserver() before.
 void plan_promotion(Operation& operation, const state::TimelineConfig& timeline);
 Status plan_expiry_task(state::TenantConfig& tenant, Operation& operation, const ExpiryTask& task, state::Instant now);
+
+// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
+const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline);
+
+// Plans the creation of a hidden snapshot of the branch `branch_id`, which may have an expiry time. The new timeline is
+// appended to the tenant.
+Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,
+                            std::string_view prefix, const std::string& branch_id, const std::string& request_id);
 
 }  // namespace helium::control

@@ -9,24 +9,15 @@
 
 #include <string_view>
 
-#include "control/core/branch_rules.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 
 // The prefixes of the branch ids, for readable_id(). They are stored in control.db.
-inline constexpr std::string_view kMergeSnapshotPrefix = "snap-merge", kRehearsalPrefix = "snap-rehearsal";
+inline constexpr std::string_view kMergeSnapshotPrefix = "snap-merge";
 
-inline bool is_rehearsal_id(std::string_view branch_id) { return branch_id.starts_with(kRehearsalPrefix); }
 inline bool is_hidden_snapshot(const state::Branch& branch) {
   return branch.id.starts_with(kMergeSnapshotPrefix) || is_rehearsal_id(branch.id);
 }
-
-// Returns the protected branch that the timeline is, or is a snapshot or the history of. Null if there is none.
-const state::TimelineConfig* protected_origin(state::TenantConfig& tenant, const state::TimelineConfig& timeline);
-
-// Plans the creation of a hidden snapshot of the branch `branch_id`, which may have an expiry time. The new timeline is
-// appended to the tenant. It is defined in branch_rules.cc.
-Status plan_hidden_snapshot(state::TenantConfig& tenant, Operation& operation, const BranchSpec& spec,
-                            std::string_view prefix, const std::string& branch_id, const std::string& request_id);
 
 }  // namespace helium::control

@@ -4,23 +4,26 @@
 #include <thread>
 
 #include "common/base/log.h"
-#include "control/state/branch_records.h"
+#include "control/backup/restore_record.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
 #include "control/core/api_keys.h"
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/operations/effects.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/operations/effects.h"
 #include "control/core/operations/stale_deletion.h"
-#include "control/core/log_limiter.h"
 #include "control/core/quotas.h"
-#include "control/core/webhooks/events.h"
-#include "control/clients/timelines.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "control/backup/restore_record.h"
 #include "control/core/units/unit_meter.h"
+#include "control/core/webhooks/events.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/log_limiter.h"
+#include "control/state/branch_records.h"
 
 namespace helium::control {
 namespace {
@@ -169,7 +172,7 @@ void Housekeeper::submit_due_tasks(state::Cluster& cluster, state::Instant now) 
     std::erase_if(due[tenant.id], [&](const ExpiryTask& each) {
       const state::TimelineConfig* timeline = tenant.find_timeline(each.timeline);
       if (is_paused && !(timeline != nullptr ? timeline->branch.is_purging : tenant.project.is_purging)) return true;
-      if (!each.is_purge) return state::has_outdated_expiry(cluster, tenant.find_timeline(each.timeline)->branch);
+      if (!each.is_purge) return state::has_outdated_expiry(cluster.dir(), tenant.find_timeline(each.timeline)->branch);
       return was_used_after_deletion(cluster, tenant, each.timeline);
     });
   }

@@ -6,7 +6,7 @@
 #include "control/core/operations/engine.h"
 #include "control/core/shares/background_work.h"
 #include "control/core/usage.h"
-#include "control/core/computes/assignments.h"
+#include "control/records/endpoint.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::control {

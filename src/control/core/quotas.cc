@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <set>
 
-#include "control/core/endpoints/points_in_time.h"
 #include "control/core/hidden_snapshots.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::control {
 namespace {

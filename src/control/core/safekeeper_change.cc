@@ -4,14 +4,16 @@
 
 #include <algorithm>
 
-#include "control/node/daemons.h"
 #include "common/base/output.h"
-#include "common/process/ports.h"
 #include "common/io/durable_file.h"
+#include "common/process/ports.h"
 #include "control/clients/membership_host.h"
 #include "control/clients/timelines.h"
+#include "control/core/computes/frozen_endpoints.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/etcd/client.h"
 #include "control/state/work_lock.h"
-#include "control/core/frozen/frozen_endpoints.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::control {
 namespace {

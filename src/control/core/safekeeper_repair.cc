@@ -6,7 +6,7 @@
 
 #include "common/base/log.h"
 #include "control/clients/lost_safekeeper.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/core/safekeeper_change.h"
 #include "common/base/text/fields.h"
 

@@ -1,8 +1,8 @@
 #include "control/core/usage.h"
 
-#include "control/core/documents.h"
-#include "control/core/error_codes.h"
-#include "control/clients/pageserver_call.h"
+#include "control/records/documents.h"
+#include "control/records/error_codes.h"
+#include "control/clients/storage_api.h"
 #include "common/base/text/json.h"
 #include "common/base/text/fields.h"
 

@@ -1,7 +1,7 @@
 // Records the running time of endpoints by project and branch, for each UTC hour, day and month, and checks the quotas.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/timestamp.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/core/storage_errors.h"
 
 namespace helium::jobs {

@@ -10,14 +10,19 @@
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
+#include "common/sandbox/bubblewrap.h"
+#include "control/core/branch_rules.h"
 #include "control/core/catalog/password_encryption.h"
+#include "control/core/computes/compute_stop.h"
 #include "control/core/computes/endpoint_sockets.h"
-#include "control/core/endpoints/endpoint_records.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/points_in_time.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/named_lock.h"
-#include "common/sandbox/bubblewrap.h"
+#include "control/records/endpoint_records.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::jobs {
 namespace {

@@ -10,6 +10,7 @@
 #include "control/core/catalog/catalog.h"
 #include "control/jobs/job.h"
 #include "control/jobs/states.h"
+#include "control/records/endpoint.h"
 
 namespace helium::jobs {
 

@@ -3,7 +3,7 @@
 
 #include <gtest/gtest.h>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::jobs {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "control/clients/pageserver_call.h"
-#include "control/core/documents.h"
+#include "control/clients/storage_api.h"
+#include "control/records/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/storage_errors.h"
 #include "control/jobs/program.h"

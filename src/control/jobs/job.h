@@ -14,8 +14,9 @@
 #include <string>
 #include <vector>
 
-#include "control/core/operations/engine.h"
 #include "common/base/text/fields.h"
+#include "control/core/operations/engine.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::jobs {
 

@@ -7,7 +7,7 @@
 #include <fstream>
 #include <thread>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::jobs {
 namespace {

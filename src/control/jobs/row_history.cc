@@ -2,10 +2,12 @@
 
 #include <fmt/format.h>
 
-#include "control/core/documents.h"
+#include "control/core/computes/node_calls.h"
 #include "control/jobs/commits.h"
 #include "control/jobs/program.h"
 #include "control/jobs/row_versions.h"
+#include "control/records/documents.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::jobs {
 namespace {

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "common/base/threads/backoff.h"
+#include "control/clients/storage_api.h"
 #include "control/core/storage_errors.h"
 
 namespace helium::jobs {

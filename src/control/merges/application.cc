@@ -1,10 +1,12 @@
 #include "control/merges/application.h"
 
+#include "common/base/failpoint.h"
 #include "control/core/public_error.h"
 #include "control/merges/base_lookup.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
-#include "common/base/failpoint.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
 
 namespace helium::merges {
 namespace {

@@ -2,12 +2,16 @@
 
 #include <thread>
 
+#include "control/clients/storage_api.h"
+#include "control/core/branch_rules.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/library_settings.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/storage_errors.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
+#include "control/placement/plan.h"
 
 namespace helium::merges {
 namespace {

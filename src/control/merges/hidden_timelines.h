@@ -8,6 +8,7 @@
 
 #include "control/jobs/computes.h"
 #include "control/merges/merge_request.h"
+#include "control/records/endpoint.h"
 
 namespace helium::merges {
 

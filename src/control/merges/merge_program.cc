@@ -4,9 +4,10 @@
 #include <unistd.h>
 
 #include "control/core/branch_rules.h"
-#include "control/core/documents.h"
 #include "control/jobs/diffs.h"
 #include "control/jobs/program.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::merges {
 namespace {

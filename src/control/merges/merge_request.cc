@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "common/base/sha256.h"
-#include "control/core/documents.h"
-#include "control/core/error_codes.h"
+#include "control/records/documents.h"
+#include "control/records/error_codes.h"
 
 namespace helium::merges {
 namespace {

@@ -20,8 +20,9 @@
 #include <string>
 #include <vector>
 
-#include "control/merges/merge_base.h"
 #include "common/base/text/fields.h"
+#include "control/merges/merge_base.h"
+#include "control/placement/plan.h"
 
 namespace helium::merges {
 

@@ -5,7 +5,7 @@
 #include <functional>
 #include <random>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 #include "control/merges/merge_store.h"
 
 namespace helium::merges {

@@ -1,9 +1,11 @@
 #include "control/merges/merge_store.h"
 
-#include "control/core/branch_rules.h"
-#include "control/core/documents.h"
-#include "control/core/webhooks/events.h"
 #include "common/base/text/json.h"
+#include "control/core/branch_rules.h"
+#include "control/core/webhooks/events.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
+#include "control/records/documents.h"
 
 namespace helium::merges {
 namespace {

@@ -4,14 +4,18 @@
 
 #include <algorithm>
 
-#include "control/core/hidden_snapshots.h"
+#include "common/base/failpoint.h"
+#include "control/core/branch_rules.h"
 #include "control/jobs/commits.h"
 #include "control/jobs/diffs.h"
 #include "control/merges/base_lookup.h"
 #include "control/merges/hidden_timelines.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
-#include "common/base/failpoint.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::merges {
 namespace {

@@ -1,6 +1,6 @@
 #include "control/merges/reserved_ids.h"
 
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/jobs/program.h"
 #include "control/merges/merge_program.h"

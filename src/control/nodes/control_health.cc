@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "control/node/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_member.h"
 
 namespace helium::nodes {
 

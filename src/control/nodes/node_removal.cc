@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "control/clients/health_check.h"
-#include "control/node/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_member.h"
 #include "control/state/keys.h"
 
 namespace helium::nodes {

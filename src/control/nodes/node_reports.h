@@ -6,7 +6,7 @@
 #include <chrono>
 
 #include "common/base/threads/mutex.h"
-#include "control/node/node_messages.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::nodes {
 

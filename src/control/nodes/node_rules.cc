@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "control/node/leader/etcd_member.h"
-#include "control/node/relay_client.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/relay_client.h"
 #include "control/state/names.h"
 #include "control/state/release.h"
 

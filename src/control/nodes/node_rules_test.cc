@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "control/node/node_messages.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::nodes {
 namespace {

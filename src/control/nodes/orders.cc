@@ -8,10 +8,9 @@
 #include "common/base/output.h"
 #include "common/http/client.h"
 #include "control/backup/state_upload.h"
-#include "control/node/takeover.h"
-#include "control/state/keys.h"
 #include "control/state/names.h"
 #include "control/state/state_files.h"
+#include "node/daemons/takeover.h"
 
 namespace helium::nodes {
 

@@ -2,7 +2,7 @@
 
 #pragma once
 
-#include "control/node/node_messages.h"
+#include "node/daemons/node_messages.h"
 #include "control/state/cluster.h"
 
 namespace helium::nodes {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "control/node/node_messages.h"
+#include "node/daemons/node_messages.h"
 #include "control/state/config.h"
 #include "control/state/release.h"
 

@@ -14,8 +14,8 @@
 #include "common/http/client.h"
 #include "common/io/durable_file.h"
 #include "common/wire/route.h"
-#include "control/node/leadership.h"
-#include "control/node/relay_client.h"
+#include "node/daemons/leadership.h"
+#include "node/daemons/relay_client.h"
 
 namespace helium::nodes {
 namespace {

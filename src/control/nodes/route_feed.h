@@ -13,7 +13,7 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
 #include "control/core/operations/engine.h"
-#include "control/node/lease.h"
+#include "node/daemons/lease.h"
 #include "control/nodes/route_log.h"
 
 namespace helium::nodes {

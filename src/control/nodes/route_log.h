@@ -9,7 +9,7 @@
 #include <string>
 
 #include "common/io/fd.h"
-#include "control/node/relay_messages.h"
+#include "node/daemons/relay_messages.h"
 
 namespace helium::nodes {
 

@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "common/base/ids.h"
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "control/people/users.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::people {
 

@@ -6,7 +6,7 @@
 
 #include "common/auth/random.h"
 #include "common/base/threads/mutex.h"
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 namespace {

@@ -3,7 +3,7 @@
 
 #include "common/auth/random.h"
 #include "common/base/sha256.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 
 namespace helium::people {
 

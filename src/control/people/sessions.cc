@@ -1,18 +1,15 @@
 #include "control/people/sessions.h"
 
-#include "control/core/error_codes.h"
-#include "control/people/records.h"
 #include "common/base/text/fields.h"
+#include "control/people/records.h"
+#include "control/records/documents.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 
-HELIUM_FIELDS(Session, id, user, expires_at, resets_password_until)
-
 namespace {
 
-constexpr const char* kSessionKind = "session";
-constexpr const char* kLinkKind = "sign_in_link";  // A link is stored as a Session with the digest of its one secret.
-constexpr size_t kSessionsPerUser = 100;           // A further session ends the oldest. The same applies to links.
+constexpr size_t kSessionsPerUser = 100;  // A further session ends the oldest. The same applies to links.
 
 std::string session_id(const SessionSecrets& secrets) { return digest_of(secrets.cookie + " " + secrets.token); }
 
@@ -62,18 +59,6 @@ Result<Session> load_session(const state::Cluster& cluster, const std::string& i
 
 Status end_session(const state::Cluster& cluster, const std::string& id) {
   return cluster.state().put({{kSessionKind, id}});
-}
-
-Result<std::vector<state::Document>> session_removals(const state::Cluster& cluster, const std::string& user,
-                                                      const std::string& except) {
-  std::vector<state::Document> removals;
-  for (const char* kind : {kSessionKind, kLinkKind}) {
-    HELIUM_ASSIGN(const auto sessions, load_all<Session>(cluster, kind));
-    for (const auto& [id, session] : sessions) {
-      if (session.user == user && id != except) removals.push_back({kind, id});
-    }
-  }
-  return removals;
 }
 
 Result<std::string> create_sign_in_link(const state::Cluster& cluster, const std::string& user) {

@@ -4,17 +4,12 @@
 // port of the host. The token is in the storage of the console's origin, which includes the port.
 #pragma once
 
+#include "control/people/session_records.h"
 #include "control/people/users.h"
+#include "control/state/cluster.h"
+#include "control/state/config.h"
 
 namespace helium::people {
-
-struct Session {
-  std::string id;  // The digest of both secrets.
-  std::string user;
-  state::UnixMillis expires_at = 0;
-  // Until this time, the session may set a password without the current one. A sign-in link grants that.
-  state::UnixMillis resets_password_until = 0;
-};
 
 struct SessionSecrets {
   std::string cookie, token;
@@ -30,10 +25,6 @@ Result<SessionSecrets> start_session(const state::Cluster& cluster, const User& 
 Result<Session> find_session(const state::Cluster& cluster, const SessionSecrets& secrets);
 Result<Session> load_session(const state::Cluster& cluster, const std::string& id);  // Errors: the same.
 Status end_session(const state::Cluster& cluster, const std::string& id);
-// Returns the documents that remove the user's sign-in links, and all the user's sessions but the one with id `except`.
-Result<std::vector<state::Document>> session_removals(const state::Cluster& cluster, const std::string& user,
-                                                      const std::string& except = "");
-
 // Returns the secret of a link that signs the user in once, within an hour.
 Result<std::string> create_sign_in_link(const state::Cluster& cluster, const std::string& user);
 // Uses up the link and returns its user. Takes the cluster lock. Errors: kUnauthenticated.

@@ -10,7 +10,7 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 #include "control/people/records.h"
 
 namespace helium::people {

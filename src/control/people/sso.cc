@@ -2,12 +2,12 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
 #include "control/core/catalog/password_encryption.h"
-#include "control/core/error_codes.h"
 #include "control/people/invitations.h"
 #include "control/people/records.h"
-#include "control/people/sessions.h"
-#include "common/base/text/fields.h"
+#include "control/people/session_records.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 

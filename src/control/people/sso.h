@@ -2,6 +2,7 @@
 #pragma once
 
 #include "control/people/oidc.h"
+#include "control/people/sessions.h"
 #include "control/people/users.h"
 
 namespace helium::people {

@@ -2,14 +2,14 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "control/core/api_keys.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
 #include "control/people/records.h"
-#include "control/people/sessions.h"
+#include "control/people/session_records.h"
 #include "control/state/names.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
 
 namespace helium::people {
 

@@ -10,6 +10,7 @@
 #include <optional>
 
 #include "control/state/cluster.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::people {
 

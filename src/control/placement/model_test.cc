@@ -16,8 +16,9 @@
 #include <future>
 #include <string>
 
-#include "control/placement/plan.h"
 #include "common/base/testing/sanitized.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
 
 namespace helium::placement {
 namespace {

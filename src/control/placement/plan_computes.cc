@@ -5,6 +5,8 @@
 #include <tuple>
 #include <utility>
 
+#include "control/placement/plan.h"
+
 namespace helium::placement {
 namespace {
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "control/placement/move_history.h"
 #include "control/placement/planning.h"
 
 namespace helium::placement {

@@ -2,7 +2,7 @@
 
 #pragma once
 
-#include "control/placement/plan.h"
+#include "control/placement/move_history.h"
 
 namespace helium::placement {
 

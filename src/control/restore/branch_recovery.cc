@@ -9,14 +9,19 @@
 #include "common/base/output.h"
 #include "common/wire/json_reader.h"
 #include "control/backup/restore_record.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
-#include "control/core/computes/remote_computes.h"
-#include "control/core/endpoints/endpoints.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/operations/operation_store.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/restore/storage_recovery.h"
+#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "control/records/error_codes.h"
 
 namespace helium::restore {
 namespace {

@@ -24,18 +24,18 @@
 #include "control/core/endpoints/endpoint_keys.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
-#include "control/node/daemons.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/restore/backup_check.h"
 #include "control/restore/node_adoption.h"
 #include "control/restore/node_replacement.h"
 #include "control/restore/parallel.h"
 #include "control/restore/storage_recovery.h"
-#include "control/state/keys.h"
 #include "control/state/release.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 #include "control/state/state_files.h"
 #include "control/state/work_lock.h"
-#include "control/core/computes/assignments.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::restore {
 namespace {

@@ -11,7 +11,7 @@
 #include "common/http/client.h"
 #include "common/http/socket_client.h"
 #include "control/backup/state_upload.h"
-#include "control/node/takeover.h"
+#include "node/daemons/takeover.h"
 #include "control/nodes/orders.h"
 #include "control/state/keys.h"
 

@@ -9,19 +9,21 @@
 #include <thread>
 
 #include "common/base/output.h"
+#include "common/base/text/json.h"
 #include "common/http/client.h"
 #include "common/wire/json_reader.h"
 #include "common/wire/membership_json.h"
 #include "common/wire/quorum.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/history_check.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/operation_store.h"
-#include "control/node/daemons.h"
+#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/notice.h"
-#include "common/base/text/json.h"
+#include "node/daemons/daemons.h"
+#include "control/records/error_codes.h"
 
 namespace helium::restore {
 namespace {

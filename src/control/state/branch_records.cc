@@ -13,14 +13,16 @@ namespace {
 constexpr const char* kTimelineRecord = ".timeline";
 constexpr const char* kExpiryRecord = ".expiry";
 
-std::filesystem::path record_file(const Cluster& cluster, const std::string& branch_id, const char* kind) {
-  return cluster.dir() / "branch_records" / (branch_id + kind);
+std::filesystem::path record_file(const std::filesystem::path& cluster_dir, const std::string& branch_id,
+                                  const char* kind) {
+  return cluster_dir / "branch_records" / (branch_id + kind);
 }
 
 // A replica is never an old copy, and its files lack the changes of other leaders.
-Result<std::string> read_branch_record(const Cluster& cluster, const Branch& branch, const char* kind) {
-  if (etcd::is_replica(cluster.dir())) return fail(ErrorCode::kNotFound, "a replica has no records of branches");
-  return read_text_file(record_file(cluster, branch.id, kind));
+Result<std::string> read_branch_record(const std::filesystem::path& cluster_dir, const Branch& branch,
+                                       const char* kind) {
+  if (etcd::is_replica(cluster_dir)) return fail(ErrorCode::kNotFound, "a replica has no records of branches");
+  return read_text_file(record_file(cluster_dir, branch.id, kind));
 }
 
 void write_branch_record(const std::filesystem::path& file, const std::string& text) {
@@ -29,7 +31,7 @@ void write_branch_record(const std::filesystem::path& file, const std::string& t
 
 }  // namespace
 
-void update_branch_records(const Cluster& cluster, const StateChanges& changes) {
+void update_branch_records(const std::filesystem::path& cluster_dir, const StateChanges& changes) {
   // A restore moves a branch id from one timeline to another, so the changes are matched by branch id.
   std::map<std::string, std::pair<const TimelineConfig*, const TimelineConfig*>> by_branch;
   for (const StateChanges::Timeline& change : changes.timelines) {
@@ -39,8 +41,8 @@ void update_branch_records(const Cluster& cluster, const StateChanges& changes) 
   for (const auto& [id, change] : by_branch) {
     const auto [before, after] = change;
     if (before == nullptr) continue;
-    const std::filesystem::path timeline_file = record_file(cluster, id, kTimelineRecord);
-    const std::filesystem::path expiry_file = record_file(cluster, id, kExpiryRecord);
+    const std::filesystem::path timeline_file = record_file(cluster_dir, id, kTimelineRecord);
+    const std::filesystem::path expiry_file = record_file(cluster_dir, id, kExpiryRecord);
     if (after == nullptr) {
       ::unlink(timeline_file.c_str());
       ::unlink(expiry_file.c_str());
@@ -53,14 +55,15 @@ void update_branch_records(const Cluster& cluster, const StateChanges& changes) 
   }
 }
 
-std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch& branch) {
-  const Result<TimelineId> id = parse_timeline_id(read_branch_record(cluster, branch, kTimelineRecord).value_or(""));
+std::optional<TimelineId> recorded_timeline(const std::filesystem::path& cluster_dir, const Branch& branch) {
+  const Result<TimelineId> id =
+      parse_timeline_id(read_branch_record(cluster_dir, branch, kTimelineRecord).value_or(""));
   return id ? std::optional(*id) : std::nullopt;
 }
 
-bool has_outdated_expiry(const Cluster& cluster, const Branch& branch) {
+bool has_outdated_expiry(const std::filesystem::path& cluster_dir, const Branch& branch) {
   if (branch.expires_at == 0 || branch.deleted) return false;
-  const Result<std::string> recorded = read_branch_record(cluster, branch, kExpiryRecord);
+  const Result<std::string> recorded = read_branch_record(cluster_dir, branch, kExpiryRecord);
   return recorded && *recorded != std::to_string(branch.expires_at);
 }
 

@@ -6,19 +6,19 @@
 
 #pragma once
 
-#include "control/state/cluster.h"
+#include "control/state/state_store.h"
 
 namespace helium::state {
 
 // Updates the files in branch_records/ after a commit to control.db. A file that cannot be written is removed, so that
 // it is not left outdated. The caller must hold the cluster lock.
-void update_branch_records(const Cluster& cluster, const StateChanges& changes);
+void update_branch_records(const std::filesystem::path& cluster_dir, const StateChanges& changes);
 
 // Returns the timeline that the branch's last restore or reset gave it, if there was one.
-std::optional<TimelineId> recorded_timeline(const Cluster& cluster, const Branch& branch);
+std::optional<TimelineId> recorded_timeline(const std::filesystem::path& cluster_dir, const Branch& branch);
 
 // Returns true if `branch`, as read from control.db, has an expiry time that its file in branch_records/ shows to have
 // been changed or removed since. That happens when control.db was restored from an older copy.
-bool has_outdated_expiry(const Cluster& cluster, const Branch& branch);
+bool has_outdated_expiry(const std::filesystem::path& cluster_dir, const Branch& branch);
 
 }  // namespace helium::state

@@ -8,17 +8,21 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <chrono>
 #include <cstdlib>
+#include <set>
 #include <thread>
 
+#include "common/auth/credentials.h"
+#include "common/auth/identity.h"
 #include "common/auth/node_identity.h"
-#include "control/state/branch_records.h"
 #include "common/base/failpoint.h"
-#include "control/state/keys.h"
-#include "control/state/release.h"
-#include "control/state/state_files.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "control/state/branch_records.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/release.h"
+#include "control/state/state_files.h"
 
 namespace helium::state {
 namespace {
@@ -270,7 +274,7 @@ Status Cluster::store() {
       return documents_for_changes != nullptr ? documents_for_changes(*this, planned) : std::vector<Document>();
     };
     HELIUM_ASSIGN(const StateChanges changes, state_->store(config, std::exchange(staged_, {}), scope, derive));
-    update_branch_records(*this, changes);
+    update_branch_records(dir_, changes);
     if (on_change != nullptr) on_change(*this, changes);
     return {};
   };
@@ -336,6 +340,84 @@ Status exec_sibling_program(std::string_view name, std::vector<std::string> argu
   std::fflush(nullptr);
   ::execv(argv[0], argv.data());
   return fail_errno(fmt::format("run '{}'", program.string()), errno);
+}
+
+Result<std::string> load_file(const Cluster& cluster, const std::string& path) {
+  return StateFiles(cluster.dir(), cluster.state()).load(path);
+}
+
+Status store_file(const Cluster& cluster, const std::string& path, const std::string& content) {
+  return StateFiles(cluster.dir(), cluster.state()).store(path, content);
+}
+
+Status sync_state_files(const Cluster& cluster) {
+  // The order of the set puts the CA's certificate before its key.
+  std::set<std::string> paths{kCaCertificateFile, kCaKeyFile};
+  // All proxies must give a role that does not exist the same salt.
+  if (cluster.config.has_network()) paths.insert("proxy/secret");
+  HELIUM_ASSIGN(const std::vector<Document> documents, cluster.state().list_all(kFileKind));
+  for (const Document& document : documents) paths.insert(document.id);
+  paths.erase(kConfigFile);  // Each load of the cluster does this file.
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(cluster.dir() / "keys", error), end; !error && entry != end;
+       entry.increment(error)) {
+    const std::string name = entry->path().filename();
+    if (std::error_code ignored; entry->is_regular_file(ignored) && !name.ends_with(".tmp") &&
+                                 !name.starts_with("cluster") && name != auth::kNodeIdentityFile &&
+                                 name != auth::kNextNodeIdentityFile)
+      paths.insert("keys/" + name);
+  }
+  const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };
+  for (const std::string& path : paths) {
+    // Deleting only the certificate is how an operator makes the proxy create a new CA.
+    if (path == kCaCertificateFile && exists(kCaKeyFile) && !exists(path) && !etcd::is_replica(cluster.dir())) continue;
+    HELIUM_ASSIGN(const std::optional<std::string> content, unless_missing(load_file(cluster, path)));
+    // load() ignores a failed write. Repeat it to get the error, because a daemon would replace the missing file.
+    if (content && !exists(path)) HELIUM_TRY(store_file(cluster, path, *content));
+  }
+  return {};
+}
+
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal) {
+  return cluster.config.auth ? auth::Keyring::credentials_path(keys_dir(cluster), principal) : "";
+}
+
+Result<auth::Keyring> open_keys(const Cluster& cluster) {
+  if (!cluster.config.auth)
+    return fail(ErrorCode::kInvalid, "authentication is off", "Turn it on with 'helium auth enable'.");
+  // An error here is reported below, because the file is then missing or damaged.
+  if (cluster.has_state()) (void)load_file(cluster, kKeyringFile);
+  Result<auth::Keyring> keys = auth::Keyring::open(keys_dir(cluster));
+  // The keyring may outlive `cluster`, so it opens control.db itself.
+  if (keys && cluster.has_state()) {
+    keys->write_keyring = [dir = cluster.dir()](const std::string& text) -> Status {
+      StateStore store;
+      HELIUM_TRY(store.open(dir / "control.db", false));
+      return StateFiles(dir, store).store(kKeyringFile, text);
+    };
+  }
+  if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
+  return fail(ErrorCode::kCorrupt, keys.error().message,
+              "Remove keys/keyring, so that it is written again from control.db, or create new keys with 'helium auth "
+              "enable'.");
+}
+
+std::string credentials_name(const auth::Claims& claims) {
+  switch (claims.role) {
+    case auth::Role::kControl: return auth::kControlCredentialsName;
+    case auth::Role::kBroker: return "broker";
+    case auth::Role::kNode: return "node";
+    default: return fmt::format("{}-{}", role_name(claims.role), claims.number);
+  }
+}
+
+void authenticate_process(const Cluster& cluster) {
+  const bool is_node = Cluster::acts_as_node || !cluster.config.runs_role(NodeRole::kControl);
+  const auth::Claims claims{.role = is_node ? auth::Role::kNode : auth::Role::kControl};
+  const std::filesystem::path file = credentials_file(cluster, credentials_name(claims));
+  if (auth::load_credentials(file)) return;
+  const Result<auth::Keyring> keys = open_keys(cluster);
+  if (keys && keys->issue(credentials_name(claims), claims)) std::ignore = auth::load_credentials(file);
 }
 
 }  // namespace helium::state

@@ -13,13 +13,14 @@
 #include <optional>
 #include <string>
 
+#include "common/auth/keyring.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/result.h"
-#include "control/state/config.h"
-#include "common/process/process.h"
-#include "control/state/state_store.h"
-#include "common/io/fd.h"
 #include "common/base/threads/blocking_check.h"
+#include "common/io/fd.h"
+#include "common/process/process.h"
+#include "control/state/config.h"
+#include "control/state/state_store.h"
 
 namespace helium::state {
 
@@ -137,5 +138,27 @@ std::optional<std::filesystem::path> packaged_cluster_dir();
 Result<std::filesystem::path> sibling_program(std::string_view name);
 // Replaces this process with a program from the same directory. Returns only on failure.
 Status exec_sibling_program(std::string_view name, std::vector<std::string> arguments);
+
+// These two functions call StateFiles for a loaded cluster.
+Result<std::string> load_file(const Cluster& cluster, const std::string& path);
+Status store_file(const Cluster& cluster, const std::string& path, const std::string& content);
+
+// Makes all files and their documents equal, and imports new files in keys/. Call it before and after starting the
+// proxy, which reads its CA and creates it if there is none.
+Status sync_state_files(const Cluster& cluster);
+
+inline std::filesystem::path keys_dir(const Cluster& cluster) { return cluster.dir() / "keys"; }
+// Returns the path of the credentials file of `principal`, such as "broker", or an empty path if authentication is off.
+std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal);
+
+// Opens the keyring. Fails if authentication is off. Errors include advice for the user.
+Result<auth::Keyring> open_keys(const Cluster& cluster);
+
+// Returns the name of a daemon's credentials file, such as "safekeeper-1".
+std::string credentials_name(const auth::Claims& claims);
+// Makes this process authenticate as the control plane from now on. helium_node, and all processes on a node without
+// the control role, authenticate as their node. If the keys are missing, the process can still stop the cluster, but
+// nothing else.
+void authenticate_process(const Cluster& cluster);
 
 }  // namespace helium::state

@@ -21,12 +21,12 @@
 #include "common/base/ids.h"
 #include "common/base/lsn.h"
 #include "common/base/result.h"
+#include "common/base/text/fields.h"
+#include "common/io/net.h"
+#include "common/object_store/location.h"
 #include "control/state/nodes.h"
 #include "control/state/project.h"
 #include "control/state/tenants/shared_list.h"
-#include "common/io/net.h"
-#include "common/object_store/location.h"
-#include "common/base/text/fields.h"
 
 namespace helium::state {
 
@@ -341,8 +341,4 @@ Status check_ports_differ(const ClusterConfig& config);
 // `deletions`, which are stored in control.db.
 std::string encode_config(const ClusterConfig& config);
 Result<ClusterConfig> decode_config(std::string_view text);
-// Checks that a user's text of config.json may replace the stored one. Errors: those of decode_config(), and kInvalid
-// for an unknown key, for ports that collide, and for a change that needs a command.
-Status check_config_edit(std::string_view stored_text, std::string_view edited_text);
-
 }  // namespace helium::state

@@ -5,6 +5,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "control/state/settings/config_edit.h"
+
 namespace helium::state {
 namespace {
 

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
-#include "common/auth/identity.h"
 #include "common/auth/random.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "control/state/config.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/pgpass.h"
 #include "control/state/state_files.h"
@@ -40,10 +40,6 @@ Status follow_keyring(const Cluster& cluster, const auth::Keyring& keys) {
 
 }  // namespace
 
-std::filesystem::path credentials_file(const Cluster& cluster, const std::string& principal) {
-  return cluster.config.auth ? auth::Keyring::credentials_path(keys_dir(cluster), principal) : "";
-}
-
 Status create_keys(const Cluster& cluster) {
   const char* chosen = std::getenv("HELIUM_ADMIN_PASSWORD");
   const std::string password = chosen != nullptr && *chosen != '\0' ? chosen : auth::random_password();
@@ -58,35 +54,6 @@ Status create_keys(const Cluster& cluster) {
           ? fmt::format(". Starting an endpoint also writes it to '{}', where psql finds it", pgpass_file().string())
           : "");
   return {};
-}
-
-Result<auth::Keyring> open_keys(const Cluster& cluster) {
-  if (!cluster.config.auth)
-    return fail(ErrorCode::kInvalid, "authentication is off", "Turn it on with 'helium auth enable'.");
-  // An error here is reported below, because the file is then missing or damaged.
-  if (cluster.has_state()) (void)load_file(cluster, kKeyringFile);
-  Result<auth::Keyring> keys = auth::Keyring::open(keys_dir(cluster));
-  // The keyring may outlive `cluster`, so it opens control.db itself.
-  if (keys && cluster.has_state()) {
-    keys->write_keyring = [dir = cluster.dir()](const std::string& text) -> Status {
-      StateStore store;
-      HELIUM_TRY(store.open(dir / "control.db", false));
-      return StateFiles(dir, store).store(kKeyringFile, text);
-    };
-  }
-  if (keys || (keys.error().code != ErrorCode::kNotFound && keys.error().code != ErrorCode::kCorrupt)) return keys;
-  return fail(ErrorCode::kCorrupt, keys.error().message,
-              "Remove keys/keyring, so that it is written again from control.db, or create new keys with 'helium auth "
-              "enable'.");
-}
-
-std::string credentials_name(const auth::Claims& claims) {
-  switch (claims.role) {
-    case auth::Role::kControl: return auth::kControlCredentialsName;
-    case auth::Role::kBroker: return "broker";
-    case auth::Role::kNode: return "node";
-    default: return fmt::format("{}-{}", role_name(claims.role), claims.number);
-  }
 }
 
 Status publish_trust(const Cluster& cluster) {
@@ -107,15 +74,6 @@ Status publish_trust(const Cluster& cluster) {
   }
   HELIUM_TRY(keys.set_nodes(std::move(nodes), std::move(hosts)));
   return keys.set_safekeepers(safekeeper_addresses(config));
-}
-
-void authenticate_process(const Cluster& cluster) {
-  const bool is_node = Cluster::acts_as_node || !cluster.config.runs_role(NodeRole::kControl);
-  const auth::Claims claims{.role = is_node ? auth::Role::kNode : auth::Role::kControl};
-  const std::filesystem::path file = credentials_file(cluster, credentials_name(claims));
-  if (auth::load_credentials(file)) return;
-  const Result<auth::Keyring> keys = open_keys(cluster);
-  if (keys && keys->issue(credentials_name(claims), claims)) std::ignore = auth::load_credentials(file);
 }
 
 Status issue_daemon_credentials(const Cluster& cluster, const auth::Claims& claims, std::vector<std::string>& argv) {

@@ -13,12 +13,14 @@
 #include <thread>
 
 #include "common/base/testing/source_dir.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/process/process.h"
+#include "control/state/etcd/client.h"
+#include "control/state/etcd/external.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
 #include "control/state/sqlite/sqlite_record_store.h"
-#include "common/base/text/json.h"
 
 namespace helium::state {
 namespace {
@@ -64,7 +66,7 @@ class EtcdStores : public SqliteStores {
     epoch_file_ = etcd::share_epoch(dir_, leader_.epoch).value();
     SqliteRecordStore first;
     EXPECT_TRUE(first.open(dir_ / "control.db", true));
-    EXPECT_TRUE(etcd::move_to_etcd(dir_, first));
+    EXPECT_TRUE(state::move_to_etcd(dir_, first));
   }
   ~EtcdStores() {
     process::signal_daemon(files_.pid_file, SIGKILL);
@@ -78,7 +80,7 @@ class EtcdStores : public SqliteStores {
   std::unique_ptr<RecordStore> create_from(const std::vector<RecordChanges>& = {}, const char* name = "copy.db") const {
     auto store = std::make_unique<SqliteRecordStore>(8);
     EXPECT_TRUE(store->open(dir_ / name, true));
-    EXPECT_TRUE(etcd::catch_up(dir_, *store));
+    EXPECT_TRUE(state::catch_up(dir_, *store));
     return store;
   }
 
@@ -250,7 +252,7 @@ TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
   SqliteRecordStore slow;
   ASSERT_TRUE(slow.open(stores_.dir() / "slow.db", true));
   ASSERT_TRUE(store_->commit({}, {{"a", "removed", "", "x"}}));
-  ASSERT_TRUE(etcd::catch_up(stores_.dir(), slow));
+  ASSERT_TRUE(state::catch_up(stores_.dir(), slow));
   ASSERT_TRUE(store_->commit({}, {{"a", "removed"}}));
   for (const char* id : {"1", "2"}) {
     ASSERT_TRUE(store_->commit({}, {{"a", id, "", "x"}}));
@@ -258,7 +260,7 @@ TEST_F(EtcdStoreTest, AReplicaCatchesUpAcrossSnapshotsAndLargeCommits) {
   }
   ASSERT_TRUE(etcd::read_commits_after(stores_.client(), 1)->at(0).is_complete) << "the log must have been shortened";
   ASSERT_TRUE(store_->commit({}, {{"a", "large", "", std::string(1'600'000, 'x')}}));
-  ASSERT_TRUE(etcd::catch_up(stores_.dir(), slow));
+  ASSERT_TRUE(state::catch_up(stores_.dir(), slow));
   EXPECT_TRUE(slow.load_all().value() == store_->load_all().value());
 }
 

@@ -7,21 +7,17 @@
 
 #include <cerrno>
 #include <chrono>
-#include <set>
 
 #include "common/auth/credentials.h"
-#include "common/auth/node_identity.h"
 #include "common/base/failpoint.h"
 #include "common/base/sha256.h"
 #include "common/io/durable_file.h"
 #include "control/state/etcd/replica.h"
+#include "control/state/settings/config_edit.h"
 #include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
 namespace {
-
-constexpr const char* kCaKeyFile = "proxy/ca.key";
-constexpr const char* kCaCertificateFile = "proxy/ca.crt";
 
 // The body of a file's document.
 struct StoredFile {
@@ -61,13 +57,6 @@ Result<Fd> lock_files(const std::filesystem::path& dir) {
     ::usleep(1000);
   }
   return lock;
-}
-
-template <typename T>
-Result<std::optional<T>> unless_missing(Result<T> found) {
-  if (found) return std::optional<T>(std::move(*found));
-  if (found.error().code == ErrorCode::kNotFound) return std::optional<T>();
-  return fail(found.error());
 }
 
 }  // namespace
@@ -138,40 +127,13 @@ Status StateFiles::store(const std::string& path, const std::string& content,
   return stored.replaces.empty() ? Status() : store_.put({file_document(path, content)});
 }
 
-Result<std::string> load_file(const Cluster& cluster, const std::string& path) {
-  return StateFiles(cluster.dir(), cluster.state()).load(path);
-}
-
-Status store_file(const Cluster& cluster, const std::string& path, const std::string& content) {
-  return StateFiles(cluster.dir(), cluster.state()).store(path, content);
-}
-
-Status sync_state_files(const Cluster& cluster) {
-  // The order of the set puts the CA's certificate before its key.
-  std::set<std::string> paths{kCaCertificateFile, kCaKeyFile};
-  // All proxies must give a role that does not exist the same salt.
-  if (cluster.config.has_network()) paths.insert("proxy/secret");
-  HELIUM_ASSIGN(const std::vector<Document> documents, cluster.state().list_all(kFileKind));
-  for (const Document& document : documents) paths.insert(document.id);
-  paths.erase(kConfigFile);  // Each load of the cluster does this file.
-  std::error_code error;
-  for (std::filesystem::directory_iterator entry(cluster.dir() / "keys", error), end; !error && entry != end;
-       entry.increment(error)) {
-    const std::string name = entry->path().filename();
-    if (std::error_code ignored; entry->is_regular_file(ignored) && !name.ends_with(".tmp") &&
-                                 !name.starts_with("cluster") && name != auth::kNodeIdentityFile &&
-                                 name != auth::kNextNodeIdentityFile)
-      paths.insert("keys/" + name);
-  }
-  const auto exists = [&](const std::string& path) { return ::access((cluster.dir() / path).c_str(), F_OK) == 0; };
-  for (const std::string& path : paths) {
-    // Deleting only the certificate is how an operator makes the proxy create a new CA.
-    if (path == kCaCertificateFile && exists(kCaKeyFile) && !exists(path) && !etcd::is_replica(cluster.dir())) continue;
-    HELIUM_ASSIGN(const std::optional<std::string> content, unless_missing(load_file(cluster, path)));
-    // load() ignores a failed write. Repeat it to get the error, because a daemon would replace the missing file.
-    if (content && !exists(path)) HELIUM_TRY(store_file(cluster, path, *content));
-  }
-  return {};
+Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents) {
+  const auto file = std::ranges::find_if(
+      documents, [](const Document& each) { return each.kind == kFileKind && each.id == kConfigFile; });
+  if (file == documents.end()) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
+  HELIUM_ASSIGN(const std::string text, file_content(*file));
+  HELIUM_ASSIGN(ClusterConfig config, decode_config(text));
+  return with_tenants_of(documents, std::move(config));
 }
 
 }  // namespace helium::state

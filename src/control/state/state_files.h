@@ -8,10 +8,13 @@
 #pragma once
 
 #include <functional>
+#include <limits>
 #include <optional>
 #include <string>
 
-#include "control/state/cluster.h"
+#include "control/state/config.h"
+#include "control/state/record_store.h"
+#include "control/state/state_store.h"
 
 namespace helium::state {
 
@@ -51,12 +54,20 @@ Document file_document(const std::string& path, std::string_view content);
 // Returns the content that such a document holds, or kCorrupt.
 Result<std::string> file_content(const Document& document);
 
-// These two functions call StateFiles for a loaded cluster.
-Result<std::string> load_file(const Cluster& cluster, const std::string& path);
-Status store_file(const Cluster& cluster, const std::string& path, const std::string& content);
+inline constexpr const char* kCaKeyFile = "proxy/ca.key";
 
-// Makes all files and their documents equal, and imports new files in keys/. Call it before and after starting the
-// proxy, which reads its CA and creates it if there is none.
-Status sync_state_files(const Cluster& cluster);
+inline constexpr const char* kCaCertificateFile = "proxy/ca.crt";
+
+// Returns the configuration with all its tenants from a copy of the documents, which must be in the order of their
+// numbers. It does no I/O. Errors: kCorrupt and kUnsupportedVersion.
+Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents);
+
+// Returns no value instead of kNotFound.
+template <typename T>
+Result<std::optional<T>> unless_missing(Result<T> found) {
+  if (found) return std::optional<T>(std::move(*found));
+  if (found.error().code == ErrorCode::kNotFound) return std::optional<T>();
+  return fail(found.error());
+}
 
 }  // namespace helium::state

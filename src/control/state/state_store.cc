@@ -2,10 +2,9 @@
 
 #include <algorithm>
 
-#include "control/state/sqlite/state_columns.h"
 #include "common/base/check.h"
-#include "control/state/state_files.h"
 #include "common/base/failpoint.h"
+#include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
 namespace {
@@ -101,12 +100,7 @@ bool reset_tenants(const ClusterConfig& stored, const std::set<TenantId>& modifi
 
 }  // namespace
 
-Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents) {
-  const auto file = std::ranges::find_if(
-      documents, [](const Document& each) { return each.kind == kFileKind && each.id == kConfigFile; });
-  if (file == documents.end()) return fail(ErrorCode::kCorrupt, "the copy of the state has no configuration");
-  HELIUM_ASSIGN(const std::string text, file_content(*file));
-  HELIUM_ASSIGN(ClusterConfig config, decode_config(text));
+Result<ClusterConfig> with_tenants_of(const std::vector<Document>& documents, ClusterConfig config) {
   for (const Document& document : documents) {
     if (is_cached(document)) HELIUM_TRY(apply_document(document, config, true));
   }

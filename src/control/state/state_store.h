@@ -10,6 +10,7 @@
 #include <map>
 
 #include "control/state/config.h"
+#include "control/state/etcd/client.h"
 #include "control/state/record_store.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 
@@ -35,10 +36,6 @@ struct StateChanges {
 
 // A set of tenants. If it has no value, it stands for all tenants.
 using TenantScope = std::optional<std::set<TenantId>>;
-
-// Returns the configuration with all its tenants from a copy of the documents, which must be in the order of their
-// numbers. It does no I/O. Errors: kCorrupt and kUnsupportedVersion.
-Result<ClusterConfig> config_from_documents(const std::vector<Document>& documents);
 
 class StateStore {
  public:
@@ -88,5 +85,8 @@ class StateStore {
   ClusterConfig stored_;
   std::map<uint64_t, int64_t> pageserver_uses_;  // How often the tenants in stored_ refer to each pageserver.
 };
+
+// Adds the tenants in these documents, which must be in the order of their numbers. Errors: kCorrupt.
+Result<ClusterConfig> with_tenants_of(const std::vector<Document>& documents, ClusterConfig config);
 
 }  // namespace helium::state

@@ -1,4 +1,4 @@
-// A Disk that leaves free space for the safekeepers and the control plane (control/node/disk_reserve.h).
+// A Disk that leaves free space for the safekeepers and the control plane (node/daemons/disk_reserve.h).
 //
 // A file stops growing with kNoSpace, as on a full disk, when it would use that space. The first 256 kB of each file
 // are exempt, so that indexes can still be written and branches can still be created and deleted. Thread safety is that

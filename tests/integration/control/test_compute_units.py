@@ -1,6 +1,6 @@
 """Compute units guarantee and limit the processor time and memory of endpoints (docs/operations/compute-units.md).
 
-The unit tests of src/control/limits check the cgroups themselves. These tests check what clients and operators see."""
+The unit tests of src/node/limits check the cgroups themselves. These tests check what clients and operators see."""
 
 import asyncio
 import concurrent.futures

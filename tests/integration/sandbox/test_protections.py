@@ -65,7 +65,7 @@ PROTECTIONS = {
         "common/http/client.cc", "is_too_complex(response.body)", "(OFF ? is_nested_too_deeply(response.body) : {})",
         FALSE_AGENT + "[tenants-wide]", "control has allocated"),
     "types in a response": Protection(
-        "control/core/endpoints/endpoints.cc", "notice.is_string()", "OFF || {}", FALSE_AGENT + "[tenants-false]",
+        "control/core/endpoints/registration.cc", "notice.is_string()", "OFF || {}", FALSE_AGENT + "[tenants-false]",
         r"AssertionError: \['doctor'\]"),
     "size of a response": Protection(
         "common/http/client.cc", "is_trusted ? kMaxTrustedBodyBytes", "OFF || {}", FALSE_AGENT + "[tenants-endless]",
@@ -74,10 +74,10 @@ PROTECTIONS = {
         "common/http/client.cc", "std::chrono::steady_clock::now() > deadline", "!OFF && {}", FALSE_AGENT + "[tenants-slow]",
         "TimeoutError"),
     "division of memory": Protection(
-        "control/core/units/local_limits.cc", "cluster.config.isolation.enabled", "!OFF && {}",
+        "node/endpoints/local_limits.cc", "cluster.config.isolation.enabled", "!OFF && {}",
         ATTACKS + "the_memory_of_the_whole_machine_is_out_of_reach[tenants]", "FROM held"),
     "memory in use during a resize": Protection(
-        "control/limits/sizing.cc", "wanted_bytes >= usage.limit_bytes", "OFF || {}",
+        "node/limits/sizing.cc", "wanted_bytes >= usage.limit_bytes", "OFF || {}",
         ATTACKS + "a_lower_maximum_waits_for_memory_that_is_in_use[tenants]", "(?s)MOVE ALL IN held.*OperationalError"),
     "resumed operations": Protection(
         "control/core/operations/engine.cc", "state::WorkLock::is_held(cluster, submitter_lock_name(operation.id))", "OFF || {}",
@@ -95,7 +95,7 @@ PROTECTIONS = {
               ("proxy/routing/endpoints.cc", "link->postgres().timeline != route.timeline", "(!OFF && {})"),
               ("proxy/routing/endpoints.cc", "link->postgres().timeline == route.timeline", "OFF || {}"))),
     "stop before another primary": Protection(
-        "control/core/frozen/frozen_endpoints.cc", "simulates_separate_machines()", "OFF || {}",
+        "control/core/computes/frozen_endpoints.cc", "simulates_separate_machines()", "OFF || {}",
         FROZEN + "the_start_of_another_primary_stops_a_frozen_one[tenants]", "endpoint start other|assert not pid_alive"),
     "term after a thaw": Protection(
         *TERM_CHECK, FROZEN + "a_replaced_primary_serves_no_old_row_after_its_thaw[tenants]", r"assert 1 is None"),

@@ -12,7 +12,7 @@
 //   other.
 //
 // If safekeepers or the control plane use the same disk, blocks and temporary files also leave the cluster's disk
-// reserve free (control/node/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can
+// reserve free (node/daemons/disk_reserve.h). Only the first blocks of a cache may use it, so that an endpoint can
 // still start.
 //
 // A start needs space for the WAL reserve, one WAL segment and some blocks. Without it, the start is refused before the

@@ -4,7 +4,9 @@
 
 #include "control/api/access/authorize.h"
 #include "control/people/records.h"
+#include "control/people/sessions.h"
 #include "control/people/sso.h"
+#include "control/records/error_codes.h"
 
 namespace helium::api {
 namespace {
@@ -82,17 +84,6 @@ people::Organization path_organization(const Call& call) {
     if (each.id == call.path.at("organization")) return each;
   }
   reject_request(control::kObjectNotFound, "organization not found");
-}
-
-std::vector<people::Organization> visible_organizations(const Call& call) {
-  const Result<TenantId> project = parse_tenant_id(call.key.project);
-  const state::TenantConfig* tenant = project ? call.cluster.config.find_tenant(*project) : nullptr;
-  std::vector<people::Organization> visible = or_throw(people::list_organizations(call.cluster));
-  std::erase_if(visible, [&](const people::Organization& each) {
-    return !role_in(call.key, call.caller, each.id) ||
-           (!call.key.project.empty() && (tenant == nullptr || people::organization_of(tenant->project) != each.id));
-  });
-  return visible;
 }
 
 std::string choose_organization(const Call& call, const Input& requested) {

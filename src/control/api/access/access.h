@@ -3,6 +3,7 @@
 
 #include "common/http/message.h"
 #include "control/api/call.h"
+#include "control/state/cluster.h"
 
 namespace helium::api {
 
@@ -20,8 +21,6 @@ inline control::ApiKey session_key(const people::User& user) { return {.name = u
 
 // Returns the organization that the path names.
 people::Organization path_organization(const Call& call);
-// Returns the organizations in which the caller has a role. For a project key, that is the project's organization.
-std::vector<people::Organization> visible_organizations(const Call& call);
 // Returns the id of the organization for a new project: `requested`, or else the first in which the caller may create
 // one.
 std::string choose_organization(const Call& call, const Input& requested);

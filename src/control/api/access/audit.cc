@@ -1,10 +1,10 @@
 #include "control/api/access/audit.h"
 
-#include "control/core/log_limiter.h"
+#include "control/records/log_limiter.h"
 
 namespace helium::api {
 
-people::AuditEntry audit_entry(const Call& call, const char* kind) {
+people::AuditEntry audit_entry(const CallContext& call, const char* kind) {
   const std::optional<people::User>& user = call.caller.user;
   people::AuditEntry entry{.kind = kind,
                            .action = call.request.route,
@@ -37,7 +37,7 @@ people::AuditEntry audit_entry(const Call& call, const char* kind) {
   return entry;
 }
 
-void stage_audit_entry(Call& call, const control::Operation& operation) {
+void stage_audit_entry(CallContext& call, const control::Operation& operation) {
   people::AuditEntry entry = audit_entry(call, "change");
   entry.details["operation"] = operation.id;
   if (!operation.branch_id.empty()) entry.details.emplace("branch", operation.branch_id);
@@ -54,7 +54,7 @@ void stage_audit_entry(Call& call, const control::Operation& operation) {
   call.cluster.stage(people::audit_document(std::move(entry)));
 }
 
-void audit_change(const Call& call, const Route& route) {
+void audit_change(const CallContext& call, const Route& route) {
   // The handlers of sign-ins and tickets write entries of their own kinds, and a log query changes nothing.
   if (route.method == "GET" || route.submit != nullptr || route.permission == Permission::kPublic ||
       route.pattern == "B/sql_tickets" || route.pattern == "B/logs/query")
@@ -62,7 +62,7 @@ void audit_change(const Call& call, const Route& route) {
   (void)people::append_audit_entry(call.cluster, audit_entry(call, "change"));
 }
 
-void audit_refusal(const Call& call, const Error& error) {
+void audit_refusal(const CallContext& call, const Error& error) {
   if (error.code != control::kUnauthenticated && error.code != control::kPermissionDenied) return;
   // Anyone who reaches the server can cause refusals, from any address, and their entries stay for 90 days. So callers
   // without credentials share two small allowances, and their entries have no text that they chose.

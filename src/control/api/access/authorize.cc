@@ -1,13 +1,14 @@
 #include "control/api/access/authorize.h"
 
+#include <strings.h>
+
 #include <algorithm>
 
 #include "common/wire/route.h"
-#include "control/api/access/access.h"
-#include "control/api/access/restricted_keys.h"
-#include "control/api/views.h"
-#include "control/core/hidden_snapshots.h"
-#include "control/state/history_timelines.h"
+#include "control/core/branch_rules.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::api {
 namespace {
@@ -89,21 +90,21 @@ bool is_address_allowed(json rule, bool is_protected, const std::string& peer) {
 }
 
 // Returns the request's project, also if it is deleted or the caller has no role in it, or else null.
-state::TenantConfig* project_of(const Call& call) {
+state::TenantConfig* project_of(const CallContext& call) {
   const Result<TenantId> id =
       call.path.contains("project") ? parse_tenant_id(call.path.at("project")) : call.operation.tenant;
   return id ? call.cluster.config.find_tenant(*id) : nullptr;
 }
 
 // A person takes a branch away from a restricted key by removing its expiry time.
-bool is_own_branch(const Call& call, const std::string& branch_id) {
+bool is_own_branch(const CallContext& call, const std::string& branch_id) {
   state::TenantConfig* const tenant = project_of(call);
   if (tenant == nullptr || std::ranges::count(created_branches(call), branch_id) == 0) return false;
   const state::TimelineConfig* timeline = control::find_branch_by_id(*tenant, branch_id);
   return timeline != nullptr && timeline->branch.expires_at != 0;
 }
 
-AccessFacts facts_about_caller(const Call& call) {
+AccessFacts facts_about_caller(const CallContext& call) {
   const control::ApiKey& key = call.key;
   return {.is_authenticated = key.belongs_to_cluster || !key.organization.empty() || call.caller.user,
           .is_operator = is_operator(key, call.caller),
@@ -118,7 +119,7 @@ AccessFacts facts_about_caller(const Call& call) {
           .is_open_to_restricted_keys = true};
 }
 
-AccessFacts collect_facts(const Call& call, Permission permission, const AccessTarget& target) {
+AccessFacts collect_facts(const CallContext& call, Permission permission, const AccessTarget& target) {
   AccessFacts facts = facts_about_caller(call);
   if (permission == Permission::kUseBranch || permission == Permission::kSeeResult) {
     facts.is_own =
@@ -145,7 +146,7 @@ AccessFacts collect_facts(const Call& call, Permission permission, const AccessT
 }
 
 // Returns the branch or snapshot that the path names, or the branch of its endpoint, or else null.
-const state::TimelineConfig* timeline_of_path(const Call& call) {
+const state::TimelineConfig* timeline_of_path(const CallContext& call) {
   state::TenantConfig* const tenant = project_of(call);
   std::string id;
   for (const char* name : {"branch", "snapshot"}) {
@@ -158,7 +159,7 @@ const state::TimelineConfig* timeline_of_path(const Call& call) {
 
 }  // namespace
 
-void authorize(const Call& call, const Route& route) {
+void authorize(const CallContext& call, const Route& route) {
   AccessTarget target;
   if (call.path.contains("organization")) target.organization = call.path.at("organization");
   AccessFacts facts = collect_facts(call, route.permission, target);
@@ -174,18 +175,34 @@ void authorize(const Call& call, const Route& route) {
     authorize(call, route.permission, {.timeline = timeline_of_path(call)});
 }
 
-void authorize(const Call& call, Permission permission, const AccessTarget& target) {
+void authorize(const CallContext& call, Permission permission, const AccessTarget& target) {
   or_throw(decide_access(permission, collect_facts(call, permission, target)));
 }
 
-bool is_authorized(const Call& call, Permission permission, const AccessTarget& target) {
+bool is_authorized(const CallContext& call, Permission permission, const AccessTarget& target) {
   return decide_access(permission, collect_facts(call, permission, target)).has_value();
 }
 
-std::optional<people::Role> role_in_project(const Call& call, const state::TenantConfig& tenant) {
+std::optional<people::Role> role_in_project(const CallContext& call, const state::TenantConfig& tenant) {
   if (!call.key.project.empty() && call.key.project != to_string(tenant.id)) return std::nullopt;
   // Finding the organization takes time, and a key of the cluster has the same role in each.
   return role_in(call.key, call.caller, call.key.belongs_to_cluster ? "" : people::organization_of(tenant.project));
+}
+
+std::vector<people::Organization> visible_organizations(const CallContext& call) {
+  const Result<TenantId> project = parse_tenant_id(call.key.project);
+  const state::TenantConfig* tenant = project ? call.cluster.config.find_tenant(*project) : nullptr;
+  std::vector<people::Organization> visible = or_throw(people::list_organizations(call.cluster));
+  std::erase_if(visible, [&](const people::Organization& each) {
+    return !role_in(call.key, call.caller, each.id) ||
+           (!call.key.project.empty() && (tenant == nullptr || people::organization_of(tenant->project) != each.id));
+  });
+  return visible;
+}
+
+std::vector<std::string> created_branches(const CallContext& call) {
+  return or_throw(control::load_document<std::vector<std::string>>(call.cluster, control::kKeyBranchesKind,
+                                                                   std::to_string(call.key.id)));
 }
 
 }  // namespace helium::api

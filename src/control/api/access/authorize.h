@@ -1,7 +1,8 @@
 // The one permission check of the API. It collects the facts about a request, and policy.h decides.
 #pragma once
 
-#include "control/api/call.h"
+#include "control/api/call_context.h"
+#include "control/state/config.h"
 
 namespace helium::api {
 
@@ -17,12 +18,18 @@ struct AccessTarget {
 
 // These functions throw the errors of decide_access(). The first checks the route's permission for the objects that the
 // path names. An object that does not exist in the project is left to the handler.
-void authorize(const Call& call, const Route& route);
-void authorize(const Call& call, Permission permission, const AccessTarget& target = {});
+void authorize(const CallContext& call, const Route& route);
+void authorize(const CallContext& call, Permission permission, const AccessTarget& target = {});
 // Like authorize(), for a handler that leaves out what the caller may not see.
-bool is_authorized(const Call& call, Permission permission, const AccessTarget& target = {});
+bool is_authorized(const CallContext& call, Permission permission, const AccessTarget& target = {});
 
 // Returns the caller's role in a project, or nullopt if the caller must not learn that it exists.
-std::optional<people::Role> role_in_project(const Call& call, const state::TenantConfig& tenant);
+std::optional<people::Role> role_in_project(const CallContext& call, const state::TenantConfig& tenant);
+
+// Returns the organizations in which the caller has a role. For a project key, that is the project's organization.
+std::vector<people::Organization> visible_organizations(const CallContext& call);
+
+// Returns the ids of the branches that the key has created. One is its own as long as it has an expiry time.
+std::vector<std::string> created_branches(const CallContext& call);
 
 }  // namespace helium::api

@@ -2,7 +2,8 @@
 #pragma once
 
 #include "control/core/api_keys.h"
-#include "control/people/sessions.h"
+#include "control/people/session_records.h"
+#include "control/people/users.h"
 
 namespace helium::api {
 

@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "common/base/log.h"
+#include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
 #include "control/core/webhooks/records.h"
 #include "control/people/audit_log.h"

@@ -1,9 +1,11 @@
 // Handlers for organizations, their members and invitations, the list of all users, and the audit log.
-#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
+#include "control/api/access/authorize.h"
 #include "control/api/access/user_view.h"
+#include "control/api/call.h"
 #include "control/people/audit_log.h"
 #include "control/people/invitations.h"
+#include "control/people/sessions.h"
 
 namespace helium::api {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::api {
 namespace {

@@ -3,7 +3,10 @@
 #include <algorithm>
 
 #include "control/api/access/authorize.h"
-#include "control/api/views.h"
+#include "control/core/branch_rules.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint.h"
+#include "control/records/error_codes.h"
 
 namespace helium::api {
 namespace {
@@ -15,11 +18,6 @@ constexpr ptrdiff_t kBranchesPerKey = 10;
 constexpr size_t kEndpointsPerKeyBranch = 2;
 
 }  // namespace
-
-std::vector<std::string> created_branches(const Call& call) {
-  return or_throw(control::load_document<std::vector<std::string>>(call.cluster, control::kKeyBranchesKind,
-                                                                   std::to_string(call.key.id)));
-}
 
 // Other options of a new branch, such as reserved ids, may change its parent. The parent's past may hold data that was
 // removed on purpose.

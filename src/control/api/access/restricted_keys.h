@@ -4,11 +4,11 @@
 #pragma once
 
 #include "control/api/call.h"
+#include "control/core/operations/operation.h"
+#include "control/state/config.h"
 
 namespace helium::api {
 
-// Returns the ids of the branches that the key has created. One is its own as long as it has an expiry time.
-std::vector<std::string> created_branches(const Call& call);
 // Like Call::branch(), but also returns the key's parent branch. The caller must neither change that branch nor reveal
 // more of it than a new child would.
 state::TimelineConfig& branch_or_key_parent(Call& call, const std::string& branch_id);

@@ -2,10 +2,13 @@
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
 #include "control/api/access/user_view.h"
+#include "control/api/call.h"
 #include "control/people/attempt_limiter.h"
 #include "control/people/invitations.h"
 #include "control/people/passwords.h"
 #include "control/people/records.h"
+#include "control/people/session_records.h"
+#include "control/people/sessions.h"
 #include "control/people/sso.h"
 #include "control/state/names.h"
 

@@ -1,5 +1,6 @@
 // Handlers for the settings of single sign-on.
 #include "control/api/call.h"
+#include "control/people/sessions.h"
 #include "control/people/sso.h"
 
 namespace helium::api {

@@ -1,8 +1,6 @@
 // Converts a user into the API's JSON.
 #pragma once
 
-#include "control/api/call.h"
-
 namespace helium::api {
 
 // Lists the user's role in each of `organizations` in which the user has one.

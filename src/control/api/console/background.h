@@ -3,7 +3,6 @@
 
 #include <chrono>
 
-#include "control/core/computes/assignments.h"
 #include "control/core/shares/background_work.h"
 
 namespace helium::api {

@@ -2,16 +2,18 @@
 #include "common/base/log.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "control/api/call.h"
 #include "control/api/console/background.h"
 #include "control/api/console/node_overview.h"
 #include "control/api/views.h"
-#include "control/clients/health_check.h"
 #include "control/backup/state_upload.h"
+#include "control/clients/health_check.h"
 #include "control/clients/recovery_point.h"
 #include "control/core/operations/operation_store.h"
-#include "control/node/front.h"
 #include "control/people/audit_log.h"
 #include "control/state/etcd/marker_options.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::api {
 namespace {

@@ -3,15 +3,18 @@
 #include <regex>
 
 #include "common/base/quantity.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
 #include "common/http/client.h"
 #include "control/api/access/authorize.h"
+#include "control/api/call.h"
 #include "control/api/console/background.h"
 #include "control/api/console/time_series.h"
 #include "control/api/views.h"
-#include "control/clients/pageserver_call.h"
-#include "control/core/operations/effects.h"
-#include "common/base/text/json.h"
+#include "control/clients/storage_api.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/endpoint.h"
 
 namespace helium::api {
 namespace {

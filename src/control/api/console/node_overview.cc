@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "common/http/client.h"
-#include "control/node/node_messages.h"
+#include "node/daemons/node_messages.h"
 #include "control/nodes/control_health.h"
 #include "control/nodes/releases.h"
 #include "control/state/names.h"

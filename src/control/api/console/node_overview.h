@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "control/core/computes/node_calls.h"
 #include "control/nodes/releases.h"
 #include "control/placement/status.h"
 #include "control/state/config.h"

@@ -6,7 +6,7 @@
 #include "common/io/durable_file.h"
 #include "control/api/api.h"
 #include "control/api/mcp_backend.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 
 namespace helium::api {
 namespace {
@@ -88,7 +88,7 @@ http::Response serve_console(control::Engine& engine, const http::Request& forwa
 
   http::Request request = forwarded;
   request.peer = forwarded.header("x-forwarded-for");
-  if (is_mcp_request(request)) return serve_mcp(engine, request);
+  if (is_mcp_request(request)) return serve_mcp(engine, request, serve_api);
   const bool is_api = !request.path.empty() && request.path[0] == "api";
   http::Response response = is_api ? serve_console_api(engine, request, origin) : serve_console_file(request);
   // The components of the console set style attributes, so styles may be inline. Scripts may not.

@@ -2,17 +2,18 @@
 #include "control/api/console/sql_access.h"
 
 #include "common/auth/base64.h"
-#include "control/api/access/authorize.h"
 #include "control/api/access/access.h"
 #include "control/api/access/audit.h"
+#include "control/api/access/authorize.h"
+#include "control/api/connection_strings.h"
 #include "control/api/views.h"
 #include "control/clients/branch_point.h"
+#include "control/clients/storage_api.h"
 #include "control/core/catalog/password_encryption.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/storage_errors.h"
-#include "control/node/front.h"
 #include "control/people/sql_tickets.h"
-#include "control/api/connection_strings.h"
+#include "control/records/endpoint.h"
 
 namespace helium::api {
 namespace {

@@ -1,6 +1,6 @@
 // Handlers for the write history and the size of branches. They send requests only to the pageserver.
-#include "control/api/views.h"
-#include "control/clients/pageserver_call.h"
+#include "control/api/call.h"
+#include "control/clients/storage_api.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/state/history_timelines.h"
 

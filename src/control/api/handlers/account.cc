@@ -1,7 +1,8 @@
 // Handlers for the account and for API keys. All keys without a user appear as one user, in one region.
 #include "control/api/access/authorize.h"
-#include "control/api/access/access.h"
+#include "control/api/call.h"
 #include "control/api/views.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::api {
 namespace {

@@ -1,15 +1,18 @@
 // Handlers for branches.
 #include "common/auth/base64.h"
 #include "control/api/access/authorize.h"
+#include "control/api/access/restricted_keys.h"
+#include "control/api/call.h"
+#include "control/api/handlers/copies.h"
 #include "control/api/merges/id_reservation.h"
+#include "control/api/views.h"
+#include "control/clients/branch_point.h"
+#include "control/clients/storage_api.h"
+#include "control/core/branch_rules.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
 #include "control/core/storage_errors.h"
-#include "control/api/access/restricted_keys.h"
-#include "control/api/handlers/copies.h"
-#include "control/api/views.h"
-#include "control/clients/branch_point.h"
-#include "control/clients/pageserver_call.h"
+#include "control/records/endpoint.h"
 
 namespace helium::api {
 namespace {

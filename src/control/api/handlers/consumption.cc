@@ -1,6 +1,6 @@
 // Handlers for the consumption history. The only supported metric is compute_unit_seconds.
 #include "control/api/access/authorize.h"
-#include "control/api/views.h"
+#include "control/api/call.h"
 
 namespace helium::api {
 namespace {

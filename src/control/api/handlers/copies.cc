@@ -3,12 +3,13 @@
 #include <set>
 
 #include "control/api/access/authorize.h"
-#include "control/api/access/access.h"
 #include "control/api/views.h"
+#include "control/core/branch_rules.h"
 #include "control/core/copies/copy.h"
 #include "control/core/copies/copy_records.h"
 #include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/wake.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::api {
 namespace {

@@ -2,8 +2,9 @@
 #include <regex>
 
 #include "common/base/text/percent_encoding.h"
+#include "control/api/call.h"
 #include "control/api/handlers/jwks.h"
-#include "control/api/views.h"
+#include "control/core/endpoints/routes.h"
 #include "control/core/tokens/token_records.h"
 
 namespace helium::api {

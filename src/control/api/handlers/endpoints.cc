@@ -1,15 +1,21 @@
 // Handlers for endpoints. A read_only endpoint is a hot standby.
+#include "common/http/client.h"
 #include "control/api/access/authorize.h"
-#include "control/state/names.h"
-#include "control/core/operations/effects.h"
+#include "control/api/access/restricted_keys.h"
+#include "control/api/call.h"
+#include "control/api/views.h"
+#include "control/core/branch_rules.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/shared_memory_estimate.h"
-#include "control/api/access/restricted_keys.h"
-#include "control/api/views.h"
-#include "common/http/client.h"
+#include "control/core/operations/effects.h"
+#include "control/core/units/size_rules.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/names.h"
 #include "control/state/work_lock.h"
-#include "control/core/units/local_limits.h"
 
 namespace helium::api {
 namespace {

@@ -2,8 +2,10 @@
 
 #include <gmock/gmock.h>
 
+#include "control/api/call.h"
 #include "control/api/handlers/schedules.h"
 #include "control/api/testing/rejection.h"
+#include "control/records/endpoint.h"
 
 namespace helium::api {
 namespace {

@@ -1,6 +1,7 @@
 #include "control/api/handlers/job_requests.h"
 
 #include "control/api/access/authorize.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::api {
 

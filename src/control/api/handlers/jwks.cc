@@ -1,14 +1,15 @@
 // Handlers for the JWKS that a project trusts. The proxy accepts tokens that are signed with their keys.
-#include "control/api/access/derived_access.h"
 #include "control/api/handlers/jwks.h"
 
 #include <regex>
 
+#include "common/base/text/json.h"
 #include "control/api/access/authorize.h"
+#include "control/api/access/derived_access.h"
 #include "control/api/views.h"
+#include "control/core/endpoints/routes.h"
 #include "control/core/tokens/jwks_fetch.h"
 #include "control/core/tokens/token_records.h"
-#include "common/base/text/json.h"
 
 namespace helium::api {
 namespace {

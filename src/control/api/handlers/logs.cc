@@ -5,10 +5,12 @@
 #include "common/base/log_file.h"
 #include "common/base/quantity.h"
 #include "control/api/access/authorize.h"
-#include "control/core/computes/remote_computes.h"
+#include "control/api/call.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/postgres_log.h"
 #include "control/core/operations/named_lock.h"
-#include "control/api/views.h"
+#include "control/records/endpoint.h"
+#include "node/endpoints/compute_messages.h"
 
 namespace helium::api {
 namespace {
@@ -54,7 +56,7 @@ void visit_logs(Call& call, const Input& input, const char* default_length,
     std::string text;
     for (int age = kLogFiles - 1; age >= 0; --age) {
       const std::string file = age == 0 ? "postgres.log" : fmt::format("postgres.log.{}", age);
-      const Result<control::ComputeReply> read =
+      const Result<node::ComputeReply> read =
           control::fetch_endpoint_file(call.cluster, endpoint, file, 2 * kLogFileBytes, window.from / 1000 - 2);
       if (read) text += read->data;
       if (!read && read.error().code == ErrorCode::kUnavailable)

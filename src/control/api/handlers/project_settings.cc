@@ -1,12 +1,17 @@
 #include "control/api/handlers/project_settings.h"
 
+#include "common/sandbox/egress.h"
 #include "control/api/access/authorize.h"
-#include "control/api/views.h"
+#include "control/api/call_context.h"
+#include "control/core/branch_rules.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/inherited_settings.h"
+#include "control/core/units/size_rules.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
 #include "control/state/names.h"
-#include "control/core/units/local_limits.h"
-#include "common/sandbox/egress.h"
 
 namespace helium::api {
 namespace {
@@ -109,18 +114,6 @@ void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::
   if (after.superuser != before.superuser || after.logical_replication != before.logical_replication ||
       after.egress != before.egress)
     restart_running_endpoints(call, tenant.id, operation);
-}
-
-void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings) {
-  const control::InheritedSettings effective = control::inherited_settings(call.cluster.config, tenant.id);
-  settings["enable_logical_replication"] = effective.logical_replication;
-  settings["superuser"] = effective.superuser;
-  if (call.cluster.config.isolation.enabled) settings["egress"] = effective.egress;
-  json visible = json::object();
-  for (const auto& [name, value] : settings["pg_settings"].items()) {
-    if (is_api_setting(name) || is_authorized(call, Permission::kServerCommand)) visible[name] = value;
-  }
-  settings["pg_settings"] = std::move(visible);
 }
 
 }  // namespace helium::api

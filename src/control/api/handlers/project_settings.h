@@ -3,6 +3,8 @@
 #pragma once
 
 #include "control/api/call.h"
+#include "control/core/operations/operation.h"
+#include "control/state/config.h"
 
 namespace helium::api {
 
@@ -10,9 +12,5 @@ namespace helium::api {
 // restart the running endpoints if the rights of the owner change. Call it within submit().
 void change_postgres_settings(Call& call, state::TenantConfig& tenant, control::Operation& operation,
                               const Input& input);
-
-// Adds the effective values to `settings`, which is a copy of the stored ones, and removes what the caller must not
-// see.
-void show_postgres_settings(const Call& call, const state::TenantConfig& tenant, json& settings);
 
 }  // namespace helium::api

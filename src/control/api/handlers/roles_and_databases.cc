@@ -1,16 +1,20 @@
 // Handlers for roles, databases, connection strings and schemas. Reading roles and databases does not wake an endpoint,
 // but changing them does.
+#include "common/wire/proxy_link.h"
 #include "control/api/access/authorize.h"
-#include "control/state/names.h"
-#include "control/core/endpoints/wake.h"
-#include "control/core/operations/effects.h"
-#include "control/core/endpoints/points_in_time.h"
-#include "control/core/catalog/schema_dump.h"
-#include "control/core/tokens/token_records.h"
-#include "control/api/access/access.h"
+#include "control/api/call.h"
 #include "control/api/handlers/locales.h"
 #include "control/api/views.h"
-#include "common/wire/proxy_link.h"
+#include "control/core/branch_rules.h"
+#include "control/core/catalog/schema_dump.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/points_in_time.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/tokens/token_records.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/names.h"
 
 namespace helium::api {
 namespace {

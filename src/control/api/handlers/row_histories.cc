@@ -1,4 +1,5 @@
 // Handlers for the history of a row: /projects/{project}/row_histories.
+#include "control/api/call.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/jobs/row_history.h"
 #include "control/state/history_timelines.h"

@@ -2,9 +2,10 @@
 #include "control/api/handlers/schedules.h"
 
 #include "common/base/log.h"
-#include "control/api/access/access.h"
-#include "control/api/views.h"
 #include "common/base/text/fields.h"
+#include "control/api/access/access.h"
+#include "control/api/call.h"
+#include "control/core/branch_rules.h"
 
 namespace helium::control {
 
@@ -132,8 +133,12 @@ void Scheduler::serve_schedule(state::Cluster& cluster, const std::string& proje
   std::optional<std::string> failure;
   try {
     or_throw(cluster.refresh());
-    Call call{engine_,       cluster,      command_line_key(), {{"project", project}, {"branch", branch}},
-              {nullptr, ""}, {nullptr, ""}};
+    Call call{{engine_,
+               cluster,
+               command_line_key(),
+               {{"project", project}, {"branch", branch}},
+               {nullptr, ""},
+               {nullptr, ""}}};
     const bool is_done = take_if_due(call);
     const MutexLock lock(mutex_);
     if (is_done && hour == scanned_hour_) pending_.erase(branch);

@@ -5,10 +5,9 @@
 
 #include <set>
 
-#include "control/api/call.h"
+#include "common/base/threads/slow_scan.h"
 #include "control/core/schedule.h"
 #include "control/core/shares/background_work.h"
-#include "common/base/threads/slow_scan.h"
 
 namespace helium::api {
 

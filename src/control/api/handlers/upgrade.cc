@@ -1,10 +1,13 @@
 // Handler for major version upgrades. control/core/upgrade has the rules and the steps.
-#include "control/core/endpoints/inherited_settings.h"
-#include "control/core/upgrade/upgrade.h"
-
+#include "control/api/call.h"
 #include "control/api/views.h"
+#include "control/core/branch_rules.h"
+#include "control/core/endpoints/inherited_settings.h"
 #include "control/core/operations/effects.h"
+#include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::api {
 namespace {

@@ -1,8 +1,10 @@
 #include "control/api/merges/id_reservation.h"
 
 #include "control/api/access/authorize.h"
+#include "control/core/branch_rules.h"
 #include "control/merges/merge_runner.h"
 #include "control/merges/reserved_ids.h"
+#include "control/placement/plan.h"
 
 namespace helium::api {
 namespace {

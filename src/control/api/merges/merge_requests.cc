@@ -3,10 +3,11 @@
 
 #include "common/base/failpoint.h"
 #include "control/api/access/authorize.h"
-#include "control/api/access/access.h"
 #include "control/api/access/restricted_keys.h"
+#include "control/api/call.h"
 #include "control/api/handlers/job_requests.h"
 #include "control/api/merges/merge_views.h"
+#include "control/core/branch_rules.h"
 #include "control/jobs/diffs.h"
 #include "control/jobs/program.h"
 #include "control/merges/merge_program.h"

@@ -1,8 +1,6 @@
 // The routes of merge requests (docs/reference/permissions.md has the rules).
 #pragma once
 
-#include "control/api/call.h"
-
 namespace helium::api {
 
 Routes merge_request_routes();

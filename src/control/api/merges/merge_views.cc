@@ -1,6 +1,9 @@
 #include "control/api/merges/merge_views.h"
 
+#include "control/core/branch_rules.h"
 #include "control/merges/merge_runner.h"
+#include "control/placement/move_history.h"
+#include "control/placement/plan.h"
 
 namespace helium::api {
 namespace {

@@ -6,7 +6,7 @@
 
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
-#include "control/node/stopping_nodes.h"
+#include "node/daemons/stopping_nodes.h"
 #include "common/base/text/json.h"
 #include "common/base/text/fields.h"
 

@@ -2,16 +2,18 @@
 
 #include "common/auth/random.h"
 #include "common/auth/scram.h"
-#include "control/core/computes/remote_computes.h"
-#include "control/core/documents.h"
-#include "control/core/catalog/password_encryption.h"
-#include "control/state/work_lock.h"
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
 #include "common/http/client.h"
 #include "common/wire/proxy_link.h"
+#include "control/core/catalog/password_encryption.h"
+#include "control/core/computes/node_calls.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/history_timelines.h"
-#include "common/base/text/json_depth.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
+#include "control/state/work_lock.h"
+#include "node/endpoints/compute_messages.h"
 
 namespace helium::control {
 
@@ -78,7 +80,8 @@ Result<Catalog> fetch_catalog(const state::Cluster& cluster, const Endpoint& pri
 // Merges into `known` the list of roles and databases that the primary saved when it suspended. Ignores a list that is
 // older than `known`, which happens if another primary has run since.
 Catalog merge_saved_catalog(const state::Cluster& cluster, const Endpoint& primary, const Catalog& known) {
-  const Result<ComputeReply> file = fetch_endpoint_file(cluster, primary, wire::kCatalogCopy, wire::kCatalogCopyBytes);
+  const Result<node::ComputeReply> file =
+      fetch_endpoint_file(cluster, primary, wire::kCatalogCopy, wire::kCatalogCopyBytes);
   const std::string header = to_string(primary.timeline) + "\n";
   if (!file || !file->data.starts_with(header)) return known;
   const std::string& copy = file->data;

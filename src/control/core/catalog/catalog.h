@@ -6,7 +6,8 @@
 // the timeline's own (docs/decisions/0023-roles-and-superusers.md).
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

@@ -7,7 +7,7 @@
 #include <semaphore>
 
 #include "control/core/computes/endpoint_sockets.h"
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 #include "control/core/operations/named_lock.h"
 #include "common/io/durable_file.h"
 #include "control/state/postgres_builds.h"

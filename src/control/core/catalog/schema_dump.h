@@ -6,7 +6,7 @@
 // One dump per project and a few per cluster run at a time, and the others wait.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

@@ -4,14 +4,13 @@
 
 #include <nlohmann/json.hpp>
 
-#include "control/clients/placement/choice.h"
-#include "control/core/documents.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "control/core/hidden_snapshots.h"
 #include "common/base/text/fields.h"
-#include "control/core/frozen/frozen_records.h"
-#include "control/core/computes/saved_assignments.h"
+#include "control/clients/placement/choice.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/config.h"
+#include "node/endpoints/frozen_records.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::control {
 
@@ -62,7 +61,7 @@ Result<std::optional<Assignment>> load_assignment(const state::Cluster& cluster,
 Result<uint64_t> last_start_number(const state::Cluster& cluster, const std::string& name) {
   HELIUM_ASSIGN(const uint64_t launch, recorded_start_number(cluster, name));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
-  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, name));
+  HELIUM_ASSIGN(const node::SavedAssignment saved, node::read_saved_assignment(cluster, name));
   return std::max({launch, assignment ? assignment->last_start : 0, saved.start_number});
 }
 
@@ -112,7 +111,7 @@ std::vector<Endpoint> running_endpoints(const state::Cluster& cluster) {
     for (const Assignment& each : active_assignments_on(cluster, node.id).value_or(std::vector<Assignment>())) {
       // Nothing is recorded while helium_node is down.
       if (node.id == cluster.config.own_node &&
-          (is_frozen(cluster, each.name) || !process::running_pid(cluster.endpoint_files(each.name).pid_file)))
+          (node::is_frozen(cluster, each.name) || !process::running_pid(cluster.endpoint_files(each.name).pid_file)))
         continue;
       Result<Endpoint> endpoint = find_endpoint(cluster, each.name);
       if (endpoint && each.is_running) running.push_back(std::move(*endpoint));
@@ -181,7 +180,5 @@ placement::ComputeView view_compute(const state::Cluster& cluster, const Compute
   if (view.platform.empty()) view.platform = platform_of(records, config.own_node, view.pg_version);
   return view;
 }
-
-bool is_temporary(const Endpoint& endpoint) { return endpoint.is_point_in_time || is_rehearsal_id(endpoint.branch_id); }
 
 }  // namespace helium::control

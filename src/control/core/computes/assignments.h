@@ -9,13 +9,12 @@
 #include <string>
 #include <vector>
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/placement/plan_computes.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
 #include "control/state/work_lock.h"
 
 namespace helium::control {
-
-inline constexpr const char* kAssignmentKind = "assignment";
 
 // While an endpoint has an assignment, its node may run it, and may wake it without the control plane. The assignment
 // is stored before the node hears of it. It is removed only after the node has confirmed its end, or after a fence.
@@ -82,7 +81,4 @@ Result<std::vector<placement::ComputeNodeView>> view_compute_nodes(const state::
                                                                    const ComputeNodeRecords& records);
 placement::ComputeView view_compute(const state::Cluster& cluster, const ComputeNodeRecords& records,
                                     const Endpoint& endpoint);
-// Returns true for the endpoints of points in time, jobs and rehearsals. They run on the leader's node.
-bool is_temporary(const Endpoint& endpoint);
-
 }  // namespace helium::control

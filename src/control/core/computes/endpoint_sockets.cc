@@ -4,8 +4,8 @@
 
 #include "common/io/durable_file.h"
 #include "common/wire/proxy_link.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/node/relay_client.h"
+#include "control/records/endpoint_records.h"
+#include "node/daemons/relay_client.h"
 
 namespace helium::control {
 

@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

@@ -9,19 +9,21 @@
 #include <thread>
 
 #include "common/base/log.h"
+#include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
 #include "common/io/durable_file.h"
 #include "common/process/environment.h"
 #include "common/process/spawn.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/imports.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/core/copies/copy_records.h"
 #include "control/core/copies/copy_rules.h"
-#include "control/core/documents.h"
+#include "control/core/endpoints/forced_stop.h"
 #include "control/core/endpoints/inherited_settings.h"
 #include "control/core/endpoints/library_settings.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/wake.h"
-#include "control/core/operations/effects.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/public_error.h"
@@ -29,11 +31,11 @@
 #include "control/core/storage_errors.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/node/disk_reserve.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/postgres_builds.h"
-#include "control/core/units/isolation.h"
-#include "common/base/text/json_depth.h"
-#include "common/base/text/json.h"
+#include "node/daemons/disk_reserve.h"
+#include "node/endpoints/launcher.h"
 
 namespace helium::control {
 namespace {
@@ -190,14 +192,14 @@ class CopyRun {
     HELIUM_TRY(pwrite_all(input, as_bytes(json_text(job)), 0));
     HELIUM_ASSIGN(const Fd output, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
     HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_WRONLY, 0600));
-    HELIUM_ASSIGN(const pid_t child, spawn_transfer(cluster_, id_.tenant,
-                                                    {.argv = {program.string(), "copy"},
-                                                     .stdin_fd = input.get(),
-                                                     .stdout_fd = output.get(),
-                                                     .stderr_fd = progress.get(),
-                                                     .close_other_fds = true,
-                                                     .die_with_parent = true,
-                                                     .unblock_signals = true}));
+    HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster_, id_.tenant,
+                                                          {.argv = {program.string(), "copy"},
+                                                           .stdin_fd = input.get(),
+                                                           .stdout_fd = output.get(),
+                                                           .stderr_fd = progress.get(),
+                                                           .close_other_fds = true,
+                                                           .die_with_parent = true,
+                                                           .unblock_signals = true}));
     std::ifstream progress_lines(dir / "progress");
     for (int polls = 1; ::waitpid(child, nullptr, WNOHANG) == 0; ++polls) {
       std::this_thread::sleep_for(kCopyPollInterval);

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "control/core/copies/masking_rules.h"
-#include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/operation.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

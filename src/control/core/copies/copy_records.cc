@@ -2,8 +2,8 @@
 
 #include <set>
 
-#include "control/core/documents.h"
-#include "control/core/error_codes.h"
+#include "control/records/documents.h"
+#include "control/records/error_codes.h"
 #include "common/base/text/fields.h"
 
 namespace helium::control {

@@ -5,6 +5,7 @@
 
 #include "control/core/copies/masking_rules.h"
 #include "control/state/cluster.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

@@ -1,7 +1,7 @@
 #include "control/core/copies/copy_rules.h"
 
 #include "control/core/branch_rules.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/core/upgrade/upgrade_rules.h"
 #include "common/base/text/fields.h"
 

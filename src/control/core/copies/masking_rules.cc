@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 
 namespace helium::control {
 namespace {

@@ -3,15 +3,11 @@
 
 #pragma once
 
-#include "common/auth/identity.h"
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
 
 namespace helium::control {
 
-// Returns the name of an endpoint's credentials file.
-inline std::string compute_credentials_name(const std::string& name) { return "endpoint-" + name; }
-// Returns the claims of the token with which the endpoint runs on a node.
-auth::Claims compute_claims(const Endpoint& endpoint, uint64_t start_number, state::NodeId node = 0);
 // Returns a new start number that is higher than `highest_known`, and than that of every earlier primary.
 // It asks storage for the latest term of the timeline, unless the caller has just done so.
 Result<uint64_t> choose_start_number(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t highest_known,
@@ -27,19 +23,11 @@ struct FenceToken {
 };
 // Assigns a new start number for a fence (fence.h), and returns a primary's token for it. Authentication must be on.
 Result<FenceToken> issue_fence_token(const state::Cluster& cluster, const TenantTimelineId& id);
-// Returns the credentials for requests to the endpoint's agent: the agent's own token, restricted to a process of the
-// user who owns the endpoint's directory.
-Result<auth::ClientToken> agent_credentials(const state::Cluster& cluster, const std::string& name);
 // Removes the endpoint's credentials and its line in the password file. Call it before removing the endpoint's
 // directory.
 void remove_credentials(const state::Cluster& cluster, const std::string& name);
 // Returns true if a safekeeper has voted for a primary that was launched after this endpoint's last launch. That
 // safekeeper rejects this endpoint's WAL.
 bool is_superseded(const state::Cluster& cluster, const Endpoint& endpoint);
-
-// Reads an endpoint.json. The file determines what the next token grants access to, but PostgreSQL's user owns its
-// directory. With authentication on, it is therefore accepted only if the cluster's owner or this process's user owns
-// it.
-Result<std::string> read_registration(const state::Cluster& cluster, const std::filesystem::path& path);
 
 }  // namespace helium::control

@@ -3,31 +3,34 @@
 #include <algorithm>
 #include <tuple>
 
-#include "control/core/computes/compute_moves.h"
-#include "control/core/computes/remote_computes.h"
-#include "control/core/hidden_snapshots.h"
-#include "control/state/branch_records.h"
 #include "common/base/output.h"
 #include "common/process/ports.h"
-#include "control/core/endpoints/endpoint_host.h"
-#include "control/core/branch_rules.h"
+#include "control/clients/history_check.h"
+#include "control/clients/placement/choice.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
 #include "control/core/catalog/catalog.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/compute_launch.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/frozen_endpoints.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/computes/node_choice.h"
 #include "control/core/copies/copy_rules.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/core/endpoints/old_primaries.h"
-#include "control/core/endpoints/points_in_time.h"
+#include "control/core/endpoints/ports.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/routes.h"
+#include "control/core/units/size_rules.h"
 #include "control/core/usage.h"
-#include "control/clients/placement/choice.h"
-#include "control/clients/history_check.h"
-#include "control/clients/timelines.h"
-#include "control/core/endpoints/endpoint_records.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/branch_records.h"
 #include "control/state/history_timelines.h"
-#include "control/core/units/local_limits.h"
-#include "control/core/frozen/frozen_endpoints.h"
-#include "control/core/units/isolation.h"
-#include "control/core/computes/compute_maintenance.h"
+#include "node/endpoints/agents.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/launcher.h"
+#include "node/endpoints/old_primaries.h"
+#include "node/endpoints/saved_assignments.h"
 
 namespace helium::control {
 namespace {
@@ -63,10 +66,10 @@ Status check_state_is_current(const state::Cluster& cluster, const Endpoint& end
   if (endpoint.mode == EndpointMode::kStatic) return {};
   const fs::path file = cluster.endpoint_files(endpoint.name).dir / "endpoint.json";
   const TimelineId last_timeline =
-      decode_endpoint(read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
+      decode_endpoint(node::read_registration(cluster, file).value_or("")).value_or(endpoint).timeline;
   const state::TimelineConfig& timeline = *cluster.config.find_timeline({endpoint.tenant, endpoint.timeline});
   for (const TimelineId& newer :
-       {state::recorded_timeline(cluster, timeline.branch).value_or(timeline.id), last_timeline}) {
+       {state::recorded_timeline(cluster.dir(), timeline.branch).value_or(timeline.id), last_timeline}) {
     const std::string problem = clients::describe_unregistered_timeline(cluster.config, {endpoint.tenant, newer});
     if (problem.empty()) continue;
     return fail(
@@ -139,7 +142,7 @@ void report_takeover(const state::Cluster& cluster, const Endpoint& endpoint,
                      const std::vector<RunningPrimary>& primaries) {
   for (const RunningPrimary& primary : primaries) {
     if (primary.state == ComputeState::kStarting) continue;  // stop_starting_primaries() has already stopped it.
-    record_takeover(cluster, primary.endpoint, endpoint.name);
+    node::record_takeover(cluster, primary.endpoint, endpoint.name);
     if (!primary.is_serving()) continue;
     if (wait_for_compute_exit(cluster, primary.endpoint, kFencedExitTimeout)) {
       print_line("Endpoint '{}' was stopped: '{}' took over branch '{}'", primary.endpoint.name, endpoint.name,
@@ -162,7 +165,7 @@ void kill_replaced_primaries(const state::Cluster& cluster, const std::vector<Ru
     // Skip an endpoint whose agent pid has changed. It was started again and may now be the branch's current primary.
     const Endpoint& replaced = primaries[i].endpoint;
     if (primaries[i].state != ComputeState::kUnresponsive || find_compute(cluster, replaced) != agents[i]) continue;
-    kill_postgres_of(cluster, replaced);
+    node::kill_postgres_of(cluster, replaced);
     // The controller would otherwise fail it over. If this fails, that start finds the branch in use.
     if (!is_local(cluster.config, replaced)) (void)end_assignment(cluster, replaced);
   }
@@ -204,7 +207,7 @@ Result<state::WorkLock> register_launch(state::Cluster& cluster, Endpoint& endpo
                                         bool sets_autostart) {
   Endpoint with_free_ports = endpoint;
   HELIUM_TRY(acquire_ports(cluster, with_free_ports));
-  free_space_for_launch(cluster, endpoint);
+  node::free_space_for_launch(cluster, endpoint);
   HELIUM_ASSIGN(state::WorkLock launching, state::WorkLock::acquire(cluster, launch_lock_name(endpoint)));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(endpoint.tenant));
@@ -234,7 +237,7 @@ struct LaunchRequest {
 
 struct Launch {
   Endpoint endpoint;
-  LaunchedCompute compute;
+  node::LaunchedCompute compute;
   std::vector<RunningPrimary> primaries;  // The other primaries of the branch.
   std::vector<pid_t> primary_agents;
   ClusterIdentity storage;
@@ -323,11 +326,11 @@ Status launch_and_wait(state::Cluster& cluster, const std::string& name, const L
       wait_for_compute_exit(cluster, endpoint, kFencedExitTimeout);
     }
     if (ready) kill_replaced_primaries(cluster, launch.primaries, launch.primary_agents);
-    if (ready || has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, launch.primaries);
+    if (ready || node::has_taken_over(cluster, endpoint)) report_takeover(cluster, endpoint, launch.primaries);
     if (ready) {
       if (!endpoint.autostart) HELIUM_TRY(set_autostart_if_running(cluster, endpoint, launch.storage));
       if (endpoint.is_primary() && awaits_catalog(cluster, endpoint)) HELIUM_TRY(sync_catalog(cluster, endpoint));
-      print_line("Starting postgres at '{}'", direct_uri(cluster, endpoint));
+      print_line("Starting postgres at '{}'", node::direct_uri(cluster, endpoint));
       for (const std::string& notice : compute_notices(cluster, endpoint)) print_line("warning: {}", notice);
       if (endpoint.is_primary()) notify_standbys(cluster, endpoint);
       return {};
@@ -449,8 +452,8 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   HELIUM_TRY(end_assignment(cluster, endpoint, /*removes_files=*/true));
   // Do the slow parts before taking the cluster lock. The caches can have many gigabytes.
   remove_credentials(cluster, name);
-  delete_removed_endpoints(cluster);
-  unmount_sandbox(dir);
+  node::delete_removed_endpoints(cluster);
+  node::unmount_sandbox(dir);
   std::error_code error;
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(endpoint.tenant));
@@ -461,7 +464,7 @@ Status destroy_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
   if (error)
     return fail(ErrorCode::kIo, fmt::format("could not remove directory '{}': {}", dir.string(), error.message()));
   HELIUM_TRY(remove_endpoint_record(cluster, name));
-  if (current) remove_unused_primary_lock(cluster, *current);
+  if (current) node::remove_unused_primary_lock(cluster, *current);
   if (current) publish_routes(cluster, {current->tenant, current->timeline});
   print_line("endpoint {} destroyed", name);
   return {};

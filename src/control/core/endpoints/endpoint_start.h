@@ -2,9 +2,9 @@
 // branch. The functions block and print their progress.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
-#include "control/core/error_codes.h"
+#include "control/records/endpoint.h"
 #include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
 
 namespace helium::control {
 

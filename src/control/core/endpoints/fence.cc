@@ -2,9 +2,12 @@
 
 #include "common/base/output.h"
 #include "common/walclient/wal_proposer.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_keys.h"
-#include "control/core/endpoints/old_primaries.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/work_lock.h"
+#include "node/endpoints/old_primaries.h"
 
 namespace helium::control {
 namespace {
@@ -12,7 +15,7 @@ namespace {
 constexpr Timeout kFenceTimeout = std::chrono::seconds(10);
 
 bool has_primary_process(const state::Cluster& cluster, const TenantTimelineId& id) {
-  return is_primary_lock_held(cluster, id.timeline) ||
+  return node::is_primary_lock_held(cluster, id.timeline) ||
          std::ranges::any_of(running_among(cluster, endpoints_on(cluster, id)), &Endpoint::is_primary);
 }
 

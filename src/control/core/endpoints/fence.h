@@ -5,8 +5,6 @@
 
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
-
 namespace helium::control {
 
 // Wins an election at the timeline's safekeepers under a new start number, and writes no WAL. Afterwards no earlier

@@ -5,8 +5,10 @@
 #include <sstream>
 
 #include "common/pg/files/system_settings.h"
-#include "control/core/endpoints/endpoint_records.h"
 #include "control/core/endpoints/inherited_settings.h"
+#include "control/core/endpoints/system_settings.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::control {
 

@@ -5,8 +5,6 @@
 #include <map>
 #include <string>
 
-#include "control/core/endpoints/endpoints.h"
-
 namespace helium::control {
 
 // Returns shared_preload_libraries, the search paths for libraries and extensions, and the settings of the preloaded

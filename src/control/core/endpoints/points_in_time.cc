@@ -1,14 +1,18 @@
 #include "control/core/endpoints/points_in_time.h"
 
-#include <algorithm>
-
+#include "control/clients/storage_api.h"
+#include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/endpoints/wake.h"
-#include "control/core/operations/effects.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
+#include "control/core/endpoints/registration.h"
+#include "control/core/endpoints/wake.h"
+#include "control/core/operations/named_lock.h"
 #include "control/core/quotas.h"
 #include "control/core/storage_errors.h"
-#include "control/core/operations/named_lock.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
+#include "control/state/config.h"
 
 namespace helium::control {
 namespace {

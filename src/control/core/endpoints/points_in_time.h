@@ -3,16 +3,12 @@
 // functions block, and any thread may call them.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/clients/branch_point.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
 
 namespace helium::control {
 
-// Jobs such as diffs have point-in-time endpoints of their own (control/jobs/computes.h), whose names have this prefix.
-inline constexpr std::string_view kJobEndpointPrefix = "job-";
-inline bool is_job_endpoint(const Endpoint& endpoint) {
-  return endpoint.is_point_in_time && endpoint.name.starts_with(kJobEndpointPrefix);
-}
 // Returns the name of the NamedLock that is held while a point-in-time endpoint is started or removed.
 inline std::string point_lock_name(const Endpoint& endpoint) { return "keep " + endpoint.name; }
 

@@ -1,25 +1,26 @@
 #include "control/core/endpoints/routes.h"
 
-#include <fstream>
-
 #include <fcntl.h>
 #include <sys/stat.h>
 
+#include <fstream>
+
 #include "common/base/output.h"
-#include "control/core/computes/assignments.h"
-#include "control/core/documents.h"
-#include "control/core/endpoints/endpoint_node.h"
-#include "control/core/endpoints/endpoint_records.h"
-#include "control/core/operations/pending_work.h"
-#include "control/core/tokens/token_records.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 #include "common/wire/proxy_link.h"
 #include "common/wire/route.h"
+#include "control/core/computes/assignments.h"
 #include "control/core/operations/operation_store.h"
+#include "control/core/operations/pending_work.h"
+#include "control/core/tokens/token_records.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
+#include "control/state/config.h"
+#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/release.h"
-#include "common/base/text/json.h"
 
 namespace helium::control {
 namespace {
@@ -213,7 +214,6 @@ void publish_changes(const state::Cluster& cluster, const state::StateChanges& c
   for (const std::string& name : changes.endpoints) {
     const Result<Endpoint> endpoint = find_endpoint(cluster, name);
     if (!endpoint) continue;
-    (void)refresh_registration(cluster, *endpoint);  // The endpoint's start repeats this, and reports an error.
     publish_routes(cluster, {endpoint->tenant, endpoint->timeline});
   }
   if (!has_routes(cluster)) return;
@@ -289,6 +289,18 @@ Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name) {
   if (::fchmodat(dir.get(), name, 0666, 0) != 0)
     return fail_errno(fmt::format("set the permissions of {}", name), errno);
   return listener;
+}
+
+Status change_token_records(state::Cluster& cluster, const TenantId& tenant,
+                            const std::function<void()>& stage_changes) {
+  return cluster.update(
+      [&](state::ClusterConfig& config) -> Status {
+        if (config.find_tenant(tenant) != nullptr) stage_changes();
+        return {};
+      },
+      [&](const Status& stored) {
+        if (stored) publish_changes(cluster, {.tenants = {tenant}});
+      });
 }
 
 }  // namespace helium::control

@@ -5,8 +5,11 @@
 // The caller must hold the cluster lock.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
+#include "common/base/text/fields.h"
 #include "control/core/operations/operation.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
+#include "control/state/state_store.h"
 
 namespace helium::control {
 
@@ -38,5 +41,9 @@ void save_routes_revision(const state::Cluster& cluster, state::Revision revisio
 bool publish_project_routes(const state::Cluster& cluster, const TenantId& id);
 // Listens on a socket in the routes directory to which the proxy sends requests. Needs no lock.
 Result<Fd> listen_for_proxy(const state::Cluster& cluster, const char* name);
+
+// Commits the documents that `stage_changes` stages under the cluster lock, and publishes the project's routes again.
+Status change_token_records(state::Cluster& cluster, const TenantId& tenant,
+                            const std::function<void()>& stage_changes);
 
 }  // namespace helium::control

@@ -5,13 +5,16 @@
 #include <algorithm>
 #include <thread>
 
+#include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/computes/remote_computes.h"
-#include "control/core/endpoints/endpoint_node.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/node_calls.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/storage_errors.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::control {
 namespace {

@@ -4,12 +4,13 @@
 #include <thread>
 
 #include "common/base/output.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
 #include "control/core/admin_socket.h"
 #include "control/core/branch_rules.h"
+#include "control/core/computes/node_calls.h"
 #include "control/state/notice.h"
 #include "control/state/work_lock.h"
-#include "control/clients/timelines.h"
 
 namespace helium::control {
 namespace {

@@ -5,8 +5,9 @@
 // must not hold the cluster lock.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/engine.h"
+#include "control/placement/plan.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

@@ -1,80 +1,44 @@
 #include "control/core/operations/effects.h"
 
 #include <csignal>
-#include <thread>
 #include <set>
+#include <thread>
 
 #include "common/base/failpoint.h"
+#include "common/base/text/json.h"
+#include "control/backup/state_upload.h"
+#include "control/clients/assignment.h"
+#include "control/clients/storage_api.h"
+#include "control/clients/timelines.h"
+#include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
-#include "control/core/computes/compute_moves.h"
+#include "control/core/computes/compute_stop.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/computes/node_choice.h"
 #include "control/core/copies/copy.h"
-#include "control/core/documents.h"
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/fence.h"
-#include "control/core/endpoints/old_primaries.h"
+#include "control/core/endpoints/forced_stop.h"
+#include "control/core/endpoints/ports.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/wake.h"
-#include "control/core/hidden_snapshots.h"
-#include "control/core/storage_errors.h"
-#include "control/core/operations/named_lock.h"
 #include "control/core/quotas.h"
+#include "control/core/storage_errors.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/core/usage.h"
-#include "control/clients/placement/choice.h"
-#include "control/clients/assignment.h"
-#include "control/clients/pageserver_call.h"
-#include "control/clients/timelines.h"
-#include "control/state/work_lock.h"
-#include "control/core/branch_rules.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
+#include "control/state/config.h"
 #include "control/state/history_timelines.h"
-#include "control/backup/state_upload.h"
-#include "common/base/text/json.h"
+#include "control/state/state_store.h"
+#include "control/state/work_lock.h"
 
 namespace helium::control {
 namespace {
 
-constexpr Timeout kSuspendTimeout = std::chrono::seconds(30);
-
 void maybe_crash(std::string_view when, StepKind kind) {
   hit_failpoint(Failpoint::kControlDiesAt, fmt::format("{} {}", when, enum_name(kind)));
-}
-
-// Stops the computes, escalating from a fast stop to an immediate stop to SIGKILL. Without a majority of safekeepers, a
-// compute cannot write its final WAL record, and it is safe to stop without it. A frozen compute must not block its
-// branch.
-Status stop_or_kill_computes(const state::Cluster& cluster, std::vector<Endpoint>& endpoints) {
-  // Wait for launches that began before the endpoints were closed or disabled.
-  for (Endpoint& endpoint : endpoints) {
-    HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
-    endpoint.node = find_endpoint(cluster, endpoint.name).value_or(endpoint).node;  // Such a launch may have moved it.
-    HELIUM_TRY(cancel_pending_start(cluster, endpoint.name));
-  }
-  std::set<std::vector<uint64_t>> checked;  // Each check of the same members would wait again for one that hangs.
-  const bool can_commit = std::ranges::all_of(running_among(cluster, endpoints), [&](const Endpoint& each) {
-    const state::TimelineConfig* const timeline = cluster.config.find_timeline({each.tenant, each.timeline});
-    return (timeline != nullptr && !checked.insert(timeline->members).second) ||
-           clients::check_member_majority(cluster, {each.tenant, each.timeline});
-  });
-  if (can_commit && stop_computes(cluster, endpoints, node::StopMode::kFast, kSuspendTimeout)) return {};
-  Status stopped = stop_computes(cluster, endpoints, node::StopMode::kImmediate, kSuspendTimeout / 3);
-  for (const Endpoint& endpoint : endpoints) {
-    if (!stopped) kill_postgres_of(cluster, endpoint);
-    if (!stopped) process::signal_daemon(cluster.endpoint_files(endpoint.name).pid_file, SIGKILL);
-  }
-  return stopped;
-}
-
-enum class NodeMayWake { kNo, kYes };
-
-// Like stop_or_kill_computes(), but no node starts an endpoint again unless `node_may_wake` allows it. If a compute
-// could not be stopped, its assignment ends.
-Status force_stop_computes(const state::Cluster& cluster, std::vector<Endpoint> endpoints,
-                           NodeMayWake node_may_wake = NodeMayWake::kNo) {
-  const Status stopped = stop_or_kill_computes(cluster, endpoints);
-  if (stopped && node_may_wake == NodeMayWake::kYes) return stopped;
-  for (const Endpoint& endpoint : endpoints)
-    HELIUM_TRY(stopped ? forbid_wakes_by_node(cluster, endpoint) : end_assignment(cluster, endpoint));
-  return running_among(cluster, endpoints).empty() ? Status() : stopped;
 }
 
 // Registers an endpoint as a command has described it. Unlike the API, a command can set every field, also the ports.
@@ -364,17 +328,6 @@ Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation) {
   if (!done) outcome = fail(std::move(done).error());
   if (outcome) maybe_crash("after", step.kind);
   return operation.is_command ? outcome : diagnose_outage(cluster.config, id.tenant, std::move(outcome));
-}
-
-Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
-  for (const Endpoint& endpoint : endpoints) (void)save_observed_catalog(cluster, endpoint);
-  HELIUM_TRY(force_stop_computes(cluster, endpoints));
-  for (const Endpoint& endpoint : endpoints) {
-    HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
-    HELIUM_TRY(force_stop_computes(cluster, {endpoint}));  // A client may have woken it again.
-    HELIUM_TRY(destroy_endpoint(cluster, endpoint));
-  }
-  return {};
 }
 
 Step put_endpoint_step(const Endpoint& endpoint) {

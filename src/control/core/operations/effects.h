@@ -2,16 +2,14 @@
 // repeat. The functions block. Where necessary, they take the cluster lock and reload the cluster.
 #pragma once
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/operation.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
 
 namespace helium::control {
 
 // Performs the operation's next step. Pass the result to apply_step_outcome().
 Result<Lsn> perform_step(state::Cluster& cluster, const Operation& operation);
-
-// Stops and destroys endpoints, also if clients keep waking them.
-Status remove_endpoints(state::Cluster& cluster, const std::vector<Endpoint>& endpoints);
 
 // Returns the step that creates or updates the endpoint's registration. Ports are assigned when the step is performed.
 Step put_endpoint_step(const Endpoint& endpoint);

@@ -5,13 +5,14 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
-#include "control/core/documents.h"
+#include "control/core/endpoints/routes.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/effects.h"
-#include "control/core/endpoints/routes.h"
+#include "control/core/operations/step_outcome.h"
 #include "control/core/quotas.h"
 #include "control/core/upgrade/upgrade.h"
 #include "control/core/upgrade/upgrade_rules.h"
+#include "control/records/documents.h"
 #include "control/state/work_lock.h"
 
 namespace helium::control {

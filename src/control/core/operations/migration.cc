@@ -3,16 +3,18 @@
 #include <map>
 #include <optional>
 
-#include "control/state/notice.h"
 #include "common/base/output.h"
-#include "control/core/endpoints/endpoints.h"
 #include "control/clients/assignment.h"
 #include "control/clients/branch_point.h"
-#include "control/clients/pageserver_call.h"
+#include "control/clients/storage_api.h"
 #include "control/clients/store_ownership.h"
 #include "control/clients/timelines.h"
-#include "control/state/work_lock.h"
+#include "control/core/endpoints/registration.h"
 #include "control/core/operations/operation_store.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
+#include "control/state/notice.h"
+#include "control/state/work_lock.h"
 
 namespace helium::control {
 namespace {

@@ -14,8 +14,6 @@
 
 #include <stop_token>
 
-#include "control/core/endpoints/endpoints.h"
-
 namespace helium::control {
 
 // After a request on `stop`, a migration that has not reached step 2 returns kClosed.

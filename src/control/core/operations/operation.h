@@ -5,9 +5,8 @@
 // the next process resumes at `next_step`.
 #pragma once
 
-#include "control/state/config.h"
-#include "control/core/error_codes.h"
 #include "common/base/text/fields.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::control {
 
@@ -76,10 +75,6 @@ HELIUM_FIELDS(Operation, id, action, (tenant_id, tenant), branch_id, endpoint_id
 // Returns kObjectLocked, naming the other operation, if `operation` conflicts with an open one.
 Status check_no_conflict(const Operation& operation, const std::vector<Operation>& open);
 
-// Applies the outcome of the side effect of step `operation.next_step` to `config` and `operation`. If that step
-// created a timeline, `outcome` holds the timeline's start LSN.
-void apply_step_outcome(state::ClusterConfig& config, Operation& operation, const Result<Lsn>& outcome,
-                        state::Instant now);
 // Returns how long to wait before the next attempt. It doubles with each failure, up to two seconds.
 Timeout retry_backoff(const Operation& operation);
 

@@ -8,6 +8,7 @@
 
 #include "common/base/testing/sanitized.h"
 #include "control/core/branch_rules.h"
+#include "control/core/operations/step_outcome.h"
 
 namespace helium::control {
 namespace {

@@ -1,7 +1,7 @@
 #include "control/core/operations/operation_store.h"
 
 #include "common/base/sha256.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "control/core/webhooks/events.h"
 #include "common/base/text/json.h"
 #include "common/base/text/fields.h"
@@ -36,7 +36,8 @@ void stage_operation(state::Cluster& cluster, const Operation& operation) {
   cluster.stage({kOperationKind, operation.id, to_string(operation.tenant), encode_operation(operation)});
   cluster.stage({kOpenOperationKind, operation.id, to_string(operation.tenant), operation.is_open() ? "{}" : ""});
   if (operation.is_open()) return;
-  if (operation.has_failed) stage_failure_event(cluster, operation);
+  if (operation.has_failed && !load_operation(cluster, operation.id).value_or(Operation()).has_failed)
+    stage_failure_event(cluster, operation);
   // This operation counts towards the limit, whether or not it is among the newest.
   const auto oldest = cluster.state().records().select(
       {.kind = kOperationKind, .owner = to_string(operation.tenant), .skip = kFinishedOperationsMax - 1});

@@ -7,8 +7,8 @@
 
 #include <set>
 
-#include "control/core/endpoints/endpoints.h"
 #include "control/core/operations/operation.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 

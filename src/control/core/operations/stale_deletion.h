@@ -9,7 +9,8 @@
 
 #include <algorithm>
 
-#include "control/core/endpoints/endpoints.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 
 namespace helium::control {
 

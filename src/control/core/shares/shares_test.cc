@@ -5,7 +5,7 @@
 #include <future>
 #include <latch>
 
-#include "control/core/error_codes.h"
+#include "control/records/error_codes.h"
 #include "control/core/shares/request_shares.h"
 #include "control/core/shares/shared_pool.h"
 

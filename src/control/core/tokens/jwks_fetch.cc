@@ -3,11 +3,12 @@
 #include <set>
 
 #include "common/base/log.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
-#include "control/core/documents.h"
+#include "control/core/endpoints/routes.h"
 #include "control/core/public_request.h"
 #include "control/core/tokens/token_records.h"
-#include "common/base/text/json.h"
+#include "control/records/documents.h"
 
 namespace helium::control {
 namespace {

@@ -2,8 +2,7 @@
 
 #include "control/core/catalog/catalog.h"
 #include "control/core/catalog/password_encryption.h"
-#include "control/core/documents.h"
-#include "control/core/endpoints/routes.h"
+#include "control/records/documents.h"
 
 namespace helium::control {
 namespace {
@@ -58,18 +57,6 @@ Result<wire::TokenAccess> load_token_access(const state::Cluster& cluster, const
       password = decrypt_password(cluster, tenant, name, role->second.sealed_password).value_or("");
   }
   return access;
-}
-
-Status change_token_records(state::Cluster& cluster, const TenantId& tenant,
-                            const std::function<void()>& stage_changes) {
-  return cluster.update(
-      [&](state::ClusterConfig& config) -> Status {
-        if (config.find_tenant(tenant) != nullptr) stage_changes();
-        return {};
-      },
-      [&](const Status& stored) {
-        if (stored) publish_changes(cluster, {.tenants = {tenant}});
-      });
 }
 
 }  // namespace helium::control

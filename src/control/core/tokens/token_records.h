@@ -5,9 +5,10 @@
 
 #include <nlohmann/json.hpp>
 
+#include "common/base/text/fields.h"
 #include "common/wire/token_access.h"
 #include "control/state/cluster.h"
-#include "common/base/text/fields.h"
+#include "control/state/config.h"
 
 namespace helium::control {
 
@@ -32,9 +33,5 @@ Result<std::vector<nlohmann::json>> jwks_of_branch(const state::Cluster& cluster
 // Returns the part of the timeline's routes that concerns tokens.
 Result<wire::TokenAccess> load_token_access(const state::Cluster& cluster, const TenantId& tenant,
                                             const state::TimelineConfig& timeline);
-
-// Commits the documents that `stage_changes` stages under the cluster lock, and publishes the project's routes again.
-Status change_token_records(state::Cluster& cluster, const TenantId& tenant,
-                            const std::function<void()>& stage_changes);
 
 }  // namespace helium::control

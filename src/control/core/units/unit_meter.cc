@@ -2,13 +2,16 @@
 
 #include <algorithm>
 
-#include "control/core/computes/remote_computes.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/node_calls.h"
+#include "node/endpoints/compute_messages.h"
 
 namespace helium::control {
 
 Result<limits::MachineLoad> measure_node(const state::Cluster& cluster, state::NodeId node) {
-  HELIUM_ASSIGN(const ComputeReply reply, send_compute_order(cluster, node, {.action = ComputeAction::kMeasure}));
-  return decode_machine_load(reply.data);
+  HELIUM_ASSIGN(const node::ComputeReply reply,
+                send_compute_order(cluster, node, {.action = node::ComputeAction::kMeasure}));
+  return node::decode_machine_load(reply.data);
 }
 
 void UnitMeter::measure(const state::Cluster& cluster) {

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
-#include "control/core/endpoints/endpoints.h"
-#include "control/limits/endpoint_groups.h"
+#include "control/records/endpoint.h"
+#include "node/limits/endpoint_groups.h"
 
 namespace helium::control {
 

@@ -10,22 +10,23 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/base/text/json.h"
 #include "common/io/durable_file.h"
 #include "common/process/spawn.h"
 #include "control/clients/branch_point.h"
 #include "control/clients/imports.h"
 #include "control/clients/now.h"
-#include "control/clients/pageserver_call.h"
-#include "control/core/documents.h"
+#include "control/clients/storage_api.h"
 #include "control/core/endpoints/library_settings.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/upgrade/upgrade_rules.h"
-#include "control/state/keys.h"
+#include "control/records/documents.h"
+#include "control/records/endpoint.h"
+#include "control/records/endpoint_records.h"
 #include "control/state/postgres_builds.h"
-#include "control/core/units/isolation.h"
-#include "control/node/disk_reserve.h"
-#include "common/base/text/json.h"
+#include "node/daemons/disk_reserve.h"
+#include "node/endpoints/launcher.h"
 
 namespace helium::control {
 namespace {
@@ -74,15 +75,15 @@ Result<std::vector<std::string>> run_transfer(state::Cluster& cluster, const Ope
   HELIUM_TRY(pwrite_all(input, as_bytes(json_text(library_settings)), 0));
   HELIUM_ASSIGN(const Fd report, open_file(dir / "report", O_CREAT | O_TRUNC | O_WRONLY, 0600));
   HELIUM_ASSIGN(const Fd progress, open_file(dir / "progress", O_CREAT | O_TRUNC | O_RDWR, 0600));
-  HELIUM_ASSIGN(const pid_t child, spawn_transfer(cluster, operation.tenant,
-                                                  {.argv = std::move(arguments),
-                                                   .stdin_fd = input.get(),
-                                                   .stdout_fd = report.get(),
-                                                   .stderr_fd = progress.get(),
-                                                   .close_other_fds = true,
-                                                   .die_with_parent = true,
-                                                   .unblock_signals = true,
-                                                   .default_sigpipe = true}));
+  HELIUM_ASSIGN(const pid_t child, node::spawn_transfer(cluster, operation.tenant,
+                                                        {.argv = std::move(arguments),
+                                                         .stdin_fd = input.get(),
+                                                         .stdout_fd = report.get(),
+                                                         .stderr_fd = progress.get(),
+                                                         .close_other_fds = true,
+                                                         .die_with_parent = true,
+                                                         .unblock_signals = true,
+                                                         .default_sigpipe = true}));
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::hours(24);
   int status = -1;
   for (uint64_t offset = 0; ::waitpid(child, &status, WNOHANG) == 0;

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "control/core/branch_rules.h"
-#include "control/core/documents.h"
+#include "control/records/documents.h"
 #include "common/base/text/fields.h"
 
 namespace helium::control {

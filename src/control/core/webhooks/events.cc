@@ -6,7 +6,6 @@
 #include "common/base/log.h"
 #include "common/base/timestamp.h"
 #include "control/core/branch_parents.h"
-#include "control/core/operations/operation_store.h"
 
 namespace helium::control {
 namespace {
@@ -80,7 +79,6 @@ void stage_event(state::Cluster& cluster, const TenantId& tenant, std::string_vi
 }
 
 void stage_failure_event(state::Cluster& cluster, const Operation& operation) {
-  if (const Result<Operation> stored = load_operation(cluster, operation.id); stored && stored->has_failed) return;
   // The error is left out, because a message of PostgreSQL may quote a row.
   nlohmann::json view{{"id", operation.id}, {"action", operation.action}};
   if (!operation.branch_id.empty()) view["branch_id"] = operation.branch_id;

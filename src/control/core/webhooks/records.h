@@ -4,7 +4,7 @@
 // a finished document, which only serves the list of recent deliveries. Errors: kCorrupt, and those of StateStore.
 #pragma once
 
-#include "control/core/documents.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

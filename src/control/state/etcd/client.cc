@@ -9,9 +9,9 @@
 #include <stdexcept>
 
 #include "common/auth/base64.h"
+#include "common/base/text/json.h"
 #include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
-#include "common/base/text/json.h"
 
 namespace helium::state::etcd {
 namespace {

@@ -24,8 +24,6 @@ namespace helium::state::etcd {
 // etcd requires the form NAME:PORT for the name of a Unix socket.
 inline constexpr const char* kClientSocket = "client:0";
 
-inline std::filesystem::path member_dir(const std::filesystem::path& cluster_dir) { return cluster_dir / "etcd"; }
-
 struct KeyValue {
   std::string key, value;
   int64_t create_revision = 0, lease = 0;

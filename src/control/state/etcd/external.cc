@@ -12,16 +12,14 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <chrono>
 #include <map>
 #include <memory>
 #include <utility>
 
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/mutex.h"
 #include "common/io/durable_file.h"
-#include "control/state/etcd/client.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
 
 namespace helium::state::etcd {
 

@@ -5,14 +5,17 @@
 
 #pragma once
 
+#include <cstdint>
 #include <filesystem>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "common/auth/channel.h"
 #include "common/base/result.h"
+#include "common/io/net.h"
 
 namespace helium::state::etcd {
 
@@ -42,5 +45,7 @@ struct ExternalConnection {
 Result<ExternalConnection> connect_to_external(const ExternalEtcd& etcd, Timeout timeout);
 // Makes later connections begin with another member. Call it when a request on that connection has failed.
 void prefer_next_member(size_t attempt);
+
+inline std::filesystem::path member_dir(const std::filesystem::path& cluster_dir) { return cluster_dir / "etcd"; }
 
 }  // namespace helium::state::etcd

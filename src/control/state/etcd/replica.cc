@@ -9,6 +9,8 @@
 #include <string>
 
 #include "common/io/durable_file.h"
+#include "control/state/etcd/client.h"
+#include "control/state/etcd/external.h"
 #include "control/state/etcd/state_log.h"
 
 namespace helium::state::etcd {
@@ -16,11 +18,6 @@ namespace {
 
 std::filesystem::path replica_file(const std::filesystem::path& dir) { return member_dir(dir) / "replica"; }
 std::filesystem::path epoch_file(const std::filesystem::path& dir) { return member_dir(dir) / "epoch"; }
-
-std::unexpected<Error> etcd_lacks_commits(Revision revision) {
-  return fail(ErrorCode::kCorrupt, fmt::format("etcd does not have revision {} of the state", revision),
-              "This node's etcd member has lost data. Remove the node, and let it join again with an empty directory.");
-}
 
 }  // namespace
 
@@ -56,32 +53,6 @@ Status confirm_leadership(const std::filesystem::path& dir) {
   if (epoch == 0) return not_the_leader();
   HELIUM_ASSIGN(const LogStatus status, read_status(Client(dir)));
   return status.leader && status.leader->epoch == epoch ? Status() : not_the_leader();
-}
-
-Status move_to_etcd(const std::filesystem::path& dir, SqliteRecordStore& store) {
-  return store.with_commits_blocked([&](const RecordChanges& state) -> Status {
-    if (is_replica(dir)) return {};
-    HELIUM_TRY(create_log(Client(dir), shared_epoch(dir), state));
-    return mark_as_replica(dir);
-  });
-}
-
-Status catch_up_to(const std::filesystem::path& dir, SqliteRecordStore& store, Revision head) {
-  while (true) {
-    HELIUM_ASSIGN(const Revision revision, store.revision());
-    if (revision >= head) return {};
-    HELIUM_ASSIGN(const std::vector<RecordChanges> commits, read_commits_after(Client(dir), revision));
-    if (commits.empty()) return etcd_lacks_commits(revision + 1);
-    for (const RecordChanges& changes : commits) HELIUM_TRY(store.follow(changes));
-  }
-}
-
-Status catch_up(const std::filesystem::path& dir, SqliteRecordStore& store) {
-  // Read the store first. Each of its commits was in etcd before.
-  HELIUM_ASSIGN(const Revision revision, store.revision());
-  HELIUM_ASSIGN(const LogStatus status, read_status(Client(dir)));
-  if (!status.head || *status.head < revision) return etcd_lacks_commits(revision);
-  return catch_up_to(dir, store, *status.head);
 }
 
 }  // namespace helium::state::etcd

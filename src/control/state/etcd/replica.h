@@ -9,7 +9,6 @@
 #include <filesystem>
 
 #include "common/io/fd.h"
-#include "control/state/sqlite/sqlite_record_store.h"
 
 namespace helium::state::etcd {
 
@@ -25,12 +24,5 @@ int64_t shared_epoch(const std::filesystem::path& dir);
 inline bool is_follower(const std::filesystem::path& dir) { return is_replica(dir) && shared_epoch(dir) == 0; }
 // Succeeds if the directory is no replica, or if etcd confirms its epoch.
 Status confirm_leadership(const std::filesystem::path& dir);
-
-// Copies the state to etcd, and makes the store a replica. No commit happens in between.
-Status move_to_etcd(const std::filesystem::path& dir, SqliteRecordStore& store);
-// Applies the commits up to at least revision `head`. Returns kCorrupt if etcd lacks them.
-Status catch_up_to(const std::filesystem::path& dir, SqliteRecordStore& store, Revision head);
-// Applies all commits that were finished before the call. Returns kCorrupt if the store has commits that etcd lacks.
-Status catch_up(const std::filesystem::path& dir, SqliteRecordStore& store);
 
 }  // namespace helium::state::etcd

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "control/state/etcd/client.h"
+#include "control/state/etcd/external.h"
 #include "control/state/nodes.h"
 #include "control/state/record_store.h"
 

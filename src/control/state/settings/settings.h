@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "control/state/config.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::state {
 

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "common/base/text/percent_encoding.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::state {
 

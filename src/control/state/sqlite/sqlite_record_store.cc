@@ -1,15 +1,20 @@
 #include "control/state/sqlite/sqlite_record_store.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <cerrno>
+#include <cstdlib>
 #include <ranges>
+#include <string>
 #include <thread>
 
 #include "common/base/format_version.h"
 #include "common/io/durable_file.h"
+#include "control/state/etcd/client.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
 
@@ -23,6 +28,11 @@ constexpr const char* kDocumentColumns = "SELECT number, kind, id, owner, body, 
 std::string kind_condition(const std::vector<std::string>& kinds, std::vector<SqlValue>& values) {
   values.insert(values.end(), kinds.begin(), kinds.end());
   return kinds.empty() ? "1" : fmt::format("kind IN ({})", fmt::join(std::string(kinds.size(), '?'), ", "));
+}
+
+std::unexpected<Error> etcd_lacks_commits(Revision revision) {
+  return fail(ErrorCode::kCorrupt, fmt::format("etcd does not have revision {} of the state", revision),
+              "This node's etcd member has lost data. Remove the node, and let it join again with an empty directory.");
 }
 
 }  // namespace
@@ -183,7 +193,7 @@ Result<Revision> SqliteRecordStore::commit(std::optional<Revision> expected, con
   Result<Revision> revision = try_commit(expected, writes, kinds, is_behind);
   if (!is_behind) return revision;
   // An earlier commit has reached etcd but not this file, because its process died or did not learn the outcome.
-  HELIUM_TRY(etcd::catch_up(dir_, *this));
+  HELIUM_TRY(state::catch_up(dir_, *this));
   return try_commit(expected, writes, kinds, is_behind);
 }
 
@@ -313,6 +323,32 @@ Status create_control_db(const std::filesystem::path& file, const std::vector<Re
   remove_database(file.string());  // SQLite would apply the log of an earlier database to the new one.
   HELIUM_TRY(write_durable(file, *image));
   return ::chmod(file.c_str(), 0600) == 0 ? Status() : fail_errno("set the permissions of control.db", errno);
+}
+
+Status move_to_etcd(const std::filesystem::path& dir, SqliteRecordStore& store) {
+  return store.with_commits_blocked([&](const RecordChanges& state) -> Status {
+    if (etcd::is_replica(dir)) return {};
+    HELIUM_TRY(etcd::create_log(etcd::Client(dir), etcd::shared_epoch(dir), state));
+    return etcd::mark_as_replica(dir);
+  });
+}
+
+Status catch_up_to(const std::filesystem::path& dir, SqliteRecordStore& store, Revision head) {
+  while (true) {
+    HELIUM_ASSIGN(const Revision revision, store.revision());
+    if (revision >= head) return {};
+    HELIUM_ASSIGN(const std::vector<RecordChanges> commits, etcd::read_commits_after(etcd::Client(dir), revision));
+    if (commits.empty()) return etcd_lacks_commits(revision + 1);
+    for (const RecordChanges& changes : commits) HELIUM_TRY(store.follow(changes));
+  }
+}
+
+Status catch_up(const std::filesystem::path& dir, SqliteRecordStore& store) {
+  // Read the store first. Each of its commits was in etcd before.
+  HELIUM_ASSIGN(const Revision revision, store.revision());
+  HELIUM_ASSIGN(const etcd::LogStatus status, etcd::read_status(etcd::Client(dir)));
+  if (!status.head || *status.head < revision) return etcd_lacks_commits(revision);
+  return catch_up_to(dir, store, *status.head);
 }
 
 }  // namespace helium::state

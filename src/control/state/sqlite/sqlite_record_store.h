@@ -6,6 +6,9 @@
 // Thread safe. Errors: those of sqlite.h, and kUnsupportedVersion.
 #pragma once
 
+#include <cstdint>
+#include <filesystem>
+
 #include "common/base/threads/mutex.h"
 #include "control/state/record_store.h"
 #include "control/state/sqlite/sqlite.h"
@@ -59,5 +62,12 @@ class SqliteRecordStore final : public RecordStore {
 // Creates `file` atomically with the state that `history` describes: a complete set of changes, followed by
 // later changes in order. An existing file is removed first, and no process may have it open.
 Status create_control_db(const std::filesystem::path& file, const std::vector<RecordChanges>& history);
+
+// Copies the state to etcd, and makes the store a replica. No commit happens in between.
+Status move_to_etcd(const std::filesystem::path& dir, SqliteRecordStore& store);
+// Applies the commits up to at least revision `head`. Returns kCorrupt if etcd lacks them.
+Status catch_up_to(const std::filesystem::path& dir, SqliteRecordStore& store, Revision head);
+// Applies all commits that were finished before the call. Returns kCorrupt if the store has commits that etcd lacks.
+Status catch_up(const std::filesystem::path& dir, SqliteRecordStore& store);
 
 }  // namespace helium::state

@@ -12,6 +12,7 @@
 
 #include "common/base/text/percent_encoding.h"
 #include "control/state/config.h"
+#include "control/state/etcd/client.h"
 
 namespace helium::state {
 

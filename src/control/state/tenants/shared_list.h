@@ -16,6 +16,8 @@
 #include <memory>
 #include <vector>
 
+#include "control/state/etcd/client.h"
+
 namespace helium::state {
 
 template <typename T>

@@ -1,0 +1,187 @@
+#include "control/core/computes/compute_stop.h"
+
+#include <fmt/format.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <string>
+
+#include "common/base/output.h"
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "common/io/durable_file.h"
+#include "common/wire/proxy_link.h"
+#include "common/wire/unclean_stop.h"
+#include "control/core/computes/assignments.h"
+#include "control/core/computes/node_calls.h"
+#include "control/core/endpoints/endpoint_keys.h"
+#include "control/core/endpoints/fence.h"
+#include "control/core/endpoints/routes.h"
+#include "control/core/endpoints/system_settings.h"
+#include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
+#include "node/endpoints/compute_messages.h"
+#include "node/endpoints/frozen_records.h"
+#include "node/endpoints/hung_agents.h"
+#include "node/endpoints/local_limits.h"
+
+namespace helium::control {
+namespace {
+
+namespace fs = std::filesystem;
+
+}  // namespace
+
+Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files) {
+  HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (!assignment && !removes_files) return {};
+  HELIUM_TRY(revoke_from_node(cluster, endpoint, removes_files));
+  if (!assignment) return {};
+  HELIUM_ASSIGN(const state::WorkLock record_lock, lock_assignment_record(cluster, endpoint.name));
+  HELIUM_TRY(cluster.state().put({{kAssignmentKind, endpoint.name}}));
+  if (!assignment->is_moving) return {};
+  HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
+  publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
+  return {};
+}
+
+Status forbid_wakes_by_node(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (!assignment) return {};
+  const node::ComputeOrder order{.action = node::ComputeAction::kEnd,
+                                 .name = endpoint.name,
+                                 .start_number = assignment->last_start,
+                                 .retains_roles = true};
+  return send_compute_order(cluster, assignment->node, order, kComputeChangeTimeout)
+             ? Status()
+             : end_assignment(cluster, endpoint);
+}
+
+Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::string& name) {
+  HELIUM_ASSIGN(const Endpoint endpoint, find_endpoint(cluster, name));
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
+  return assignment && assignment->timeline != to_string(endpoint.timeline) ? end_assignment(cluster, endpoint)
+                                                                            : Status();
+}
+
+Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_timeline(cluster, endpoint.timeline, Timeout(0)));
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  if (!assignment || !assignment->is_running) return {};
+  HELIUM_ASSIGN(const pid_t pid, query_remote_pid(cluster, endpoint.name));
+  if (pid != 0 && !is_frozen_on_its_node(cluster, endpoint)) return {};
+  HELIUM_TRY(import_system_settings(cluster, endpoint));
+  return update_assignment(cluster, *assignment, [](Assignment& each) { each.is_running = false; });
+}
+
+Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                            Timeout timeout) {
+  std::vector<Result<pid_t>> agents;
+  for (const Endpoint& endpoint : endpoints) agents.push_back(signal_remote_compute(cluster, endpoint, mode));
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  Status first_error;
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    if (agents[i] == 0) {
+      (void)record_stop(cluster, endpoints[i]);  // The controller repeats it, here and below.
+      continue;
+    }
+    const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
+    Status stopped = agents[i] ? wait_for_remote_exit(cluster, endpoints[i], *agents[i],
+                                                      std::max(remaining, timeout / 4), mode == node::StopMode::kFast)
+                               : fail(agents[i].error());
+    if (stopped) (void)record_stop(cluster, endpoints[i]);
+    if (!stopped && stopped.error().code == ErrorCode::kUnavailable) stopped = end_assignment(cluster, endpoints[i]);
+    if (stopped) print_line("endpoint {} stopped", endpoints[i].name);
+    keep_first_error(first_error, stopped);
+  }
+  return first_error;
+}
+
+Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint) {
+  HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
+  return commit_next_start_number(cluster, last);
+}
+
+Result<uint64_t> revoke_from_node(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files) {
+  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
+  HELIUM_ASSIGN(const uint64_t number, reserve_start_number(cluster, endpoint));
+  const node::ComputeOrder order{.action = node::ComputeAction::kEnd,
+                                 .name = endpoint.name,
+                                 .start_number = number,
+                                 .removes_files = removes_files};
+  const state::NodeId node = assignment ? assignment->node : node_of(cluster.config, endpoint);
+  if (send_compute_order(cluster, node, order, kComputeChangeTimeout) || !assignment || !endpoint.is_primary() ||
+      assignment->timeline != to_string(endpoint.timeline))
+    return number;
+  // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
+  const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
+  if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return number;
+  if (std::ranges::count(others, ComputeState::kStarting, &RunningPrimary::state) > 0)
+    return fail(ErrorCode::kUnavailable, "another primary of the branch is starting", "Try again.");
+  HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
+  return number;
+}
+
+void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {
+  for (const Endpoint& other : endpoints_on(cluster, {endpoint.tenant, endpoint.timeline})) {
+    const fs::path dir = cluster.endpoint_files(other.name).dir;
+    if (!other.conflicts_with(endpoint)) continue;
+    if (::unlink((dir / wire::kRolesCopy).c_str()) == 0) (void)sync_dir(dir);
+    // Its node must not wake it either. If that cannot be ensured, this endpoint's election still fences it.
+    if (!find_compute(cluster, other)) (void)end_assignment(cluster, other);
+  }
+}
+
+Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints) {
+  constexpr size_t kReasonBytesMax = 256;
+  std::string message;
+  for (const Endpoint& endpoint : endpoints) {
+    const Result<node::ComputeReply> read =
+        fetch_endpoint_file(cluster, endpoint, wire::kUncleanStopFile, kReasonBytesMax);
+    if (!read && read.error().code != ErrorCode::kUnavailable) continue;
+    std::string reason = read ? read->data : read.error().message;
+    std::erase_if(reason, [](char c) { return c < ' ' || c > '~'; });
+    if (reason.empty()) reason = "its log has the reason";
+    message += fmt::format("endpoint {} did not stop cleanly ({}); ", endpoint.name, reason);
+  }
+  if (message.empty()) return {};
+  return fail(kUncleanStop, message + "unlogged tables will be empty, but no commits to other tables are lost");
+}
+
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                     Timeout timeout) {
+  std::vector<const Endpoint*> stopping;
+  std::vector<Endpoint> remote;
+  for (const Endpoint& endpoint : endpoints) {
+    if (!is_local(cluster.config, endpoint)) {
+      remote.push_back(endpoint);
+      continue;
+    }
+    find_compute(cluster, endpoint);  // Recreates the pid file if it was lost.
+    const bool signalled = node::signal_agent(cluster, endpoint.name, mode == node::StopMode::kFast ? SIGTERM : SIGINT);
+    if (signalled) stopping.push_back(&endpoint);
+  }
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  Status status = stop_remote_computes(cluster, remote, mode, timeout);
+  for (const Endpoint* endpoint : stopping) {
+    const auto remaining = std::chrono::duration_cast<Timeout>(deadline - std::chrono::steady_clock::now());
+    if (node::wait_for_agent_exit(cluster, *endpoint, remaining,
+                                  mode == node::StopMode::kFast ? timeout : Timeout(0))) {
+      (void)import_system_settings(cluster, *endpoint);  // The next start repeats this.
+      print_line("endpoint {} stopped", endpoint->name);
+    } else if (status) {
+      status = fail(ErrorCode::kTimeout,
+                    fmt::format("endpoint {} did not stop within {} s", endpoint->name, timeout.count() / 1000),
+                    "A fast stop needs a majority of the safekeepers. Stop it with '-m immediate', which loses no "
+                    "acknowledged commit.");
+    }
+  }
+  if (!stopping.empty()) node::update_limits(cluster, {});
+  return status;
+}
+
+}  // namespace helium::control

@@ -1,0 +1,52 @@
+// Stops computes on any node, and ends their assignments. The functions block, and take the lock of the endpoint's
+// timeline. The caller must not hold the cluster lock.
+
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "common/base/result.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
+#include "node/daemons/daemons.h"
+
+namespace helium::control {
+
+// Makes sure that the endpoint's node neither runs nor wakes it any more. If the node does not confirm that, a primary
+// is fenced. Returns the errors of fence_timeline().
+Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files = false);
+
+// Like end_assignment() for a stopped endpoint, but if the node confirms, the assignment and the saved roles stay.
+Status forbid_wakes_by_node(const state::Cluster& cluster, const Endpoint& endpoint);
+
+// Ends the assignment if it is for another timeline than the endpoint's. A recovery or a restore of the cluster leaves
+// such a compute behind, if it could not reach the node. The cluster must be up to date.
+Status end_assignment_of_old_timeline(const state::Cluster& cluster, const std::string& name);
+
+// Asks the endpoint's node under the lock of launches. If no agent runs, it imports the settings of ALTER SYSTEM, and
+// records in the assignment that the endpoint needs no failover. Returns kTimeout at once if that lock is in use.
+Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint);
+// Implements stop_computes() for endpoints on other nodes. If a node does not respond, it ends the assignment instead.
+Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                            Timeout timeout);
+
+// Returns a start number that is higher than that of every order which may still be on its way to a node. The
+// commit fails on a former leader, whose commands may still be running. The next leader's numbers are all higher.
+Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint);
+
+// Like end_assignment(), but the assignment stays stored. Returns the start number of the order.
+Result<uint64_t> revoke_from_node(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files);
+
+// Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
+void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);
+// Stops all the endpoints concurrently. Returns kTimeout if one does not exit, for example because a fast stop needs a
+// quorum. For a fast stop, the timeout counts from the last progress that the agent reports.
+Status stop_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
+                     Timeout timeout);
+
+// Call this after a stop, with the endpoints that ran before it. Returns kUncleanStop if any lost its unlogged tables.
+Status check_stopped_cleanly(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints);
+
+}  // namespace helium::control

@@ -1,0 +1,1 @@
+add_component(records UNOPTIMIZED PRECOMPILED control DEPS state)

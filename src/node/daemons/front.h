@@ -1,0 +1,30 @@
+// Describes the user-facing daemons: the control plane with its API, and the proxy.
+#pragma once
+
+#include "node/daemons/daemons.h"
+
+namespace helium::node {
+
+// Returns the daemons "control" and "proxy", in that order.
+std::vector<Daemon> front_daemons(const state::Cluster& cluster);
+inline constexpr const char* kNodeAgentId = "node";
+// Returns the address of a node's helium_node. It is a Unix socket if the node has no address.
+HostPort node_agent_address(const state::Cluster& cluster, const state::NodeConfig& node);
+// Returns this machine's helium_node.
+Daemon node_agent_daemon(const state::Cluster& cluster);
+// Returns the daemons that the roles of this machine call for. The storage daemons come first.
+std::vector<Daemon> all_daemons(const state::Cluster& cluster);
+// Moves a stopped user-facing daemon to free ports if its ports are in use and the user did not choose them. Prints the
+// change. The caller must hold the cluster lock.
+Status move_taken_front_ports(state::Cluster& cluster);
+
+std::string api_url(const state::ClusterConfig& config);
+// Returns the address at which clients on this machine reach the daemon.
+HostPort local_address(const state::FrontPorts& front);
+
+// Returns `helium_node --relay`. The cluster must have nodes.
+Daemon relay_daemon(const state::Cluster& cluster);
+// Returns those of the two daemons that the roles of this node call for. It is empty in a cluster without nodes.
+std::vector<Daemon> relay_and_proxy(const state::Cluster& cluster);
+
+}  // namespace helium::node

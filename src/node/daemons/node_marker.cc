@@ -1,0 +1,60 @@
+#include "node/daemons/node_marker.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/io/durable_file.h"
+#include "common/object_store/marker.h"
+#include "common/object_store/open_store.h"
+
+namespace helium::node {
+namespace {
+
+std::filesystem::path fenced_file(const state::Cluster& cluster) { return cluster.dir() / "fenced"; }
+
+Status fenced_error(const state::Cluster& cluster, const std::string& reason) {
+  return fail(ErrorCode::kFenced, "this node must not run: " + reason,
+              marker_node(cluster.config) == 0
+                  ? "If the cluster was restored on another machine, remove this directory, and run 'helium node join' "
+                    "to use this machine again. Otherwise run 'helium cluster restore' with an empty directory."
+                  : "Run 'helium node remove' on a control node if it still lists this node. Then remove this "
+                    "directory, and run 'helium node join'.");
+}
+
+}  // namespace
+
+Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster) {
+  const StoreLocation location = cluster.object_store().value();
+  // The callback limits the wait for a store that does not respond.
+  const auto unavailable = std::make_shared<Status>();
+  HELIUM_ASSIGN(const std::shared_ptr<ObjectStore> store,
+                open_store(location, [unavailable](const Error& error) { *unavailable = fail(error); }));
+  HELIUM_TRY(Status(*unavailable));
+  Marker::Options options = Marker::options_for(cluster.identity(), location);
+  options.node = marker_node(cluster.config);
+  if (const auto seconds = cluster.config.wal_upload_interval)
+    options.interval = std::min<Timeout>(options.interval, std::chrono::seconds(*seconds));
+  return std::make_shared<Marker>(store, options);
+}
+
+Status record_marker_outcome(const state::Cluster& cluster, const Status& outcome) {
+  if (outcome) ::unlink(fenced_file(cluster).c_str());
+  if (outcome || outcome.error().code != ErrorCode::kFenced) return check_not_fenced(cluster);
+  // The error is returned even if the disk is full.
+  if (check_not_fenced(cluster)) (void)write_durable(fenced_file(cluster), as_bytes(outcome.error().message));
+  return fenced_error(cluster, outcome.error().message);
+}
+
+Status check_not_fenced(const state::Cluster& cluster) {
+  const Result<std::string> reason = read_text_file(fenced_file(cluster));
+  return reason ? fenced_error(cluster, *reason) : Status();
+}
+
+Status check_marker_allows_start(const state::Cluster& cluster) {
+  if (!cluster.config.has_network()) return {};
+  const Result<std::shared_ptr<Marker>> marker = open_marker(cluster);
+  return marker ? record_marker_outcome(cluster, (*marker)->check()) : check_not_fenced(cluster);
+}
+
+}  // namespace helium::node

@@ -1,0 +1,58 @@
+// The HTTP messages with which a relay gets routes and its node's lease (docs/protocols/relay.md). They are encoded
+// like those in node_messages.h.
+
+#pragma once
+
+#include <map>
+#include <nlohmann/json.hpp>
+#include <string>
+#include <vector>
+
+#include "node/daemons/node_messages.h"
+#include "common/base/text/fields.h"
+
+namespace helium::node {
+
+inline constexpr const char* kRoutesPath = "/v1/node/routes";
+inline constexpr const char* kLeasePath = "/v1/node/lease";
+
+// A file in wire::kRoutesDir. A new leader changes it before it writes routes, under an flock of that directory. The
+// relay of its node then discards a response of the previous leader that it has not stored yet.
+inline constexpr const char* kPublisherFile = ".publisher";
+
+struct RoutesRequest {
+  std::string feed;         // The feed that `position` belongs to. It is empty in the first request.
+  uint64_t position = 0;    // The node has durably applied all changes up to here.
+  bool is_partial = false;  // True if the response that ended at `position` had `has_more`.
+  bool is_probe = false;    // If set, the response comes at once and has only the latest position.
+};
+HELIUM_FIELDS(RoutesRequest, feed, position, is_partial, is_probe)
+
+struct RoutesResponse {
+  std::string feed;  // If it differs from the request's, the response begins a list of all routes.
+  uint64_t position = 0;
+  bool has_more = false;
+  std::map<std::string, std::string> routes{};  // The text of each changed route by its id. It is empty if removed.
+};
+HELIUM_FIELDS(RoutesResponse, feed, position, has_more, routes)
+
+struct LeaseRequest {
+  state::NodeId node = 0;
+};
+HELIUM_FIELDS(LeaseRequest, node)
+
+struct LeaseResponse {
+  bool is_granted = false;
+  uint64_t exclusions = 0;  // NodeConfig::exclusions, as the grantor has stored it.
+};
+HELIUM_FIELDS(LeaseResponse, is_granted, exclusions)
+
+// Returns the response of a grantor that knows these nodes. It refuses a node that it does not know.
+inline LeaseResponse respond_to(const LeaseRequest& request, const std::vector<state::NodeConfig>& nodes) {
+  for (const state::NodeConfig& each : nodes) {
+    if (each.id == request.node) return {!each.is_excluded, each.exclusions};
+  }
+  return {};
+}
+
+}  // namespace helium::node

@@ -1,0 +1,46 @@
+// Keeps the saved caches of a machine's stopped endpoints within a budget (docs/operations/warm-start.md).
+
+#pragma once
+
+#include "common/base/threads/mutex.h"
+#include "control/state/cluster.h"
+
+namespace helium::node {
+
+struct SavedCacheInfo {
+  uint64_t bytes = 0;  // The allocated disk space.
+  bool has_unlogged_tables = false;
+  int64_t saved_at_ns = 0;  // Since the Unix epoch.
+  friend bool operator==(const SavedCacheInfo&, const SavedCacheInfo&) = default;
+};
+using SavedCaches = std::map<std::string, SavedCacheInfo>;  // By the name of the endpoint.
+
+// Examines a directory `kept_cache`, which an untrusted user may control. Returns nothing if it is not a directory.
+std::optional<SavedCacheInfo> inspect_saved_cache(const std::filesystem::path& dir);
+
+// Returns the endpoints whose caches must be removed to meet the budget, the least recently saved first. Caches with
+// unlogged tables come last, and only if `may_lose_unlogged_tables` is set. The function is pure.
+std::vector<std::string> choose_caches_to_remove(const SavedCaches& caches, uint64_t budget_bytes,
+                                                 bool may_lose_unlogged_tables);
+
+class SavedCacheBudget {
+ public:
+  // Reports that the endpoint runs or has just stopped, so that its cache is examined again. Thread safe.
+  void on_endpoint_used(const std::string& name);
+  // Removes caches until the budget is met, which can take seconds. One thread calls it periodically. The next call
+  // repeats whatever has failed.
+  void enforce(const state::Cluster& cluster);
+
+ private:
+  // Examines one endpoint's cache again. Returns true if it has changed.
+  bool update(const state::Cluster& cluster, const std::string& name);
+  Status remove(const state::Cluster& cluster, const std::string& name);
+
+  Mutex mutex_;
+  std::set<std::string> used_ GUARDED_BY(mutex_);
+  SavedCaches caches_;
+  uint64_t total_bytes_ = 0;
+  std::chrono::steady_clock::time_point next_full_scan_{};
+};
+
+}  // namespace helium::node

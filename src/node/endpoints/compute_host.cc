@@ -1,0 +1,365 @@
+#include "node/endpoints/compute_host.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <map>
+#include <thread>
+#include <utility>
+
+#include "common/base/pg_version.h"
+#include "common/base/text/json.h"
+#include "common/io/durable_file.h"
+#include "common/io/pg_platform.h"
+#include "common/io/untrusted_file.h"
+#include "common/wire/proxy_link.h"
+#include "control/state/names.h"
+#include "control/state/postgres_builds.h"
+#include "control/state/work_lock.h"
+#include "node/endpoints/freezer.h"
+#include "node/endpoints/frozen_records.h"
+#include "node/endpoints/isolation.h"
+#include "node/endpoints/launch_markers.h"
+#include "node/endpoints/launcher.h"
+#include "node/endpoints/local_limits.h"
+#include "node/endpoints/old_primaries.h"
+#include "node/endpoints/saved_assignments.h"
+#include "node/endpoints/settings_file.h"
+
+namespace helium::node {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr Timeout kAgentExitTimeout = std::chrono::seconds(3);
+constexpr Timeout kReadyWaitMax = std::chrono::seconds(2);
+constexpr Timeout kNodeWakeTimeout = std::chrono::seconds(25);
+
+// Replaces the fields of endpoint.json that describe the machine.
+Result<std::string> adapt_registration(const state::Cluster& cluster, const std::string& registration) {
+  HELIUM_ASSIGN(const control::Endpoint endpoint, control::decode_endpoint(registration));
+  HELIUM_ASSIGN(const fs::path bin_dir, state::select_postgres(cluster, endpoint.pg_version));
+  nlohmann::json adapted = parse_json(registration);
+  adapted.update({{"pg_bin_dir", bin_dir.string()},
+                  {"host", control::endpoint_host(cluster.config)},
+                  {"cluster_id", cluster.identity().id},
+                  {"cluster_folder", cluster.identity().dir}});
+  return adapted.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+}
+
+std::atomic<uint64_t> unordered_kills = 0;
+
+Status kill_compute(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+  const fs::path pid_file = cluster.endpoint_files(endpoint.name).pid_file;
+  if (!find_local_agent(cluster, endpoint)) return {};
+  signal_agent(cluster, endpoint.name, SIGINT);
+  if (process::wait_until_stopped(pid_file, kAgentExitTimeout)) return {};
+  kill_postgres_of(cluster, endpoint);
+  process::signal_daemon(pid_file, SIGKILL);
+  if (process::wait_until_stopped(pid_file, kAgentExitTimeout)) return {};
+  return fail(ErrorCode::kTimeout, fmt::format("endpoint '{}' did not exit after SIGKILL", endpoint.name));
+}
+
+Status remove_roles_copy(const fs::path& dir) {
+  return ::unlink((dir / wire::kRolesCopy).c_str()) == 0 ? sync_dir(dir) : Status();
+}
+
+LaunchedCompute running_agent(const state::Cluster& cluster, const std::string& name, pid_t pid) {
+  const uintmax_t log_offset = process::log_offset_of_running_daemon(cluster.endpoint_files(name));
+  return {.pid = pid, .log_offset = log_offset, .cancel_pipe = {}, .ready_pipe = {}};
+}
+
+Result<LaunchedCompute> launch_saved(const state::Cluster& cluster, const control::Endpoint& endpoint,
+                                     const std::string& registration, bool takes_over, std::vector<std::string> flags) {
+  free_space_for_launch(cluster, endpoint);
+  HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(endpoint.name).dir));
+  HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, registration));
+  HELIUM_TRY(write_registration(cluster, endpoint.name, adapted));
+  if (cluster.config.auth)
+    flags.insert(flags.end(),
+                 {"--credentials", state::credentials_file(cluster, compute_credentials_name(endpoint.name)).string()});
+  Result<LaunchedCompute> launched = spawn_agent(cluster, endpoint, takes_over, flags);
+  add_launch_marker(cluster, endpoint.name);
+  return launched;
+}
+
+// The caches can have many gigabytes, so delete_removed_endpoints() deletes them later.
+Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& order) {
+  const fs::path dir = cluster.endpoint_files(order.name).dir;
+  const fs::path moved = removed_endpoints_dir(cluster) / fmt::format("{}.{}", order.name, order.start_number);
+  const bool has_destination = make_dirs(removed_endpoints_dir(cluster)).has_value();
+  unmount_sandbox(dir);
+  if (::rename(dir.c_str(), moved.c_str()) != 0) {
+    if (errno == ENOENT && has_destination) return {};
+    std::error_code error;
+    fs::remove_all(dir, error);
+    if (error) return fail_errno("remove the endpoint's directory", error.value());
+  }
+  return sync_dir(cluster.endpoints_dir());
+}
+
+Status end_saved_assignment(const state::Cluster& cluster, const ComputeOrder& order, SavedAssignment saved) {
+  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  saved.start_number = order.start_number;
+  saved.is_ended = true;
+  // On a full disk, the removal of the files makes space for the second attempt below.
+  if (Status stored = save_assignment(cluster, order.name, saved); !stored && !order.removes_files) return stored;
+  HELIUM_TRY(kill_compute(cluster, endpoint));
+  if (!order.retains_roles) HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(order.name).dir));
+  if (!order.removes_files) return {};
+  HELIUM_TRY(discard_endpoint_dir(cluster, order));
+  ::unlink(state::credentials_file(cluster, compute_credentials_name(order.name)).c_str());
+  saved.registration.clear();
+  if (save_assignment(cluster, order.name, saved)) return {};
+  delete_removed_endpoints(cluster);
+  return save_assignment(cluster, order.name, saved);
+}
+
+Status save_ordered_credentials(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (!cluster.config.auth) return {};
+  HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(order.credentials));
+  return save_compute_credentials(cluster, order.name, credentials);
+}
+
+// Returns false if an endpoint has been deleted, and another one has been created under its name.
+bool is_same_endpoint(const control::Endpoint& earlier, const control::Endpoint& later) {
+  return earlier.tenant == later.tenant && earlier.api_settings.created_at == later.api_settings.created_at &&
+         (earlier.branch_id == later.branch_id || earlier.api_settings.created_at != 0);
+}
+
+// Works like resume_or_stop(). The caller holds the lock of the assignment, which has not ended.
+Result<bool> resume_saved(const state::Cluster& cluster, const std::string& name, const SavedAssignment& saved) {
+  HELIUM_ASSIGN(const std::string adapted, adapt_registration(cluster, saved.registration));
+  return resume_or_stop(cluster, saved_endpoint(cluster, name, saved.registration), adapted);
+}
+
+// Returns the fields of a registration that the leader sends to a running agent.
+nlohmann::json live_fields(const std::string& registration) {
+  nlohmann::json all = try_parse_json(registration);
+  return all.is_object() ? nlohmann::json{all["pageserver"], all["next_pageserver"], all["suspend_timeout_seconds"]}
+                         : nullptr;
+}
+
+// Executes the orders that change an existing assignment.
+Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
+  HELIUM_ASSIGN(SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  if (order.start_number < saved.start_number)
+    return fail(ErrorCode::kExists, fmt::format("the order for endpoint '{}' is outdated", order.name), "Try again.");
+  if (order.action == ComputeAction::kEnd) {
+    HELIUM_TRY(end_saved_assignment(cluster, order, std::move(saved)));
+    return ComputeReply();
+  }
+  if (order.action == ComputeAction::kStop) {
+    const std::optional<pid_t> pid = find_local_agent(cluster, saved_endpoint(cluster, order.name, saved.registration));
+    signal_agent(cluster, order.name, order.is_immediate ? SIGINT : SIGTERM);
+    return ComputeReply{.pid = pid.value_or(0)};
+  }
+  if (saved.is_ended) return ComputeReply();
+  if (!order.credentials.empty() && order.start_number == saved.start_number)
+    HELIUM_TRY(save_ordered_credentials(cluster, order));
+  // A request would thaw a frozen agent, so the leader gets its pid only if there is something to send.
+  const bool stays_frozen =
+      is_paused(cluster, order.name) && live_fields(saved.registration) == live_fields(order.registration);
+  if (!order.registration.empty() && std::exchange(saved.registration, order.registration) != order.registration)
+    HELIUM_TRY(save_assignment(cluster, order.name, saved));
+  if (order.action == ComputeAction::kThaw) {
+    HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, order.name, saved));
+    return ComputeReply{.state = std::string(
+                            to_string(is_resumed ? control::ComputeState::kRunning : control::ComputeState::kStopped))};
+  }
+  if (stays_frozen) return ComputeReply();
+  return ComputeReply{
+      .pid = find_local_agent(cluster, saved_endpoint(cluster, order.name, saved.registration)).value_or(0)};
+}
+
+// Returns kRunning, or kStarting after `timeout`. If the start fails, the error has the end of the agent's log.
+Result<control::ComputeState> wait_until_ready_for(const state::Cluster& cluster, const control::Endpoint& endpoint,
+                                                   const LaunchedCompute& launched, Timeout timeout) {
+  // Each check is a request to the agent, so the interval grows when many endpoints start at once.
+  const auto begin = std::chrono::steady_clock::now(), deadline = begin + timeout;
+  for (;; std::this_thread::sleep_for(Timeout(5) + (std::chrono::steady_clock::now() - begin) / 40)) {
+    const control::ComputeState state = local_state(cluster, endpoint);
+    if (state == control::ComputeState::kRunning) return state;
+    // A frozen compute would never become ready. The leader starts the endpoint again after this stop.
+    if (is_paused(cluster, endpoint.name)) signal_agent(cluster, endpoint.name, SIGTERM);
+    if (state == control::ComputeState::kFailed || process::has_exited(launched.pid)) {
+      HELIUM_TRY(wait_for_local_agent(cluster, endpoint, launched));
+      return control::ComputeState::kRunning;
+    }
+    if (std::chrono::steady_clock::now() >= deadline) return control::ComputeState::kStarting;
+  }
+}
+
+Result<ComputeReply> read_file_for_order(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (order.path.empty() || order.path.contains('/')) return fail(ErrorCode::kInvalid, "invalid file name");
+  HELIUM_ASSIGN(const Fd file, open_untrusted_file(cluster.endpoint_files(order.name).dir / order.path, O_RDONLY));
+  struct stat status{};
+  if (::fstat(file.get(), &status) != 0) return fail_errno("stat a file of the endpoint", errno);
+  // PostgreSQL's user can set any time, and a huge one would overflow.
+  const int64_t seconds = std::clamp<int64_t>(status.st_mtim.tv_sec, 0, int64_t{1} << 40);
+  return ComputeReply{.file_bytes = static_cast<uint64_t>(status.st_size),
+                      .written_ms = seconds * 1000 + status.st_mtim.tv_nsec / 1'000'000,
+                      .data = seconds < order.written_since ? "" : read_file_tail(file, order.max_bytes)};
+}
+
+std::map<int, std::string> describe_pg_platforms(const state::Cluster& cluster) {
+  // A description needs the whole program to be read, so it is kept until that file changes.
+  static Mutex mutex;
+  static std::map<std::pair<fs::path, fs::file_time_type>, std::string> known;
+  const MutexLock lock(mutex);
+  std::map<int, std::string> platforms;
+  for (int version = kOldestPgVersion; version <= kNewestPgVersion; ++version) {
+    const Result<fs::path> bin_dir = state::find_postgres(cluster, version);
+    if (!bin_dir) continue;
+    std::error_code ignored;
+    std::string& text = known[{*bin_dir, fs::last_write_time(*bin_dir / "postgres", ignored)}];
+    if (text.empty()) text = describe_pg_platform(*bin_dir, version).value_or("");
+    if (!text.empty()) platforms[version] = text;
+  }
+  return platforms;
+}
+
+Result<ComputeReply> list_saved_assignments(const state::Cluster& cluster, bool is_complete) {
+  static const std::string kProcess = hex(random_id_bytes());
+  ComputeReply reply{.instance = fmt::format("{}.{}", kProcess, unordered_kills.load())};
+  for (const std::string& name : is_complete ? saved_assignment_names(cluster) : list_launch_markers(cluster)) {
+    const process::DaemonFiles files = cluster.endpoint_files(name);
+    const bool is_running = process::running_pid(files.pid_file) && !is_frozen(cluster, name);
+    if (!is_running && !is_complete) continue;
+    if (is_running && is_complete) add_launch_marker(cluster, name);  // A leader may have died during the launch.
+    const Result<SavedAssignment> saved = read_saved_assignment(cluster, name);
+    if (!saved || saved->registration.empty()) continue;
+    const Result<auth::Credentials> credentials = read_compute_credentials(cluster, name);
+    struct stat settings{};
+    ::lstat((files.dir / "postgresql.auto.conf").c_str(), &settings);
+    reply.computes.push_back({name, saved->start_number, is_running, saved->is_ended,
+                              credentials ? auth::token_digest(credentials->token) : "",
+                              (settings.st_mtim.tv_sec & UINT32_MAX) * 1'000'000'000 + settings.st_mtim.tv_nsec});
+  }
+  constexpr uint64_t kListsPerPlatforms = 60;
+  static std::atomic<uint64_t> lists = 0;
+  if (++lists % kListsPerPlatforms == 0 || is_complete) reply.platforms = describe_pg_platforms(cluster);
+  return reply;
+}
+
+}  // namespace
+
+Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, const ComputeOrder& order,
+                                               bool takes_over) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  if (order.start_number <= saved.start_number)
+    return fail(ErrorCode::kExists, fmt::format("the order to start endpoint '{}' is outdated", order.name),
+                "Try again.");
+  const control::Endpoint previous = saved_endpoint(cluster, order.name, saved.registration);
+  if (const std::optional<pid_t> pid = find_local_agent(cluster, previous)) {
+    if (!saved.is_ended && saved.start_number >= order.first_start) return running_agent(cluster, order.name, *pid);
+    HELIUM_TRY(kill_compute(cluster, previous));
+  }
+  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, order.registration);
+  if (!saved.registration.empty() && !is_same_endpoint(previous, endpoint))
+    HELIUM_TRY(discard_endpoint_dir(cluster, order));
+  HELIUM_TRY(save_ordered_credentials(cluster, order));
+  HELIUM_TRY(save_assignment(cluster, order.name, {order.start_number, false, order.registration}));
+  if (!order.system_settings.empty()) HELIUM_TRY(restore_system_settings(cluster, order.name, order.system_settings));
+  return launch_saved(cluster, endpoint, order.registration, takes_over, order.flags);
+}
+
+Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
+  if (order.needs_sandbox && !cluster.config.isolation.enabled)
+    return fail(ErrorCode::kUnavailable, "the endpoint's node has not turned on sandboxes yet", "Try again.");
+  using enum ComputeAction;
+  if (order.action == kList) return list_saved_assignments(cluster, order.is_complete);
+  if (order.action == kMeasure) {
+    HELIUM_ASSIGN(const limits::MachineLoad load, measure_own_machine(cluster));
+    return ComputeReply{.data = encode_machine_load(load)};
+  }
+  HELIUM_TRY(state::check_name("endpoint", order.name));
+  if (order.action == kRead) return read_file_for_order(cluster, order);
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  switch (order.action) {
+    case kStart: {
+      HELIUM_ASSIGN(const LaunchedCompute launched, start_assigned_compute(cluster, order, /*takes_over=*/false));
+      return ComputeReply{.pid = launched.pid, .log_offset = launched.log_offset};
+    }
+    case kUpdate:
+    case kThaw:
+    case kStop:
+    case kEnd: return change_assignment(cluster, order);
+    case kWait: {
+      LaunchedCompute launched = running_agent(cluster, order.name, static_cast<pid_t>(order.pid));
+      launched.log_offset = order.log_offset;
+      HELIUM_ASSIGN(const control::ComputeState state,
+                    wait_until_ready_for(cluster, endpoint, launched, kReadyWaitMax));
+      return ComputeReply{.state = std::string(to_string(state))};
+    }
+    case kFind: return ComputeReply{.pid = find_local_agent(cluster, endpoint).value_or(0)};
+    case kState: {
+      const control::ComputeState state = local_state(cluster, endpoint);
+      return ComputeReply{.state = std::string(to_string(state)),
+                          .data = describe_local_state(cluster, endpoint, state)};
+    }
+    case kCall: {
+      HELIUM_ASSIGN(http::Response response, call_local_agent(cluster, endpoint, order.method, order.path, order.body,
+                                                              Timeout(order.timeout_ms)));
+      return ComputeReply{.status = response.status, .data = std::move(response.body)};
+    }
+    default:
+      return fail(ErrorCode::kUnsupportedVersion, "the node does not know this order", "Upgrade Helium on that node.");
+  }
+}
+
+void report_unordered_exit() { ++unordered_kills; }
+
+Status kill_without_order(const state::Cluster& cluster, const control::Endpoint& endpoint) {
+  HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, endpoint.name));
+  HELIUM_TRY(kill_compute(cluster, endpoint));
+  report_unordered_exit();
+  return {};
+}
+
+Status wake_assigned_compute(const state::Cluster& cluster, const std::string& name) {
+  control::Endpoint endpoint;
+  LaunchedCompute launched;
+  bool has_launched = false;
+  {
+    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kShared));
+    HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, name));
+    HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, name));
+    if (saved.is_ended)
+      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' is not assigned to this node", name));
+    endpoint = saved_endpoint(cluster, name, saved.registration);
+    HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, name, saved));
+    if (is_resumed) return {};
+    // Two launches with one start number must never run together, because they would share the cache and their terms.
+    if (const control::ComputeState state = local_state(cluster, endpoint);
+        state == control::ComputeState::kStopping || state == control::ComputeState::kFailed)
+      process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kAgentExitTimeout);
+    if (const std::optional<pid_t> pid = find_local_agent(cluster, endpoint)) {
+      launched = running_agent(cluster, name, *pid);
+    } else {
+      if (local_state(cluster, endpoint) == control::ComputeState::kFenced ||
+          (endpoint.is_primary() && is_primary_lock_held(cluster, endpoint.timeline)))
+        return fail(ErrorCode::kExists, fmt::format("the branch of endpoint '{}' has another primary", name));
+      HELIUM_TRY(update_compute_trust(cluster, name));
+      HELIUM_ASSIGN(launched, launch_saved(cluster, endpoint, saved.registration, /*takes_over=*/false, {}));
+      has_launched = true;
+    }
+  }
+  HELIUM_ASSIGN(const control::ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kNodeWakeTimeout));
+  if (state == control::ComputeState::kRunning) return {};
+  // The saved addresses or the token may be outdated. The agent must not block a start by the control plane.
+  if (has_launched && find_local_agent(cluster, endpoint) == launched.pid) HELIUM_TRY(kill_compute(cluster, endpoint));
+  return fail(ErrorCode::kTimeout, fmt::format("timed out waiting for endpoint '{}' to start", name));
+}
+
+}  // namespace helium::node

@@ -1,0 +1,35 @@
+// The periodic work of a node for its endpoints.
+
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "common/base/threads/slow_scan.h"
+#include "control/state/cluster.h"
+#include "node/endpoints/cache_budget.h"
+#include "node/endpoints/freezer.h"
+#include "node/endpoints/hung_agents.h"
+
+namespace helium::node {
+
+// Gives running agents the node's current trusted keys, freezes idle ones, kills those that hang or must not serve, and
+// deletes the files of ended assignments. Call tick() about once a second, from one thread. The next call repeats
+// whatever has failed.
+class ComputeMaintenance {
+ public:
+  // `budget` is told which endpoints run, and must outlive this object.
+  explicit ComputeMaintenance(SavedCacheBudget& budget) : budget_(budget) { sweep_.on_scanned(0); }
+  void tick(const state::Cluster& cluster);
+
+ private:
+  std::set<std::string> possibly_running(const state::Cluster& cluster);
+
+  SavedCacheBudget& budget_;
+  std::map<std::string, HeartbeatWatch> watches_;
+  Freezer freezer_;
+  SlowScan full_check_{std::chrono::seconds(0)}, sweep_{std::chrono::minutes(10)};
+  uint64_t ticks_without_lease_ = 0;
+};
+
+}  // namespace helium::node

@@ -1,0 +1,60 @@
+// Detects agents whose heartbeat (common/wire/agent_heartbeat.h) has stopped, and kills them.
+// docs/operations/failover.md, "An agent that hangs", describes the behaviour.
+//
+// Threads: each object is used by one thread.
+
+#pragma once
+
+#include <chrono>
+#include <optional>
+
+#include "common/base/ids.h"
+#include "common/base/result.h"
+#include "control/records/endpoint.h"
+#include "control/state/cluster.h"
+
+namespace helium::node {
+
+// Returns how long a heartbeat may be missing before the agent is replaced: 20 s, or HELIUM_AGENT_TIMEOUT_SECONDS.
+// Zero turns the detection off.
+Timeout agent_timeout();
+
+// Returns true if a thread of the process is in an uninterruptible wait (state D in proc(5)). A saturated or frozen
+// file system delays the heartbeat of a healthy agent in this way, and a new agent would have to wait just the same.
+bool waits_for_disk(pid_t pid);
+
+// Measures for how long the heartbeat of one agent has not changed. It does no I/O.
+class HeartbeatWatch {
+ public:
+  using Clock = std::chrono::steady_clock;
+  struct Heartbeat {
+    pid_t pid = 0;
+    int64_t modified_nanos = 0;
+    friend bool operator==(const Heartbeat&, const Heartbeat&) = default;
+  };
+
+  // Records an observation, and returns the time for which `heartbeat` has been the same. An empty `heartbeat` means
+  // that no agent runs or that it has no heartbeat file. A gap between two observations counts as two seconds at most,
+  // because the agent may have been paused together with the observer.
+  Timeout observe(Clock::time_point now, const std::optional<Heartbeat>& heartbeat);
+
+ private:
+  std::optional<Heartbeat> last_;
+  Clock::time_point observed_at_;
+  Clock::duration unchanged_{};
+};
+
+// Waits until an agent has exited after a stop signal, and kills it if it hangs. Returns false after `timeout`,
+// but not before it is clear whether the agent hangs.
+bool wait_for_stop_or_kill(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout timeout);
+
+// Observes the agent's heartbeat. Kills the agent and returns true if it has been missing for `limit`, unless that is
+// 0.
+bool kill_if_hung(const state::Cluster& cluster, const control::Endpoint& endpoint, HeartbeatWatch& watch,
+                  Timeout limit);
+
+// Waits for the agent to exit. The deadline moves while the agent reports that its stop makes progress.
+bool wait_for_agent_exit(const state::Cluster& cluster, const control::Endpoint& endpoint, Timeout remaining,
+                         Timeout stall_timeout);
+
+}  // namespace helium::node

@@ -1,0 +1,121 @@
+#include "node/supervisor/compute_routes.h"
+
+#include <chrono>
+#include <memory>
+#include <optional>
+
+#include "common/base/threads/mutex.h"
+#include "control/state/work_lock.h"
+#include "node/daemons/node_marker.h"
+#include "node/daemons/node_messages.h"
+#include "node/daemons/node_orders.h"
+#include "node/endpoints/cache_budget.h"
+#include "node/endpoints/compute_host.h"
+#include "node/endpoints/compute_maintenance.h"
+#include "node/endpoints/compute_messages.h"
+#include "node/endpoints/saved_assignments.h"
+
+namespace helium::supervisor {
+namespace {
+
+// The leader lists the node's computes twice a second. After this long without that, the node wakes them itself.
+constexpr auto kLeaderSilence = std::chrono::seconds(3);
+
+class ComputeService {
+ public:
+  Result<node::ComputeReply> execute(const std::string& body) {
+    HELIUM_ASSIGN(const auto order, node::decode_message<node::ComputeOrder>(body));
+    if (order.action == node::ComputeAction::kList) {
+      const MutexLock lock(mutex_);
+      listed_at_ = Clock::now();
+    }
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    if (order.action != node::ComputeAction::kStart && order.action != node::ComputeAction::kThaw)
+      return node::execute_compute_order(*cluster, order);
+    HELIUM_TRY(check_may_launch(*cluster));
+    HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(*cluster, state::WorkLock::Mode::kShared));
+    return node::execute_compute_order(*cluster, order);
+  }
+
+  Status wake(const http::Request& request) {
+    {
+      const MutexLock lock(mutex_);
+      // The leader knows the current settings and quotas.
+      if (Clock::now() - listed_at_ < kLeaderSilence) return fail(ErrorCode::kExists, "the leader wakes endpoints");
+    }
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
+    HELIUM_TRY(check_may_launch(*cluster));
+    // This node's relay has checked the lease and the route.
+    HELIUM_ASSIGN(const auth::Caller caller, http::authenticate_request(request));
+    if (!caller.claims || caller.claims->node != cluster->config.own_node)
+      return fail(ErrorCode::kInvalid, "only this node's relay may wake its endpoints");
+    return node::wake_assigned_compute(*cluster, request.params.at("name"));
+  }
+
+  // Opening a cluster reads its whole state, so the objects are used again.
+  Result<std::shared_ptr<state::Cluster>> borrow_cluster() {
+    std::unique_ptr<state::Cluster> cluster;
+    {
+      const MutexLock lock(mutex_);
+      if (!unused_.empty()) {
+        cluster = std::move(unused_.back());
+        unused_.pop_back();
+      }
+    }
+    if (cluster == nullptr) {
+      HELIUM_ASSIGN(state::Cluster opened, state::Cluster::open());
+      cluster = std::make_unique<state::Cluster>(std::move(opened));
+    }
+    HELIUM_TRY(cluster->refresh());
+    return std::shared_ptr<state::Cluster>(cluster.release(), [this](state::Cluster* returned) {
+      std::unique_ptr<state::Cluster> owned(returned);
+      const MutexLock lock(mutex_);
+      if (unused_.size() < kUnusedClustersMax) unused_.push_back(std::move(owned));
+    });
+  }
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  static constexpr size_t kUnusedClustersMax = 8;
+
+  static Status check_may_launch(const state::Cluster& cluster) {
+    HELIUM_TRY(node::check_not_removed(cluster));
+    return node::check_not_fenced(cluster);
+  }
+
+  Mutex mutex_;
+  Clock::time_point listed_at_ GUARDED_BY(mutex_) = Clock::now();
+  std::vector<std::unique_ptr<state::Cluster>> unused_ GUARDED_BY(mutex_);
+};
+
+}  // namespace
+
+Result<std::vector<PeriodicTask>> add_compute_routes(http::Server& server) {
+  const auto service = std::make_shared<ComputeService>();
+  HELIUM_TRY(service->borrow_cluster());
+  const auto execute = [service](const http::Request& request) {
+    return http::Response{200, node::encode_compute_reply(service->execute(request.body)), "application/octet-stream"};
+  };
+  server.route("POST", node::kComputeOrderPath, execute, auth::Action::kOperate);
+  const auto wake = [service](const http::Request& request) {
+    const Status woken = service->wake(request);
+    return woken ? http::Response{200, "{}"} : http::error_response(woken.error());
+  };
+  server.route("POST", "/v1/endpoint/:name/wake", wake, auth::Action::kCallAsNode);
+
+  std::vector<PeriodicTask> tasks;
+  const auto budget = std::make_shared<node::SavedCacheBudget>();
+  tasks.emplace_back(std::chrono::seconds(5), PeriodicTask::FirstRun::kAfterInterval, [service, budget] {
+    if (const auto cluster = service->borrow_cluster()) budget->enforce(**cluster);
+  });
+  tasks.emplace_back(std::chrono::seconds(1), PeriodicTask::FirstRun::kImmediately,
+                     [service, budget, maintenance = std::make_shared<node::ComputeMaintenance>(*budget)] {
+                       if (const auto cluster = service->borrow_cluster()) maintenance->tick(**cluster);
+                     });
+  tasks.emplace_back(std::chrono::seconds(2), PeriodicTask::FirstRun::kImmediately, [service] {
+    if (const auto cluster = service->borrow_cluster()) node::delete_removed_endpoints(**cluster);
+  });
+  return tasks;
+}
+
+}  // namespace helium::supervisor

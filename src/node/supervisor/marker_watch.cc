@@ -1,0 +1,79 @@
+#include "node/supervisor/marker_watch.h"
+
+#include <csignal>
+
+#include "common/base/log.h"
+#include "common/object_store/marker.h"
+#include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_trust.h"
+#include "node/daemons/node_marker.h"
+#include "node/daemons/node_orders.h"
+#include "node/endpoints/frozen_records.h"
+
+namespace helium::supervisor {
+namespace {
+
+Status stop_fenced_node(const state::Cluster& cluster) {
+  HELIUM_ASSIGN(const state::WorkLock lock, state::lock_daemons(cluster));
+  std::vector<node::Daemon> daemons = node::all_daemons(cluster);
+  if (node::has_etcd_member(cluster))
+    daemons.push_back(node::etcd_daemon(cluster, *cluster.config.find_node(cluster.config.own_node)));
+  std::erase_if(daemons, [](const auto& each) { return each.id == node::kNodeAgentId || !node::find_daemon(each); });
+  const Status stopped = node::stop_daemons(daemons, node::StopMode::kImmediate);
+  std::error_code error;
+  for (std::filesystem::directory_iterator entry(cluster.endpoints_dir(), error), end; !error && entry != end;
+       entry.increment(error))
+    node::signal_agent(cluster, entry->path().filename(), SIGINT);
+  return stopped;
+}
+
+class MarkerWatch {
+ public:
+  explicit MarkerWatch(state::Cluster cluster) : cluster_(std::move(cluster)) {}
+
+  void tick() {
+    const auto now = std::chrono::steady_clock::now();
+    if (now < retry_at_ || !cluster_.refresh()) return;
+    if (!node::check_not_removed(cluster_)) return;  // A restore must not adopt it.
+    const Status renewed = renew();
+    if (!renewed) retry_at_ = now + std::chrono::seconds(2);
+    const Status allowed = node::record_marker_outcome(cluster_, renewed);
+    if (std::exchange(was_allowed_, allowed.has_value()) && !allowed)
+      log::error("stopping the daemons of this node", {{"error", allowed.error()}});
+    if (!allowed) (void)stop_fenced_node(cluster_);  // The next call repeats it.
+  }
+
+ private:
+  Status renew() {
+    if (!marker_ || cluster_.config.s3 != access_) {
+      HELIUM_ASSIGN(marker_, node::open_marker(cluster_));
+      access_ = cluster_.config.s3;
+    }
+    // renew_if_due() succeeds without a request if a local record is recent, even if that record was never accepted.
+    HELIUM_TRY(marker_->renew_if_due());
+    const auto now = std::chrono::steady_clock::now();
+    if (now < check_at_ && node::check_not_fenced(cluster_)) return {};
+    check_at_ = now + std::chrono::seconds(5);
+    return marker_->check();
+  }
+
+  state::Cluster cluster_;
+  std::shared_ptr<Marker> marker_;
+  S3Access access_;
+  std::chrono::steady_clock::time_point retry_at_, check_at_;
+  bool was_allowed_ = true;
+};
+
+}  // namespace
+
+Result<PeriodicTask> start_marker_watch() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  if (!cluster.config.has_network()) return PeriodicTask();  // Its storage daemons check the only marker.
+  return PeriodicTask(std::chrono::milliseconds(500), PeriodicTask::FirstRun::kImmediately,
+                      [watch = std::make_shared<MarkerWatch>(std::move(cluster))] { watch->tick(); });
+}
+
+}  // namespace helium::supervisor

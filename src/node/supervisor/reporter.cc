@@ -1,0 +1,121 @@
+#include "node/supervisor/reporter.h"
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/base/threads/thread.h"
+#include "common/http/client.h"
+#include "node/daemons/node_orders.h"
+#include "control/state/etcd/replica.h"
+#include "control/state/keys.h"
+
+namespace helium::supervisor {
+
+using namespace std::chrono_literals;
+
+Result<std::unique_ptr<Reporter>> Reporter::start(std::function<node::NodeReport()> make_report) {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  return std::unique_ptr<Reporter>(new Reporter(std::move(cluster), std::move(make_report)));
+}
+
+// applied_digest_ starts empty, so the first response has orders. Applying them again repairs damaged files.
+Reporter::Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report)
+    : make_report_(std::move(make_report)), cluster_(std::move(cluster)) {
+  task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { follow_control_nodes(); }};
+}
+
+void Reporter::follow_control_nodes() {
+  const MutexLock cluster_lock(cluster_mutex_);
+  if (!cluster_.refresh()) return;
+  const std::vector<HostPort> addresses = cluster_.config.control_addresses();
+  const MutexLock lock(mutex_);
+  control_nodes_ = {addresses.begin(), addresses.end()};
+  for (const HostPort& control : addresses) {
+    if (finished_rounds_.contains(control)) continue;
+    Result<std::thread> thread = start_thread([this, control] { report_repeatedly(control); });
+    if (!thread) continue;
+    finished_rounds_[control] = 0;
+    thread->detach();
+  }
+}
+
+void Reporter::report_repeatedly(const HostPort& control) {
+  bool was_reachable = true;
+  MutexLock lock(mutex_);
+  while (control_nodes_.contains(control)) {
+    const uint64_t round = requested_round_;
+    const auto next_report = std::chrono::steady_clock::now() + 1s;
+    lock.unlock();
+    const Status reported = report_to(control);
+    if (std::exchange(was_reachable, reported.has_value()) && !reported)
+      log::info("could not report to a control node, retrying", {{"error", reported.error()}});
+    lock.lock();
+    errors_[control] = reported ? "" : reported.error().message;
+    finished_rounds_[control] = round;
+    changed_.notify_all();
+    changed_.wait_until(lock, next_report, [&]() REQUIRES(mutex_) { return requested_round_ > round; });
+  }
+  finished_rounds_.erase(control);
+  errors_.erase(control);
+}
+
+Status Reporter::report_to(const HostPort& control) {
+  node::NodeReport report = make_report_();
+  {
+    const MutexLock cluster_lock(cluster_mutex_);
+    report.node = cluster_.config.own_node;
+    const Status described = renewal_.describe(cluster_, report);
+    const std::string error = described ? "" : described.error().message;
+    if (std::exchange(renewal_error_, error) != error && !described)
+      log::warn("could not renew the node's key, retrying", {{"error", described.error()}});
+  }
+  {
+    const MutexLock lock(mutex_);
+    report.orders_digest = applied_digest_;
+  }
+  HELIUM_ASSIGN(const std::string body,
+                http::expect_ok(http::request(control, "POST", "/v1/node/report", node::encode_message(report), 2s)));
+  HELIUM_ASSIGN(const auto response, node::decode_message<node::ReportResponse>(body));
+  return apply(response);
+}
+
+Status Reporter::apply(const node::ReportResponse& response) {
+  const MutexLock cluster_lock(cluster_mutex_);
+  HELIUM_TRY(node::set_removed(cluster_, response.is_removed));
+  HELIUM_TRY(node::check_not_removed(cluster_));
+  if (!response.accepted_key.empty()) HELIUM_TRY(renewal_.switch_to(cluster_, response.accepted_key));
+  if (response.orders.digest.empty()) return {};
+  std::string applied = response.orders.digest;
+  if (!cluster_.config.runs_role(state::NodeRole::kControl)) {
+    HELIUM_TRY(node::apply_orders(cluster_, response.orders));
+    HELIUM_ASSIGN(const node::NodeOrders saved, node::read_applied_orders(cluster_));
+    applied = saved.digest;
+  } else if (state::etcd::is_follower(cluster_.dir())) {
+    // A follower gets the same content through its replica, and confirms the orders when that is in effect.
+    HELIUM_ASSIGN(const state::Revision revision, cluster_.state().records().revision());
+    if (revision < response.orders.revision) return {};
+    HELIUM_TRY(cluster_.refresh());
+    HELIUM_TRY(state::publish_trust(cluster_));
+  }
+  const MutexLock lock(mutex_);
+  applied_digest_ = applied;
+  return {};
+}
+
+std::string Reporter::last_error() const {
+  const MutexLock lock(mutex_);
+  if (errors_.empty()) return "no report has been sent yet";
+  return std::ranges::any_of(errors_, [](const auto& each) { return each.second.empty(); }) ? ""
+                                                                                            : errors_.begin()->second;
+}
+
+void Reporter::report_now(Timeout timeout) {
+  MutexLock lock(mutex_);
+  const uint64_t round = ++requested_round_;
+  changed_.notify_all();
+  changed_.wait_for(lock, timeout, [&]() REQUIRES(mutex_) {
+    return std::ranges::all_of(finished_rounds_, [&](const auto& each) { return each.second >= round; });
+  });
+}
+
+}  // namespace helium::supervisor

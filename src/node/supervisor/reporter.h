@@ -1,0 +1,47 @@
+// Reporter sends this node's report to every control node once a second, and applies the orders in the responses. A
+// control node has the whole state itself, so it applies no orders. Each control node has a thread of its own, so that
+// one which is unreachable delays no other. The class is thread safe, and lives until the process exits.
+
+#pragma once
+
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
+#include "node/daemons/node_messages.h"
+#include "node/supervisor/key_renewal.h"
+#include "control/state/cluster.h"
+
+namespace helium::supervisor {
+
+class Reporter {
+ public:
+  // `make_report` is called from several threads. Returns the errors of opening the cluster.
+  static Result<std::unique_ptr<Reporter>> start(std::function<node::NodeReport()> make_report);
+
+  // Reports to all control nodes at once, and waits until all have responded or `timeout` has passed.
+  void report_now(Timeout timeout);
+  // Returns why the latest report has failed, or an empty string if any control node has accepted its latest one.
+  std::string last_error() const;
+
+ private:
+  Reporter(state::Cluster cluster, std::function<node::NodeReport()> make_report);
+  void follow_control_nodes();
+  void report_repeatedly(const HostPort& control);
+  Status report_to(const HostPort& control);
+  Status apply(const node::ReportResponse& response);
+
+  const std::function<node::NodeReport()> make_report_;
+  Mutex cluster_mutex_;
+  state::Cluster cluster_ GUARDED_BY(cluster_mutex_);
+  KeyRenewal renewal_ GUARDED_BY(cluster_mutex_);
+  std::string renewal_error_ GUARDED_BY(cluster_mutex_);
+  mutable Mutex mutex_;
+  CondVar changed_;
+  std::string applied_digest_ GUARDED_BY(mutex_);
+  std::map<HostPort, std::string> errors_ GUARDED_BY(mutex_);  // The error of the latest report to each control node.
+  uint64_t requested_round_ GUARDED_BY(mutex_) = 0;            // The number of calls of report_now().
+  std::set<HostPort> control_nodes_ GUARDED_BY(mutex_);
+  std::map<HostPort, uint64_t> finished_rounds_ GUARDED_BY(mutex_);  // It has an entry for each running thread.
+  PeriodicTask task_;
+};
+
+}  // namespace helium::supervisor

@@ -1,0 +1,176 @@
+#include "node/supervisor/supervisor.h"
+
+#include <fmt/format.h>
+#include <signal.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/base/log.h"
+#include "common/http/client.h"
+#include "common/io/durable_file.h"
+#include "control/state/release.h"
+#include "control/state/work_lock.h"
+#include "node/daemons/daemons.h"
+#include "node/daemons/disk_check.h"
+#include "node/daemons/front.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/etcd_trust.h"
+#include "node/daemons/node_marker.h"
+#include "node/daemons/node_orders.h"
+
+namespace helium::supervisor {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr const char* kDiskCheck = "disk";
+constexpr auto kCheckTimeout = 3s;
+
+Status check_daemon(const HostPort& status) {
+  HELIUM_TRY(http::expect_ok(http::request(status, "GET", "/v1/status", "", kCheckTimeout)));
+  return {};
+}
+
+Status check_process(const std::filesystem::path& pid_file) {
+  return process::running_pid(pid_file) ? Status() : fail(ErrorCode::kUnavailable, "it is not running");
+}
+
+// Returns the daemons whose process runs another file than the one that a restart would run. It leaves out etcd, which
+// is not part of a release, and the relay, which like the endpoints keeps running across upgrades.
+std::vector<std::string> find_outdated_daemons(const std::vector<node::Daemon>& daemons) {
+  std::vector<std::string> names;
+  for (const node::Daemon& daemon : daemons) {
+    if (daemon.id == node::kEtcdId || daemon.id == "relay") continue;
+    // Opening and closing its own pid file would release this process's lock on it.
+    const std::optional<pid_t> pid =
+        daemon.id == node::kNodeAgentId ? ::getpid() : process::running_pid(daemon.files.pid_file);
+    const Result<std::filesystem::path> program = state::sibling_program(daemon.program);
+    if (!pid || !program) continue;
+    std::error_code error;  // Only root may inspect the proxy's process.
+    if (!std::filesystem::equivalent(fmt::format("/proc/{}/exe", *pid), *program, error) && !error)
+      names.push_back(daemon.id);
+  }
+  return names;
+}
+
+// Tells the running safekeepers and pageservers which brokers exist (docs/protocols/broker.md).
+Status write_broker_list(const state::Cluster& cluster) {
+  std::string text;
+  for (const HostPort& control : cluster.config.control_addresses())
+    text += to_string(HostPort{control.host, cluster.config.storage_broker.port}) + "\n";
+  const std::filesystem::path file = cluster.dir() / "brokers";
+  return read_text_file(file) == text ? Status() : write_durable(file, as_bytes(text));
+}
+
+// Returns the running safekeepers and pageservers of the directory by their pid files, whatever the configuration says.
+std::map<std::filesystem::path, pid_t> find_storage_processes(const std::filesystem::path& dir) {
+  std::map<std::filesystem::path, pid_t> running;
+  for (const auto& [parent, name] : {std::pair(dir, "pageserver.pid"), {dir / "safekeepers", "safekeeper.pid"}}) {
+    std::error_code error;
+    for (std::filesystem::directory_iterator it(parent, error), end; !error && it != end; it.increment(error)) {
+      const std::filesystem::path file = it->path() / name;
+      if (::access(file.c_str(), F_OK) != 0) continue;
+      if (const std::optional<pid_t> pid = process::running_pid(file)) running[file] = *pid;
+    }
+  }
+  return running;
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Supervisor>> Supervisor::start() {
+  HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
+  return std::unique_ptr<Supervisor>(new Supervisor(std::move(cluster)));
+}
+
+Supervisor::Supervisor(state::Cluster cluster) : cluster_(std::move(cluster)) {
+  watch(kDiskCheck, [dir = cluster_.dir(), this]() -> Status {
+    HELIUM_TRY(node::check_not_fenced(cluster_));  // The disk of a fenced node counts as lost.
+    return node::check_disk(dir);
+  });
+  task_ = {500ms, PeriodicTask::FirstRun::kImmediately, [this] { reconcile(); }};
+}
+
+void Supervisor::watch(const std::string& name, std::function<Status()> check) {
+  const MutexLock lock(mutex_);
+  if (watched_.contains(name)) return;
+  watched_[name].check = {1s, PeriodicTask::FirstRun::kImmediately, [this, name, check] {
+                            const Status healthy = check();
+                            const MutexLock result_lock(mutex_);
+                            const auto found = watched_.find(name);
+                            if (found == watched_.end()) return;
+                            found->second.error = healthy ? "" : healthy.error().message;
+                            found->second.checked_at = Clock::now();
+                          }};
+}
+
+void Supervisor::reconcile() {
+  // Find the processes first. The configuration that is read afterwards then includes each one that was just added.
+  std::map<std::filesystem::path, pid_t> unwanted = find_storage_processes(cluster_.dir());
+  if (!cluster_.refresh()) return;
+  std::set<std::string> names{kDiskCheck};
+  const bool is_removed = !node::check_not_removed(cluster_);
+  (void)write_broker_list(cluster_);  // The next call repeats it.
+  std::vector<node::Daemon> daemons = node::all_daemons(cluster_);
+  if (node::has_etcd_member(cluster_)) {
+    daemons.push_back(node::etcd_daemon(cluster_, *cluster_.config.find_node(cluster_.config.own_node)));
+    (void)node::update_etcd_trust(cluster_, daemons.back());  // The next call repeats it.
+  }
+  for (const node::Daemon& daemon : daemons) {
+    if (daemon.id == node::kNodeAgentId) continue;
+    if (is_removed) {
+      if (const auto pid = process::running_pid(daemon.files.pid_file)) unwanted[daemon.files.pid_file] = *pid;
+      continue;
+    }
+    unwanted.erase(daemon.files.pid_file);
+    names.insert(daemon.id);
+    if (daemon.id == node::kEtcdId)
+      watch(daemon.id, std::bind_front(check_process, daemon.files.pid_file));
+    else
+      watch(daemon.id, std::bind_front(check_daemon, daemon.status));
+    RestartSchedule& schedule = restarts_[daemon.id];
+    if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
+    // A command that holds the lock is starting or stopping daemons itself.
+    const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
+    if (!lock || node::find_daemon(daemon) || !node::check_not_fenced(cluster_)) continue;
+    schedule.record_start(Clock::now());
+    log::info("starting a daemon", {{"daemon", daemon.id}});
+    if (const Status started = node::launch_daemon(daemon); !started && !node::find_daemon(daemon))
+      log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
+  }
+  const std::set<pid_t> signaled = std::exchange(stopping_, {});
+  for (const auto& [pid_file, pid] : unwanted) {
+    stopping_.insert(pid);
+    if (signaled.contains(pid)) continue;
+    log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
+    process::signal_daemon(pid_file, SIGTERM);
+  }
+  std::vector<std::string> outdated = find_outdated_daemons(daemons);
+  std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
+  const MutexLock lock(mutex_);
+  outdated_daemons_ = std::move(outdated);
+  for (auto each = watched_.begin(); each != watched_.end();) {
+    if (!names.contains(each->first)) ended.push_back(std::move(each->second.check));
+    each = names.contains(each->first) ? std::next(each) : watched_.erase(each);
+  }
+}
+
+node::NodeReport Supervisor::report() const {
+  static const int64_t started_at_ms = state::unix_millis();
+  node::NodeReport report{.version = state::own_release().name, .clock_ms = state::unix_millis()};
+  report.cluster_version = state::own_release().cluster_version;
+  report.started_at_ms = started_at_ms;
+  const MutexLock lock(mutex_);
+  report.outdated_daemons = outdated_daemons_;
+  for (const auto& [name, each] : watched_) {
+    const std::string error = Clock::now() - each.checked_at > kCheckTimeout ? "it does not respond" : each.error;
+    if (name == kDiskCheck)
+      report.disk_error = error;
+    else
+      report.daemons.push_back({name, error.empty(), error});
+  }
+  return report;
+}
+
+}  // namespace helium::supervisor

@@ -1,0 +1,61 @@
+// Supervisor keeps the daemons of this node running, and checks their health and the node's disk. The configuration in
+// the cluster directory says which daemons those are, so it needs no control plane. The class is thread safe.
+
+#pragma once
+
+#include "common/base/threads/backoff.h"
+#include "common/base/threads/mutex.h"
+#include "common/base/threads/periodic_task.h"
+#include "node/daemons/node_messages.h"
+
+namespace helium::supervisor {
+
+// Decides when a daemon that is not running is started again. It is pure. The first restart is immediate, and a daemon
+// that keeps exiting waits for longer each time.
+class RestartSchedule {
+ public:
+  using Clock = std::chrono::steady_clock;
+  bool is_due(Clock::time_point now) const { return now >= next_; }
+  void record_start(Clock::time_point now) {
+    pause_ = now > next_ + kBackoff.max ? kBackoff.first : kBackoff.next(pause_);
+    next_ = now + pause_;
+  }
+
+ private:
+  static constexpr Backoff kBackoff{Timeout(250), Timeout(8000)};
+  Clock::time_point next_ = Clock::time_point::min();
+  Timeout pause_{0};
+};
+
+class Supervisor {
+ public:
+  // Returns the errors of opening the cluster.
+  static Result<std::unique_ptr<Supervisor>> start();
+
+  // Returns the daemons' health and the disk's. A check that hangs counts as failed.
+  node::NodeReport report() const;
+
+ private:
+  using Clock = std::chrono::steady_clock;
+  struct Watched {
+    std::string error = "it has not been checked yet";
+    Clock::time_point checked_at = Clock::now();
+    PeriodicTask check;
+  };
+
+  explicit Supervisor(state::Cluster cluster);
+  // Starts the daemons that are missing, and stops those that the node should no longer run.
+  void reconcile();
+  // Runs `check` periodically on a thread of its own, so that a hung daemon delays no other check.
+  void watch(const std::string& name, std::function<Status()> check);
+
+  state::Cluster cluster_;                           // Only task_ uses it.
+  std::map<std::string, RestartSchedule> restarts_;  // Only task_ uses it.
+  std::set<pid_t> stopping_;  // The unwanted daemons that have been signaled. Only task_ uses it.
+  mutable Mutex mutex_;
+  std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);
+  std::vector<std::string> outdated_daemons_ GUARDED_BY(mutex_);
+  PeriodicTask task_;
+};
+
+}  // namespace helium::supervisor
