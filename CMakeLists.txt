@@ -118,7 +118,7 @@ add_dependencies(programs helium_vfs)
 # Builds what the cluster of ./quickstart runs.
 add_custom_target(demo)
 add_dependencies(demo helium_bin helium_control_bin helium_proxy_bin helium_diff_bin helium_transfer_bin compute_ctl_bin
-                 helium_vfs pageserver_bin safekeeper_bin storage_broker_bin)
+                 helium_node_bin helium_vfs pageserver_bin safekeeper_bin storage_broker_bin)
 add_subdirectory(tools)
 add_subdirectory(bench)
 include(cmake/install.cmake)
