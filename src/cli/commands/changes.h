@@ -8,7 +8,6 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/command_operations.h"
-#include "control/placement/plan.h"
 
 namespace helium::cli {
 

@@ -23,7 +23,6 @@
 #include "control/core/endpoints/registration.h"
 #include "control/core/operations/effects.h"
 #include "control/core/units/size_rules.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"

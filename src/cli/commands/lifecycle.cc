@@ -15,7 +15,6 @@
 #include "control/core/computes/node_calls.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"

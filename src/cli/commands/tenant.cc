@@ -19,7 +19,6 @@
 #include "control/core/catalog/catalog.h"
 #include "control/core/hidden_snapshots.h"
 #include "control/core/operations/operation_store.h"
-#include "control/placement/plan.h"
 #include "control/state/names.h"
 #include "control/state/postgres_builds.h"
 

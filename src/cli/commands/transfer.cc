@@ -19,7 +19,6 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/catalog/catalog.h"
-#include "control/placement/plan.h"
 #include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
 #include "node/endpoints/launcher.h"

@@ -63,7 +63,7 @@ Status check_command_runs_here(const CLI::App& app) {
 
 Status check_manages_daemons_by_hand(const state::ClusterConfig& config) {
   if (!config.has_network()) return {};
-  return fail(ErrorCode::kInvalid, "in a cluster with nodes, the control plane adds and replaces the storage daemons",
+  return fail(ErrorCode::kInvalid, "on several machines, the control plane adds and replaces the storage daemons",
               "Add a machine with 'helium node token', or move the data off one with 'helium node drain'.");
 }
 

@@ -19,7 +19,7 @@ namespace helium::cli {
 Status check_has_control_role(const state::ClusterConfig& config, const std::string& command);
 // The same for the command that `app` has parsed, unless that command concerns only this machine.
 Status check_command_runs_here(const CLI::App& app);
-// Fails in a cluster with nodes, where the control plane manages the storage daemons.
+// Fails on several machines, where the control plane manages the storage daemons.
 Status check_manages_daemons_by_hand(const state::ClusterConfig& config);
 
 // Returns an error unless this node's latest report has reached the control plane.

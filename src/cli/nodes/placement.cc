@@ -56,7 +56,7 @@ Status configure_placement(state::Cluster& cluster, const PlacementOptions& opti
 void add_placement_command(CommandLine& line) {
   static PlacementOptions options;
   CLI::App* command = add_action(line, *line.app.get_subcommand("cluster"), "placement",
-                                 "Show or change how a cluster with nodes reacts to failures.",
+                                 "Show or change how a cluster on several machines reacts to failures.",
                                  [] { return with_open_cluster(configure_placement, options); });
   command->add_option("--replace-after", options.replace_after,
                       "Time after which a safekeeper or a secondary that is down is replaced, such as 5min.");

@@ -8,7 +8,6 @@
 
 #include "cli/remote/contexts.h"
 #include "common/http/remote_client.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::cli {
 

@@ -10,7 +10,6 @@
 #include "control/core/branch_rules.h"
 #include "control/core/catalog/catalog.h"
 #include "control/core/operations/operation.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/config.h"

@@ -14,7 +14,6 @@
 #include "control/records/endpoint_records.h"
 #include "control/records/error_codes.h"
 #include "control/records/log_limiter.h"
-#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 
 namespace helium::api {

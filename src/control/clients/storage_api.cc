@@ -333,7 +333,7 @@ std::vector<uint64_t> reachable_safekeepers(const state::ClusterConfig& config) 
 Status check_safekeeper_majority(const state::ClusterConfig& config) {
   const std::vector<uint64_t> reachable = reachable_safekeepers(config);
   if (reachable.size() > config.active_safekeepers().size() / 2) return {};
-  // With nodes, a new timeline has three members, however many safekeepers there are.
+  // On several machines, a new timeline has three members, however many safekeepers there are.
   if (config.has_network() && reachable.size() >= 2) return {};
   std::vector<std::string> unresponsive;
   for (const uint64_t id : config.active_safekeepers()) {

@@ -161,7 +161,8 @@ Status create_at_safekeepers(state::Cluster& cluster, TenantTimelineId id) {
   HELIUM_TRY(cluster.refresh());
   HELIUM_ASSIGN(const state::TimelineConfig* stored, find_recorded_timeline(cluster.config, id));
   state::TimelineConfig timeline = *stored;
-  // With nodes, a start does not wait for a member that is down. The placement controller creates its copy later.
+  // On several machines, a start does not wait for a member that is down. The placement controller creates its copy
+  // later.
   if (cluster.config.has_network() && timeline.has_wal()) return {};
   if (timeline.members.empty()) {
     // Save the list of safekeepers before contacting any of them. Otherwise a retry after a crash could choose a

@@ -9,7 +9,6 @@
 #include "control/controller/observation.h"
 #include "control/core/computes/compute_moves.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 

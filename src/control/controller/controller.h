@@ -1,6 +1,6 @@
 // Controller runs failure detection and placement in helium_control (docs/concepts/placement.md).
 //
-// It does nothing in a cluster without nodes. A move that takes time is stored first and then runs on a thread of its
+// It does nothing on one machine. A move that takes time is stored first and then runs on a thread of its
 // own, so a restarted daemon continues it. Those threads may wait for a dead node for long and are never joined, so a
 // Controller that has been started must live until the process exits. The public functions are thread safe.
 
@@ -20,7 +20,6 @@
 #include "control/core/operations/engine.h"
 #include "control/placement/better_leader.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 #include "control/state/tenants/tenant_watch.h"
 
 namespace helium::controller {

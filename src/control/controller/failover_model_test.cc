@@ -23,7 +23,6 @@
 
 #include "common/base/testing/sanitized.h"
 #include "control/core/computes/node_choice.h"
-#include "control/placement/plan.h"
 #include "control/placement/plan_computes.h"
 #include "node/daemons/lease.h"
 #include "node/endpoints/frozen_records.h"

@@ -3,7 +3,6 @@
 #pragma once
 
 #include "control/state/cluster.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

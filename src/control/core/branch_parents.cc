@@ -23,7 +23,7 @@ template <typename Predicate>
 const state::TimelineConfig* find_among_parents(const state::TenantConfig& tenant,
                                                 const state::TimelineConfig& timeline, Predicate matches) {
   const state::TimelineConfig* each = direct_parent(tenant, timeline);
-  for (size_t steps = 0; each != nullptr && each != &timeline && steps < tenant.timelines.size(); ++steps) {
+  for (size_t steps = 0; each != nullptr && each->id != timeline.id && steps < tenant.timelines.size(); ++steps) {
     if (matches(*each)) return each;
     each = direct_parent(tenant, *each);
   }
@@ -32,7 +32,7 @@ const state::TimelineConfig* find_among_parents(const state::TenantConfig& tenan
 
 bool descends_from(const state::TenantConfig& tenant, const state::TimelineConfig& timeline,
                    const state::TimelineConfig& other) {
-  return find_among_parents(tenant, timeline, [&](const auto& each) { return &each == &other; }) != nullptr;
+  return find_among_parents(tenant, timeline, [&](const auto& each) { return each.id == other.id; }) != nullptr;
 }
 
 // Returns the timelines whose direct_parent() is `timeline`, in time that is linear in the number of timelines.

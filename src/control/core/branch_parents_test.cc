@@ -86,7 +86,7 @@ TEST_F(BranchParents, ARestoredBranchIsPromotedOnlyIfThatFreesItsDeletedBackup) 
   restore("older", "older", "older_backup", 16);
   ASSERT_TRUE(remove("backup") && remove("older_backup"));
   EXPECT_TRUE(due_promotions(tenant(), {100, 100}, 10).empty());
-  std::erase_if(tenant().timelines, [](const auto& each) { return each.branch_name == "younger"; });
+  tenant().timelines.erase_if([](const auto& each) { return each.branch_name == "younger"; });
   EXPECT_TRUE(due_promotions(tenant(), {5, 5}, 10).empty());
   EXPECT_EQ(due_promotions(tenant(), {100, 100}, 10), std::vector<TimelineId>{named("main").id});
 }
@@ -102,7 +102,7 @@ TEST_F(BranchParents, AHiddenSnapshotIsPurgedWithItsBranchUnlessARestoredBranchH
 
   const TimelineId restored = named("dev").id;
   ASSERT_TRUE(remove("dev"));
-  std::erase_if(tenant().timelines, [&](const auto& each) { return each.id == late || each.id == restored; });
+  tenant().timelines.erase_if([&](const auto& each) { return each.id == late || each.id == restored; });
   EXPECT_EQ(due_expiry_tasks(tenant(), {200, 200}, 100), (std::vector<ExpiryTask>{{true, early}}));
 }
 

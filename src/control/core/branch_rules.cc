@@ -71,9 +71,8 @@ void lock_project(Operation& operation, const char* action) {
 }
 
 void set_branch_name(state::TenantConfig& tenant, state::TimelineConfig& timeline, const std::string& name) {
-  for (state::TimelineConfig& each : tenant.timelines) {
-    if (each.parent_name == timeline.branch_name) each.parent_name = name;
-  }
+  const auto names_it = [&](const state::TimelineConfig& each) { return each.parent_name == timeline.branch_name; };
+  for (state::TimelineConfig& each : tenant.timelines.change_if(names_it)) each.parent_name = name;
   timeline.branch_name = name;
 }
 
@@ -96,7 +95,7 @@ Status add_timeline(state::TenantConfig& tenant, Operation& operation, const Bra
 state::TimelineConfig* find_branch_by_id(state::TenantConfig& tenant, std::string_view branch_id) {
   const auto found =
       std::ranges::find_if(tenant.timelines, [&](const auto& each) { return each.branch.id == branch_id; });
-  return found == tenant.timelines.end() ? nullptr : &*found;
+  return found == tenant.timelines.end() ? nullptr : tenant.find_timeline(found->id);
 }
 
 const state::TimelineConfig& default_branch(const state::TenantConfig& tenant) {
@@ -168,7 +167,7 @@ Status set_lifetime(const state::TenantConfig& tenant, state::TimelineConfig& ti
   if (expires_at != 0 && expires_at != timeline.branch.expires_at) {
     if (expires_at <= now.at)
       return fail(kInvalidRequest, "expires_at has already passed", "Choose a time in the future.");
-    if (&default_branch(tenant) == &timeline)
+    if (default_branch(tenant).id == timeline.id)
       return refuse_branch(timeline, "is the default branch, so it cannot have an expiry time");
     if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
       return refuse_branch(timeline, "has child branches, so it cannot have an expiry time");
@@ -240,7 +239,7 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
     HELIUM_TRY(check_unprotected(*each));
     lock_branch(operation, "create_branch", *each);
     // A timeline that is still being created has no endpoints to stop, and `is_closed` already keeps any from starting.
-    if (each == &other && other.creation) continue;
+    if (each->id == other.id && other.creation) continue;
     operation.steps.push_back({StepKind::kClose, each->id});
     operation.steps.push_back({StepKind::kStopEndpoints, each->id});
   }
@@ -251,7 +250,7 @@ Status plan_swap(Operation& operation, const state::TimelineConfig& target, cons
 Status plan_deletion(state::TenantConfig& tenant, Operation& operation, state::TimelineConfig& timeline,
                      state::Instant now) {
   HELIUM_TRY(check_unprotected(timeline));
-  if (&default_branch(tenant) == &timeline)
+  if (default_branch(tenant).id == timeline.id)
     return refuse_branch(timeline, "is the default branch and cannot be deleted",
                          "Make another branch the default first.");
   if (timeline.branch.is_listed() && has_listed_children(tenant, timeline))
@@ -292,8 +291,8 @@ Status plan_project_recovery(state::TenantConfig& tenant, Operation& operation) 
 }
 
 Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation, const TimelineId& only) {
-  for (state::TimelineConfig& timeline : tenant.timelines) {
-    if (only.is_valid() && timeline.id != only) continue;
+  for (state::TimelineConfig& timeline :
+       tenant.timelines.change_if([&](const auto& each) { return !only.is_valid() || each.id == only; })) {
     HELIUM_TRY(check_unprotected(timeline));
     timeline.branch.is_closed = true;
     if (only.is_valid()) lock_branch(operation, "delete_timeline", timeline);
@@ -306,7 +305,7 @@ Status plan_immediate_deletion(state::TenantConfig& tenant, Operation& operation
 }
 
 void record_promotion(state::TenantConfig& tenant, const TimelineId& promoted, const std::set<std::string>& children) {
-  for (state::TimelineConfig& each : tenant.timelines) {
+  for (state::TimelineConfig& each : tenant.timelines.change_all()) {
     if (each.id != promoted && (each.ancestor_id == promoted || !children.contains(to_string(each.id)))) continue;
     // Record the original parent before ancestor_id changes, so that `timeline reset` still resets to that parent.
     each.parent_name = parent_name_of(tenant, each);

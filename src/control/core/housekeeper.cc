@@ -20,7 +20,6 @@
 #include "control/core/quotas.h"
 #include "control/core/units/unit_meter.h"
 #include "control/core/webhooks/events.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint_records.h"
 #include "control/records/log_limiter.h"
 #include "control/state/branch_records.h"
@@ -65,7 +64,7 @@ void log_job_failure(const Status& status) {
 }
 
 // Deletes purged timelines at the safekeepers, but only if all of them respond. A stopped safekeeper receives the
-// deletions when it is started. With nodes, finish_deletions() skips the safekeepers that are down.
+// deletions when it is started. On several machines, finish_deletions() skips the safekeepers that are down.
 Status finish_purges(state::Cluster& cluster) {
   const state::ClusterConfig& config = cluster.config;
   if (!config.has_network() && clients::reachable_safekeepers(config).size() < config.active_safekeepers().size())
@@ -86,13 +85,10 @@ void save_catalogs(state::Cluster& cluster, const std::vector<Endpoint>& running
 // An endpoint that was taking over a branch may have died, along with the command that started it, after a safekeeper
 // voted for it. That safekeeper now rejects the WAL of the primary that is still running, so this function restarts
 // that primary to make it hold a new election.
-void restart_superseded_primaries(state::Cluster& cluster, const TenantId& tenant,
-                                  const std::vector<Endpoint>& running) {
-  for (const Endpoint& candidate : endpoints_on(cluster, {tenant, {}})) {
-    const auto has_superseded = [&](const Endpoint& primary) {
-      return primary.conflicts_with(candidate) && is_superseded(cluster, primary);
-    };
-    if (std::ranges::any_of(running, has_superseded)) restart_previous_primary(cluster, candidate);
+void restart_superseded_primaries(state::Cluster& cluster, const std::vector<Endpoint>& running) {
+  for (const Endpoint& primary : running) {
+    for (const Endpoint& other : endpoints_on(cluster, {primary.tenant, primary.timeline}))
+      if (primary.conflicts_with(other) && is_superseded(cluster, primary)) restart_previous_primary(cluster, other);
   }
 }
 
@@ -247,9 +243,9 @@ void Housekeeper::enforce_quotas(state::Cluster& cluster, const std::vector<Endp
 
 Status Housekeeper::clean_up(state::Cluster& cluster, const std::vector<Endpoint>& running) {
   for (const auto& [tenant, group] : by_project(running)) {
-    jobs_.start("clean up " + to_string(tenant), [tenant, group](state::Cluster& own) {
+    jobs_.start("clean up " + to_string(tenant), [group](state::Cluster& own) {
       save_catalogs(own, group);
-      restart_superseded_primaries(own, tenant, group);
+      restart_superseded_primaries(own, group);
     });
   }
   if (ticks_ % kTicksPerRecordExpiry == kTicksPerCleanUp) {

@@ -32,6 +32,20 @@ std::set<std::string> endpoint_names(const state::Cluster& cluster, const Tenant
   return names;
 }
 
+// The exact count has to decode all endpoints of the project, so this rules most operations out first.
+bool may_reach_endpoint_limit(const state::Cluster& cluster, const Operation& operation,
+                              const std::vector<Operation>& open) {
+  std::set<std::string> planned;
+  add_planned_endpoints(operation, planned);
+  if (planned.empty()) return false;
+  for (const Operation& other : open) add_planned_endpoints(other, planned);
+  const int64_t room = int64_t{cluster.config.control.endpoints_max} - std::ssize(planned);
+  if (room < 0) return true;
+  const auto beyond = cluster.state().records().select(
+      {.kind = state::kEndpointKind, .owner = to_string(operation.tenant), .skip = room, .limit = 1});
+  return !beyond || !beyond->empty();
+}
+
 }  // namespace
 
 ObjectCounts count_objects(const state::ClusterConfig& config, const TenantId& tenant) {
@@ -89,7 +103,7 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
     before.stored_projects += others;
     after.stored_projects += others;
   }
-  if (std::ranges::count(operation.steps, StepKind::kPutEndpoint, &Step::kind) > 0) {
+  if (may_reach_endpoint_limit(cluster, operation, open)) {
     std::set<std::string> names = endpoint_names(cluster, operation.tenant, open);
     before.endpoints = names.size();
     add_planned_endpoints(operation, names);

@@ -11,7 +11,6 @@
 #include "control/clients/timelines.h"
 #include "control/core/computes/frozen_endpoints.h"
 #include "control/records/endpoint_records.h"
-#include "control/state/etcd/client.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 

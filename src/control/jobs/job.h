@@ -16,7 +16,6 @@
 
 #include "common/base/text/fields.h"
 #include "control/core/operations/engine.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::jobs {
 

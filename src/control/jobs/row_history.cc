@@ -7,7 +7,6 @@
 #include "control/jobs/program.h"
 #include "control/jobs/row_versions.h"
 #include "control/records/documents.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::jobs {
 namespace {

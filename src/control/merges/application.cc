@@ -6,7 +6,6 @@
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 
 namespace helium::merges {
 namespace {

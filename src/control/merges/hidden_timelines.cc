@@ -11,7 +11,6 @@
 #include "control/core/storage_errors.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
-#include "control/placement/plan.h"
 
 namespace helium::merges {
 namespace {

@@ -8,7 +8,6 @@
 #include "control/merges/merge_base.h"
 #include "control/merges/merge_request.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 
 namespace helium::merges {

@@ -22,7 +22,6 @@
 
 #include "common/base/text/fields.h"
 #include "control/merges/merge_base.h"
-#include "control/placement/plan.h"
 
 namespace helium::merges {
 

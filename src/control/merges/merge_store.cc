@@ -4,7 +4,6 @@
 #include "control/core/branch_rules.h"
 #include "control/core/webhooks/events.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 #include "control/records/documents.h"
 
 namespace helium::merges {

@@ -13,9 +13,7 @@
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::merges {
 namespace {

@@ -1,7 +1,7 @@
 // RouteFeed is the control plane's side of the relays (docs/protocols/relay.md). It sends them the routes, grants node
 // leases, and excludes a compute node that stops confirming routes.
 //
-// In a cluster without nodes it does nothing. The class is thread safe, and lives until the process exits.
+// On one machine it does nothing. The class is thread safe, and lives until the process exits.
 
 #pragma once
 

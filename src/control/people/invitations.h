@@ -2,7 +2,6 @@
 #pragma once
 
 #include "control/people/users.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::people {
 

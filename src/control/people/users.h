@@ -10,7 +10,6 @@
 #include <optional>
 
 #include "control/state/cluster.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::people {
 

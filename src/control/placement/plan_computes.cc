@@ -5,8 +5,6 @@
 #include <tuple>
 #include <utility>
 
-#include "control/placement/plan.h"
-
 namespace helium::placement {
 namespace {
 

@@ -13,7 +13,6 @@
 #include "common/wire/endpoint_mode.h"
 #include "control/state/cluster.h"
 #include "control/state/config.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

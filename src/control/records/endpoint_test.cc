@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "common/base/text/json.h"
+#include "control/records/endpoint.h"
 
 namespace helium::control {
 namespace {

@@ -17,7 +17,6 @@
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/restore/storage_recovery.h"
-#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"

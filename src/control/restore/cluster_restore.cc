@@ -204,7 +204,7 @@ Result<Backup> download_backup(ObjectStore& store, const backup::ClusterKey& key
   return Backup{std::move(downloaded), std::move(config)};
 }
 
-// Finds out what has survived of a cluster with nodes, and checks that the restore can go on with it.
+// Finds out what has survived of a cluster on several machines, and checks that the restore can go on with it.
 Result<Survivors> check_nodes(const state::Cluster& cluster, const state::ClusterConfig& config,
                               const RestoreOptions& options, ObjectStore& store, const NodeMarkers& markers) {
   Survivors survivors{.safekeeper_dirs = find_safekeeper_dirs(cluster, config)};

@@ -1,4 +1,4 @@
-// Decides what a restore makes of a cluster with nodes. This file does no I/O.
+// Decides what a restore makes of a cluster on several machines. This file does no I/O.
 //
 // The first node is always lost. If anything else has survived, the restoring machine becomes a new first node.
 // Otherwise the cluster becomes one machine again.

@@ -9,6 +9,7 @@
 #include "control/core/branch_rules.h"
 #include "control/restore/restored_config.h"
 #include "control/state/history_timelines.h"
+#include "control/core/branch_parents.h"
 
 namespace helium::restore {
 namespace {
@@ -19,7 +20,7 @@ state::TenantConfig main_and_dev() {
   state::TenantConfig tenant;
   tenant.timelines.push_back({.id = kMain, .branch_name = "main", .start_lsn = Lsn(8), .members = {1, 2, 3}});
   tenant.timelines.push_back({.id = kDev, .branch_name = "dev", .ancestor_id = kMain, .start_lsn = Lsn(80)});
-  for (state::TimelineConfig& each : tenant.timelines) each.branch.id = "br-" + each.branch_name;
+  for (state::TimelineConfig& each : tenant.timelines.change_all()) each.branch.id = "br-" + each.branch_name;
   return tenant;
 }
 

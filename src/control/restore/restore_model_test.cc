@@ -127,7 +127,7 @@ class RestoreModel {
 
   void restore() {
     accepts_loss_ = !check_survivors_have_all_commits(upload_, survivors_);
-    for (const state::TimelineConfig& each : std::vector(restored().timelines)) {
+    for (const state::TimelineConfig& each : state::SharedList(restored().timelines)) {
       const Recovery recovery = decide(each);
       const TimelineId id = apply_recovery(restored(), recovery).id;
       if (id != each.id) wals_[id] = {recovery.end_lsn, recovery.end_lsn};
@@ -135,7 +135,7 @@ class RestoreModel {
     // The operator recovers the branches again that the restored state lists as deleted, and then confirms the restore.
     if (bug_ == RestoreBug::kPurgesBeforeConfirmation) purge();
     for (const state::TimelineConfig& each : live().timelines) {
-      for (state::TimelineConfig& other : restored().timelines) {
+      for (state::TimelineConfig& other : restored().timelines.change_all()) {
         if (other.branch.id == each.branch.id && !each.branch.deleted) other.branch.deleted = {};
       }
     }
@@ -144,7 +144,7 @@ class RestoreModel {
 
   void purge() {
     for (const control::ExpiryTask& task : control::due_expiry_tasks(restored(), {1000, 1000}, 1))
-      std::erase_if(restored().timelines, [&](const state::TimelineConfig& each) { return each.id == task.timeline; });
+      restored().timelines.erase_if([&](const state::TimelineConfig& each) { return each.id == task.timeline; });
   }
 
   void check() {

@@ -33,17 +33,15 @@ constexpr auto kLockTimeout = std::chrono::seconds(30);
 
 void assign_ids_and_times(ClusterConfig& config, const TenantScope& scope = std::nullopt) {
   const UnixMillis now = unix_millis();
+  const auto is_new = [](const TimelineConfig& each) { return each.branch.id.empty() || each.branch.created_at == 0; };
   const auto assign = [&](TenantConfig& tenant) {
     if (tenant.project.created_at == 0) tenant.project.created_at = tenant.project.updated_at = now;
-    for (TimelineConfig& timeline : tenant.timelines) {
+    for (TimelineConfig& timeline : tenant.timelines.change_if(is_new)) {
       if (timeline.branch.id.empty()) timeline.branch.id = readable_id("br", to_string(timeline.id));
       if (timeline.branch.created_at == 0) timeline.branch.created_at = timeline.branch.updated_at = now;
     }
   };
   if (!scope) {
-    const auto is_new = [](const TimelineConfig& each) {
-      return each.branch.id.empty() || each.branch.created_at == 0;
-    };
     for (size_t i = 0; i < config.tenants.size(); ++i) {
       const TenantConfig& tenant = config.tenants.at(i);  // Unlike operator[], this leaves the tenant shared.
       if (tenant.project.created_at == 0 || std::ranges::any_of(tenant.timelines, is_new)) assign(config.tenants[i]);

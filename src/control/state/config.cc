@@ -101,9 +101,7 @@ const TimelineConfig* TenantConfig::find_branch(std::string_view branch_name) co
 
 const TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) const { return find_by_id(timelines, id); }
 
-TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) {
-  return const_cast<TimelineConfig*>(std::as_const(*this).find_timeline(id));
-}
+TimelineConfig* TenantConfig::find_timeline(const TimelineId& id) { return find_by_id(timelines, id); }
 
 Status ClusterConfig::add_pageserver(PageserverConfig pageserver) {
   for (const std::string& budget : {pageserver.disk_budget, pageserver.memory_budget, pageserver.job_budget}) {

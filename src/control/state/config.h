@@ -131,7 +131,7 @@ struct TimelineConfig {
 
 struct TenantConfig {
   TenantId id;
-  std::vector<TimelineConfig> timelines;
+  SharedList<TimelineConfig> timelines;
   uint64_t pageserver = 1;            // The pageserver that owns the tenant.
   std::optional<uint64_t> moving_to;  // The target of a migration, until all computes have switched to it.
   // The ids of other pageservers that may still have the tenant's files on their disks: those that it was migrated away
@@ -141,6 +141,9 @@ struct TenantConfig {
   uint64_t assignment = 0;  // The number of the latest order to attach the tenant. A pageserver refuses lower ones.
   std::string unknown_columns{};  // As in TimelineConfig.
   friend bool operator==(const TenantConfig&, const TenantConfig&) = default;
+
+  auto& shared_parts() { return timelines; }
+  const auto& shared_parts() const { return timelines; }
 
   void begin_move(uint64_t to);  // Starts a migration, replacing any unfinished one.
   void finish_move();            // Records that the pageserver `moving_to` has attached the tenant.

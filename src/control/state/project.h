@@ -7,8 +7,6 @@
 #include <string>
 #include <string_view>
 
-#include "control/state/etcd/client.h"
-
 namespace helium::state {
 
 using UnixMillis = int64_t;  // Milliseconds since the Unix epoch. 0 means "never" or "not set".

@@ -1,4 +1,4 @@
-// Decides which releases of Helium may run in a cluster with nodes (docs/decisions/0060-rolling-upgrades.md).
+// Decides which releases of Helium may run in a cluster on several machines (docs/decisions/0060-rolling-upgrades.md).
 //
 // Each feature release has a *cluster version*, which is one higher than that of the release before it. A cluster
 // stores a version too, which `helium cluster finalize` raises. A program runs in a cluster that has its own version or

@@ -30,7 +30,7 @@ Status apply_document(const Document& document, ClusterConfig& config, bool is_n
     if (tenant == nullptr) return {};
     if (document.kind == kTimelineKind) {
       const auto timeline = parse_timeline_id(document.id.substr(document.id.find('/') + 1));
-      std::erase_if(tenant->timelines, [&](const TimelineConfig& each) { return timeline == each.id; });
+      tenant->timelines.erase_if([&](const TimelineConfig& each) { return timeline == each.id; });
     } else {
       const std::optional<TenantId> default_tenant = config.default_tenant;  // It has a document of its own.
       config.remove_tenant(*id);
@@ -71,10 +71,10 @@ void diff_tenant(const ClusterConfig& config, const TenantConfig* old_tenant, co
     changes.tenants.push_back(id);
     writes.push_back(is_removed ? Document::remove_all_of(owner) : Document{kTenantKind, owner, owner, body});
   }
-  const std::vector<TimelineConfig> none;
+  const SharedList<TimelineConfig> none;
   for_each_pair(old_tenant ? old_tenant->timelines : none, new_tenant ? new_tenant->timelines : none,
                 [&](const TimelineConfig* before, const TimelineConfig* after) {
-                  if (before && after && *before == *after) return;
+                  if (before == after || (before && after && *before == *after)) return;
                   changes.timelines.push_back({id, before ? std::optional(*before) : std::nullopt,
                                                after ? std::optional(*after) : std::nullopt});
                   if (is_removed) return;

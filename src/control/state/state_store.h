@@ -10,7 +10,6 @@
 #include <map>
 
 #include "control/state/config.h"
-#include "control/state/etcd/client.h"
 #include "control/state/record_store.h"
 #include "control/state/sqlite/sqlite_record_store.h"
 

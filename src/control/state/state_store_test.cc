@@ -76,7 +76,7 @@ TEST_F(StateTest, EachChangeWritesOneRowAndReachesOthersInOrder) {
   TenantConfig& tenant = writer.config.tenants[0];
   for (const auto& change : std::initializer_list<std::function<void()>>{
            [&] { tenant.timelines[0].creation.reset(); }, [&] { tenant.timelines.push_back(full_timeline()); },
-           [&] { tenant.timelines.erase(tenant.timelines.begin() + 1); }, [&] { tenant.left_at.clear(); }}) {
+           [&] { tenant.timelines.erase(1); }, [&] { tenant.left_at.clear(); }}) {
     change();
     ASSERT_TRUE(writer.store());
     EXPECT_EQ(rows, 1u);
@@ -92,11 +92,13 @@ TEST_F(StateTest, IncrementalLoadEqualsFullLoad) {
   std::array clusters{Cluster::open().value(), Cluster::open().value(), Cluster::open().value()};
   std::mt19937 random(1);
   const auto change = [&](ClusterConfig& config) {
-    std::vector<TimelineConfig>& timelines = config.tenants[random() % config.tenants.size()].timelines;
+    SharedList<TimelineConfig>& timelines = config.tenants[random() % config.tenants.size()].timelines;
     switch (const size_t some = random() % timelines.size(); random() % 8) {
       case 0: config.tenants.push_back({random_id<TenantId>(), {full_timeline()}}); break;
       case 1: ++config.tenants.back().project.updated_at; break;
-      case 2: timelines.erase(timelines.begin() + std::max<size_t>(some, 1), timelines.end()); break;
+      case 2:
+        while (timelines.size() > std::max<size_t>(some, 1)) timelines.erase(timelines.size() - 1);
+        break;
       case 3:
       case 4: timelines.push_back(full_timeline()); break;
       default: ++timelines[some].generation;

@@ -24,7 +24,7 @@ HostPort local_address(const state::FrontPorts& front);
 
 // Returns `helium_node --relay`. The cluster must have nodes.
 Daemon relay_daemon(const state::Cluster& cluster);
-// Returns those of the two daemons that the roles of this node call for. It is empty in a cluster without nodes.
+// Returns those of the two daemons that the roles of this node call for. It is empty on one machine.
 std::vector<Daemon> relay_and_proxy(const state::Cluster& cluster);
 
 }  // namespace helium::node

@@ -1,4 +1,4 @@
-// The marker of a machine in a cluster with nodes (docs/formats/marker.md).
+// The marker of a machine in a cluster on several machines (docs/formats/marker.md).
 //
 // A node whose marker belongs to another directory is *fenced*: it is a copy or an old image, or a restore has replaced
 // it. Its safekeepers may have forgotten their promises, so it must run no daemon. The file `fenced` in its directory
@@ -29,7 +29,7 @@ Result<std::shared_ptr<Marker>> open_marker(const state::Cluster& cluster);
 Status record_marker_outcome(const state::Cluster& cluster, const Status& outcome);
 // Returns kFenced, with advice, if the last outcome that was known showed that the node is fenced.
 Status check_not_fenced(const state::Cluster& cluster);
-// Like check_not_fenced(), but first asks the object store if it responds. It succeeds for a cluster without nodes.
+// Like check_not_fenced(), but first asks the object store if it responds. It succeeds for a cluster on one machine.
 Status check_marker_allows_start(const state::Cluster& cluster);
 
 }  // namespace helium::node

@@ -7,6 +7,8 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "node/daemons/node_messages.h"
+#include "common/io/net.h"
+#include "control/state/cluster.h"
 
 namespace helium::supervisor {
 

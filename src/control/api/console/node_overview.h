@@ -30,7 +30,7 @@ struct NodeFinding {
 };
 
 struct NodeOverview {
-  std::vector<NodeSummary> nodes;  // Empty in a cluster without nodes.
+  std::vector<NodeSummary> nodes;  // Empty on one machine.
   std::vector<NodeFinding> findings;
 };
 

@@ -162,7 +162,7 @@ json recovered_branch_response(Call& call) {
 void restore_branch(Call& call) {
   const Input lsn = call.body["source_lsn"], time = call.body["source_timestamp"];
   const state::TimelineConfig& from = call.branch(call.body["source_branch_id"].required().text());
-  if (&from == &call.branch() && !lsn && !time)
+  if (from.id == call.branch().id && !lsn && !time)
     lsn.reject("or source_timestamp is required to restore a branch from its own history");
   const BranchSource source = choose_source(call, from, lsn, time);
   or_throw(control::store_current_catalog(call.cluster, {call.project().id, call.branch().id}));

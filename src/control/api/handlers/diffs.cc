@@ -42,7 +42,7 @@ void start_at_merge_base(Call& call, jobs::DiffRequest& request) {
                    fmt::format("branch '{}' has no parent to compare it with", branch.branch_name),
                    "Name two states, such as an earlier time of this branch and the branch itself.");
   }
-  if (other == &branch) named.reject("must name another branch");
+  if (other != nullptr && other->id == branch.id) named.reject("must name another branch");
   const jobs::NamedState other_end{{call.project().id, other->id, Lsn::max()}, other->branch.id};
   const jobs::State fork = fork_or_reject(call, other_end, request.to);
   authorize_state(call, Permission::kCopyBranch, fork);

@@ -131,7 +131,7 @@ void stage_initial_catalog(Call& call, state::TenantConfig& tenant, const Input&
                            .creates = true};
   call.new_password = or_throw(control::assign_new_password(call.cluster, tenant, role, catalog.roles[role]));
   catalog.first_start_id = hex(random_id_bytes());
-  control::stage_catalog(call.cluster, tenant.id, tenant.timelines.front(), catalog);
+  control::stage_catalog(call.cluster, tenant.id, tenant.timelines[0], catalog);
 }
 
 void create_project(Call& call) {

@@ -11,7 +11,6 @@
 #include "control/core/endpoints/points_in_time.h"
 #include "control/core/endpoints/wake.h"
 #include "control/core/tokens/token_records.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "control/state/names.h"

@@ -4,7 +4,6 @@
 #include "control/core/branch_rules.h"
 #include "control/merges/merge_runner.h"
 #include "control/merges/reserved_ids.h"
-#include "control/placement/plan.h"
 
 namespace helium::api {
 namespace {

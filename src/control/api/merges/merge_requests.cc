@@ -103,7 +103,7 @@ void read_merge_branches(Call& call, MergeRequest& request) {
     call.body["target_branch_id"].reject(fmt::format("is required, because '{}' has no parent", source.branch_name));
   const state::TimelineConfig& target =
       branch_or_key_parent(call, call.body["target_branch_id"].text(parent != nullptr ? parent->branch.id : ""));
-  if (&source == &target)
+  if (source.id == target.id)
     reject_request(control::kInvalidRequest, "the source and the target of a merge must be different branches");
   const auto end_of = [&](const state::TimelineConfig& branch) {
     return jobs::State{request.tenant, branch.id, Lsn::max()};

@@ -3,7 +3,6 @@
 #include "control/core/branch_rules.h"
 #include "control/merges/merge_runner.h"
 #include "control/placement/move_history.h"
-#include "control/placement/plan.h"
 
 namespace helium::api {
 namespace {

@@ -1,6 +1,6 @@
 // Chooses the daemons for new timelines and tenants, and checks that a timeline's members respond.
 //
-// In a cluster with nodes, the choice uses what the placement controller has stored about the daemons' health, so that
+// On several machines, the choice uses what the placement controller has stored about the daemons' health, so that
 // commands and helium_control choose alike. docs/concepts/placement.md has the rules.
 
 #pragma once
@@ -22,8 +22,9 @@ struct AvoidedDaemons {
 state::Document avoided_daemons_document(const AvoidedDaemons& avoided);
 AvoidedDaemons load_avoided_daemons(const state::Cluster& cluster);  // It is empty if it cannot be read.
 
-// Returns the members for a new timeline, sorted. Without nodes, these are all active safekeepers. With nodes, they are
-// up to three, and one that is avoided or draining is among them only if its node is needed. Does no I/O.
+// Returns the members for a new timeline, sorted. On one machine, these are all active safekeepers. On several
+// machines, they are up to three, and one that is avoided or draining is among them only if its node is needed. Does no
+// I/O.
 std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, const AvoidedDaemons& avoided);
 
 // Returns the responding pageserver with the fewest tenants, preferring those that are neither avoided nor draining.
@@ -31,7 +32,7 @@ std::vector<uint64_t> choose_safekeepers(const state::ClusterConfig& config, con
 Result<uint64_t> choose_pageserver_for_new_tenant(const state::Cluster& cluster);
 
 // Returns a configuration in which only these safekeepers are active, for reachable_safekeepers() and
-// check_safekeeper_majority(). Without nodes or without `members`, it has the cluster's safekeepers as they are.
+// check_safekeeper_majority(). On one machine or without `members`, it has the cluster's safekeepers as they are.
 state::ClusterConfig with_only_members(const state::ClusterConfig& config, const std::vector<uint64_t>& members);
 // Returns kUnavailable unless a majority of the timeline's members responds. Blocks for up to two seconds.
 Status check_member_majority(const state::Cluster& cluster, const TenantTimelineId& id);

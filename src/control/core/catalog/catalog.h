@@ -7,7 +7,6 @@
 #pragma once
 
 #include "control/records/endpoint.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

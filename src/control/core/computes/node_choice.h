@@ -4,6 +4,7 @@
 
 #include "control/records/endpoint.h"
 #include "control/state/cluster.h"
+#include "control/placement/plan_computes.h"
 
 namespace helium::control {
 

@@ -5,7 +5,6 @@
 
 #include "control/core/copies/masking_rules.h"
 #include "control/state/cluster.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

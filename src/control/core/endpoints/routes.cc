@@ -18,7 +18,6 @@
 #include "control/records/endpoint_records.h"
 #include "control/records/error_codes.h"
 #include "control/state/config.h"
-#include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/release.h"
 

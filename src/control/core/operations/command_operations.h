@@ -6,7 +6,6 @@
 #pragma once
 
 #include "control/core/operations/engine.h"
-#include "control/placement/plan.h"
 #include "control/records/endpoint.h"
 
 namespace helium::control {

@@ -11,7 +11,6 @@
 #include "common/base/threads/mutex.h"
 #include "control/core/operations/operation_store.h"
 #include "control/core/shares/shared_pool.h"
-#include "control/placement/plan.h"
 #include "control/state/tenants/cluster_pool.h"
 
 namespace helium::control {

@@ -199,7 +199,7 @@ Result<state::TenantConfig> load_without_deleted_timelines(state::Cluster& clust
   for (const Operation& operation : open) {
     const Step& step = operation.steps.at(operation.next_step);
     if (step.kind == StepKind::kPurge)
-      std::erase_if(tenant.timelines, [&](const state::TimelineConfig& each) { return each.id == step.timeline; });
+      tenant.timelines.erase_if([&](const state::TimelineConfig& each) { return each.id == step.timeline; });
   }
   return tenant;
 }

@@ -6,7 +6,6 @@
 #pragma once
 
 #include "common/base/text/fields.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::control {
 

@@ -188,7 +188,7 @@ class ControlModel {
       if (has_fault && bug_ == PlantedBug::kStepStoredApartFromState) --operation.next_step;
     }
     if (operation.has_failed && bug_ == PlantedBug::kFailedCreationIsDropped)
-      std::erase_if(tenant().timelines, [&](const auto& each) { return each.id == step.timeline; });
+      tenant().timelines.erase_if([&](const auto& each) { return each.id == step.timeline; });
     std::erase_if(open_, [](const Operation& each) { return !each.is_open(); });
   }
 

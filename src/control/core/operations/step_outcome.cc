@@ -55,7 +55,7 @@ void abandon_copy(state::TenantConfig& tenant, const Operation& operation, const
 }
 
 void remove_purged(state::ClusterConfig& config, state::TenantConfig& tenant, const TimelineId& only) {
-  std::erase_if(tenant.timelines, [&](const state::TimelineConfig& each) {
+  tenant.timelines.erase_if([&](const state::TimelineConfig& each) {
     if (only.is_valid() && each.id != only) return false;
     // A history timeline has no members, but a surviving safekeeper may have its WAL.
     if (!each.members.empty() || each.branch.is_history()) config.deletions.push_back({tenant.id, each.id});
@@ -70,7 +70,7 @@ void undo_rejected_command(state::ClusterConfig& config, state::TenantConfig& te
   if (step.kind == StepKind::kCreateTimeline)
     remove_purged(config, tenant, tenant.timelines.size() > 1 ? step.timeline : TimelineId());
   if (step.kind != StepKind::kPurge) return;
-  for (state::TimelineConfig& each : tenant.timelines) {
+  for (state::TimelineConfig& each : tenant.timelines.change_all()) {
     if (!step.timeline.is_valid() || each.id == step.timeline) each.branch.is_closed = false;
   }
 }

@@ -13,7 +13,7 @@
 
 namespace helium::control {
 
-// Returns the capacity of a node and what its endpoints use. Without nodes, `node` is 0. Blocks, and returns
+// Returns the capacity of a node and what its endpoints use. Blocks, and returns
 // kUnavailable if the node does not respond.
 Result<limits::MachineLoad> measure_node(const state::Cluster& cluster, state::NodeId node);
 

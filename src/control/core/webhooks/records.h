@@ -4,8 +4,6 @@
 // a finished document, which only serves the list of recent deliveries. Errors: kCorrupt, and those of StateStore.
 #pragma once
 
-#include "control/state/etcd/client.h"
-
 namespace helium::control {
 
 inline constexpr const char* kWebhookKind = "webhook";

@@ -9,7 +9,6 @@
 #include <string>
 
 #include "common/io/durable_file.h"
-#include "control/state/etcd/client.h"
 #include "control/state/etcd/external.h"
 #include "control/state/etcd/state_log.h"
 

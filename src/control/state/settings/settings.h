@@ -8,7 +8,6 @@
 #include <vector>
 
 #include "control/state/config.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::state {
 

@@ -9,7 +9,6 @@
 #include <utility>
 
 #include "common/base/text/percent_encoding.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::state {
 
@@ -55,6 +54,8 @@ Status Sqlite::open_as(const std::string& name, int flags) {
         return SQLITE_OK;
       },
       &commits_);
+  // The daemon has a connection for each thread, and a commit invalidates the caches of all the others anyway.
+  HELIUM_TRY(run("PRAGMA cache_size = -256"));  // KiB.
   return run("PRAGMA synchronous = FULL");
 }
 

@@ -12,7 +12,6 @@
 
 #include "common/base/text/percent_encoding.h"
 #include "control/state/config.h"
-#include "control/state/etcd/client.h"
 
 namespace helium::state {
 

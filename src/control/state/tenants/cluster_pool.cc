@@ -8,7 +8,7 @@ namespace {
 constexpr size_t kIdleClustersMax = 32;
 // Each Cluster has a connection to SQLite, with its descriptors and its page cache.
 constexpr std::chrono::seconds kIdleClusterLifetime{30};
-constexpr size_t kUnsharedTenantsMax = 128;
+constexpr size_t kUnsharedMax = 128;  // Tenants and timelines.
 
 }  // namespace
 
@@ -23,7 +23,7 @@ Result<std::shared_ptr<Cluster>> ClusterPool::borrow() {
     cluster = std::make_unique<Cluster>(std::move(located));
   }
   // The tests set this failpoint. Their few tenants would otherwise rarely be shared.
-  const size_t unshared_max = failpoint_is_set(Failpoint::kCheckState) ? 0 : kUnsharedTenantsMax;
+  const size_t unshared_max = failpoint_is_set(Failpoint::kCheckState) ? 0 : kUnsharedMax;
   if (!cluster->has_state() || cluster->config.tenants.unshared_count() > unshared_max)
     HELIUM_TRY(share_tenants(*cluster));
   HELIUM_TRY(cluster->refresh());

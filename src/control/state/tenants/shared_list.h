@@ -1,5 +1,6 @@
 // SharedList is a list with value semantics whose copies can share the elements that none of them has changed. Each
-// thread of the control plane has its own copy of all tenants, which would otherwise take megabytes.
+// thread of the control plane has its own copy of all tenants, which would otherwise take megabytes. If an element has
+// a function shared_parts() that returns a list of its own, the elements of that list are shared one by one too.
 //
 // Only share() makes elements shared. A function that returns a mutable reference first gives the list its own copy of
 // that element. A const reference from before that moment stays valid, but does not see the change. Iteration never
@@ -15,8 +16,6 @@
 #include <iterator>
 #include <memory>
 #include <vector>
-
-#include "control/state/etcd/client.h"
 
 namespace helium::state {
 
@@ -62,7 +61,10 @@ class SharedList {
     }
     return *this;
   }
-  bool operator==(const SharedList& other) const { return std::equal(begin(), end(), other.begin(), other.end()); }
+  bool operator==(const SharedList& other) const {
+    return std::equal(begin(), end(), other.begin(), other.end(),
+                      [](const T& a, const T& b) { return &a == &b || a == b; });
+  }
 
   size_t size() const { return slots_.size(); }
   bool empty() const { return slots_.empty(); }
@@ -76,12 +78,21 @@ class SharedList {
     if (!slots_[index].own) slots_[index] = make_slot(slots_[index].get());
     return *slots_[index].own;
   }
+  const T& back() const { return at(size() - 1); }
   T& back() { return (*this)[size() - 1]; }
   // Returns mutable references to all elements.
   std::vector<std::reference_wrapper<T>> change_all() {
-    std::vector<std::reference_wrapper<T>> all;
-    for (size_t i = 0; i < size(); ++i) all.emplace_back((*this)[i]);
-    return all;
+    return change_if([](const T&) { return true; });
+  }
+  // Like change_all(), but only for the elements that meet the condition.
+  std::vector<std::reference_wrapper<T>> change_if(const auto& condition) {
+    std::vector<std::reference_wrapper<T>> found;
+    for (size_t i = 0; i < size(); ++i)
+      if (condition(slots_[i].get())) found.emplace_back((*this)[i]);
+    return found;
+  }
+  void erase_if(const auto& condition) {
+    std::erase_if(slots_, [&](const Slot& slot) { return condition(slot.get()); });
   }
   T& emplace_back(T element = {}) { return *slots_.emplace_back(make_slot(std::move(element))).own; }
   void push_back(T element) { emplace_back(std::move(element)); }
@@ -90,6 +101,10 @@ class SharedList {
   // Lets later copies of this list share all its elements.
   void share() {
     if (allocations_ == 0) return;
+    if constexpr (kHasParts) {
+      for (Slot& slot : slots_)
+        if (slot.own) slot.own->shared_parts().share();
+    }
     auto shared = std::make_shared<std::vector<std::shared_ptr<const T>>>();
     shared->reserve(size());
     for (Slot& slot : slots_)
@@ -98,9 +113,18 @@ class SharedList {
     allocations_ = 0;
   }
   // Returns an upper bound on the number of elements that are not shared.
-  size_t unshared_count() const { return allocations_; }
+  size_t unshared_count() const {
+    size_t count = allocations_;
+    if constexpr (kHasParts) {
+      for (size_t i = 0; allocations_ > 0 && i < size(); ++i)
+        if (slots_[i].own) count += slots_[i].own->shared_parts().unshared_count();
+    }
+    return count;
+  }
 
  private:
+  static constexpr bool kHasParts = requires(T element) { element.shared_parts(); };
+
   Slot make_slot(T element) {
     ++allocations_;
     return {.own = std::make_unique<T>(std::move(element))};

@@ -22,6 +22,20 @@ TEST(SharedList, CopiesShareOnlyUnchangedElements) {
   EXPECT_EQ(changed, 2);
 }
 
+TEST(SharedList, AChangedElementStillSharesItsOtherParts) {
+  struct Element {
+    SharedList<int> parts;
+    auto& shared_parts() { return parts; }
+  };
+  SharedList<Element> first{Element{{1, 2}}};
+  first.share();
+  SharedList<Element> second = first;
+  second[0].parts[1] = 3;
+  EXPECT_EQ(&first.at(0).parts[0], &second.at(0).parts[0]);
+  EXPECT_EQ(first.at(0).parts[1], 2);
+  EXPECT_EQ(second.unshared_count(), 2u);
+}
+
 TEST(SharedList, BehavesLikeAVector) {
   std::mt19937 random(1);
   std::array<SharedList<int>, 3> lists;

@@ -56,7 +56,7 @@ std::string encode_forwarded(const std::string& name, const http::Request& reque
 }
 
 http::Response serve_forwarded(const http::Request& outer) {
-  // Without nodes, authentication may be off.
+  // On one machine, authentication may be off.
   if (!auth::has_nodes())
     return http::error_response({ErrorCode::kInvalid, "this cluster has no nodes that could forward"});
   if (!is_leader()) return http::error_response({ErrorCode::kUnavailable, "this control node is not the leader"});
