@@ -39,10 +39,10 @@ bool may_reach_endpoint_limit(const state::Cluster& cluster, const Operation& op
   add_planned_endpoints(operation, planned);
   if (planned.empty()) return false;
   for (const Operation& other : open) add_planned_endpoints(other, planned);
-  const int64_t room = int64_t{cluster.config.control.endpoints_max} - std::ssize(planned);
-  if (room < 0) return true;
+  const int64_t unused = int64_t{cluster.config.control.endpoints_max} - std::ssize(planned);
+  if (unused < 0) return true;
   const auto beyond = cluster.state().records().select(
-      {.kind = state::kEndpointKind, .owner = to_string(operation.tenant), .skip = room, .limit = 1});
+      {.kind = state::kEndpointKind, .owner = to_string(operation.tenant), .skip = unused, .limit = 1});
   return !beyond || !beyond->empty();
 }
 

@@ -11,7 +11,6 @@ import signal
 
 import pytest
 
-from harness import failpoints
 from harness.cluster import BIN, pid_alive, wait_until
 from request_support import Pgbench, open_merge, wait_for_clean_up
 

@@ -11,7 +11,6 @@ import uuid
 import psycopg
 import pytest
 
-from harness import failpoints
 from harness.control_plane import Branch, ControlPlaneCluster
 from harness.cluster import freeze, pid_alive, wait_until
 

@@ -13,7 +13,7 @@ import threading
 import psycopg
 import pytest
 
-from harness import failpoints, openapi
+from harness import openapi
 from harness.cluster import PG_BIN, PG_DISTRIB_DIR, pid_alive, wait_until
 from harness.control_plane import ControlPlaneCluster, as_admin
 

@@ -32,7 +32,7 @@ PACKAGES = ROOT / "build-packages"
 PREVIOUS = pathlib.Path(os.environ.get("HELIUM_TEST_PREVIOUS_PACKAGES", PACKAGES))
 VERSION = re.search(r"project\(helium VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())[1]
 RUN_ID = os.environ.get("PYTEST_XDIST_TESTRUNUID", uuid.uuid4().hex)
-DAEMONS = "helium_control|helium_proxy|storage_broker|pageserver|safekeeper"
+DAEMONS = "helium_control|helium_node|helium_proxy|storage_broker|pageserver|safekeeper"
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -19,7 +19,6 @@ import types
 import psycopg
 import pytest
 
-from harness import failpoints
 from harness.cluster import parse_lsn, pid_alive, wait_until
 from harness.sandboxes import SMALLEST, attack, cluster_of_superusers, create_neighbour, pgbench_without_errors, run_inside
 from harness.storage_clients import PageServiceClient, Refused, WalServiceClient
