@@ -8,8 +8,8 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/pg/constants.h"
-#include "safekeeper/timeline/publish_throttle.h"
 #include "safekeeper/timeline/peer_follower.h"
+#include "safekeeper/timeline/publish_throttle.h"
 
 namespace helium::safekeeper {
 namespace {

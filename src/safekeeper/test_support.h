@@ -7,6 +7,8 @@
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <spawn.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 
 #include <chrono>
@@ -19,6 +21,7 @@
 #include "common/base/ids.h"
 #include "common/base/testing/source_dir.h"
 #include "common/http/client.h"
+#include "common/io/durable_file.h"
 #include "common/io/net.h"
 #include "common/io/time_source.h"
 #include "common/pg/constants.h"
@@ -88,11 +91,17 @@ class WalGenerator {
 };
 
 // Returns a free port below the kernel's ephemeral range, so that no outgoing connection takes it before the daemon
-// does.
+// does. An abstract Unix socket reserves it against other tests until this process exits, also while the daemon is
+// down.
 inline uint16_t free_port() {
   while (true) {
     const auto port = static_cast<uint16_t>(12000 + random_u64() % 20000);
-    if (tcp_listen({"127.0.0.1", port})) return port;
+    sockaddr_un name{.sun_family = AF_UNIX, .sun_path = {}};
+    fmt::format_to(name.sun_path + 1, "helium-test-port-{}", port);
+    const int reservation = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (::bind(reservation, reinterpret_cast<sockaddr*>(&name), sizeof name) == 0 && tcp_listen({"127.0.0.1", port}))
+      return port;
+    ::close(reservation);
   }
 }
 
@@ -119,7 +128,9 @@ class Cluster {
     for (const Node& node : nodes_) {
       if (node.pid > 0) {
         ::kill(node.pid, SIGCONT);
-        kill(node.id, SIGKILL);
+        if (const int status = kill(node.id, SIGKILL); status != SIGKILL)
+          fmt::print(stderr, "safekeeper {} had ended with status {}:\n{}", node.id, status,
+                     read_text_file(log(node.id)).value_or(""));
       }
     }
   }
