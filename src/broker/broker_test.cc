@@ -7,13 +7,13 @@
 #include <chrono>
 #include <map>
 
+#include "broker/broker.grpc.pb.h"
+#include "broker/server.h"
 #include "common/auth/test_keys.h"
 #include "common/base/cluster_identity.h"
-#include "broker/broker.grpc.pb.h"
 #include "common/base/threads/mutex.h"
 #include "common/broker_client/client.h"
 #include "common/broker_client/message.h"
-#include "broker/server.h"
 
 namespace helium::broker {
 namespace {

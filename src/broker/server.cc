@@ -5,10 +5,10 @@
 #include <grpcpp/server_posix.h>
 
 #include "broker/acceptor.h"
+#include "broker/broker.grpc.pb.h"
 #include "common/auth/identity.h"
 #include "common/base/cluster_identity.h"
 #include "common/base/log.h"
-#include "broker/broker.grpc.pb.h"
 #include "common/base/threads/mutex.h"
 #include "common/broker_client/message.h"
 

@@ -315,9 +315,10 @@ Status start_cluster(bool with_endpoints) {
 
 Status stop_cluster(node::StopMode mode) {
   HELIUM_ASSIGN(state::Cluster cluster, state::Cluster::open());
-  // The node agent would start the other daemons again.
-  if (const node::Daemon agent = node::node_agent_daemon(cluster); node::find_daemon(agent))
-    HELIUM_TRY(node::stop_daemons({agent}, mode));
+  // The node agent would start the other daemons again. It has nothing to save, and may hang.
+  const node::Daemon agent = node::node_agent_daemon(cluster);
+  node::keep_stopped(agent);
+  if (node::find_daemon(agent)) HELIUM_TRY(node::stop_daemons({agent}, node::StopMode::kImmediate));
   // Stop the control plane and the proxy first, because they would wake endpoints.
   std::vector<node::Daemon> front = node::front_daemons(cluster);
   std::erase_if(front, [](const node::Daemon& each) { return !node::find_daemon(each); });

@@ -187,7 +187,7 @@ Status start_node_agent(const state::Cluster& cluster, bool starts_the_others) {
   for (const node::Daemon& each : node::all_daemons(cluster)) {
     if (each.id == agent.id || each.id == "relay")
       keep_first_error(first_error, node::start_daemons({each}));
-    else if (!starts_the_others && !node::find_daemon(each))
+    else if (!starts_the_others && !node::find_daemon(each) && !node::has_crashed(each))
       node::keep_stopped(each);
   }
   return first_error;

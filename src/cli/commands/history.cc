@@ -1,14 +1,14 @@
 // Implements the commands for history and disk space: `tenant config`, `gc` and `compact`; `timeline lsn-at`, `size`
 // and `evict`; `fsck`; and `layer dump`.
 
-#include "common/base/quantity.h"
 #include "cli/commands/commands.h"
 #include "cli/text.h"
-#include "control/core/hidden_snapshots.h"
-#include "control/state/notice.h"
 #include "common/base/output.h"
+#include "common/base/quantity.h"
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
+#include "control/core/hidden_snapshots.h"
+#include "control/state/notice.h"
 
 namespace helium::cli {
 namespace {

@@ -8,6 +8,7 @@
 #include "common/base/quantity.h"
 #include "common/base/text/json.h"
 #include "common/http/client.h"
+#include "common/http/socket_address.h"
 #include "control/api/console/node_overview.h"
 #include "control/clients/health_check.h"
 #include "control/clients/history_check.h"
@@ -33,7 +34,7 @@ json daemon_overview(const node::Daemon& daemon) {
       pid && http::expect_ok(http::request(daemon.status, "GET", "/v1/status", "", std::chrono::seconds(2)));
   return {{"name", daemon.name},
           {"address", daemon.address()},
-          {"http_address", to_string(daemon.status)},
+          {"http_address", http::is_socket_address(daemon.status) ? json() : json(to_string(daemon.status))},
           {"pid", pid ? json(*pid) : json()},
           {"status", is_responding ? "running"
                      : pid         ? "not answering"

@@ -4,15 +4,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/base/daemon.h"
 #include "cli/arguments.h"
 #include "cli/commands/systemd.h"
-#include "node/daemons/front.h"
-#include "control/state/names.h"
+#include "common/base/daemon.h"
 #include "common/base/output.h"
 #include "common/io/durable_file.h"
+#include "control/state/names.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
+#include "node/daemons/front.h"
 
 namespace helium::cli {
 namespace {

@@ -3,11 +3,11 @@
 #include <thread>
 
 #include "common/base/output.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/backoff.h"
 #include "control/api/operator_client.h"
 #include "control/records/documents.h"
 #include "control/state/cluster.h"
-#include "common/base/text/json.h"
 
 namespace helium::cli {
 namespace {

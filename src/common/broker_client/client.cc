@@ -13,6 +13,7 @@
 #include <thread>
 #include <vector>
 
+#include "broker/broker.grpc.pb.h"
 #include "common/auth/identity.h"
 #include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
@@ -21,7 +22,6 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
 #include "common/base/threads/thread.h"
-#include "broker/broker.grpc.pb.h"
 #include "common/broker_client/message.h"
 #include "common/io/root_helper.h"
 

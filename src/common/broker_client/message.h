@@ -3,8 +3,8 @@
 
 #pragma once
 
-#include "common/base/result.h"
 #include "broker/broker.pb.h"
+#include "common/base/result.h"
 #include "common/broker_client/client.h"
 
 namespace helium::broker {

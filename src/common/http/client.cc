@@ -14,17 +14,17 @@
 #include <boost/beast/http/string_body.hpp>
 #include <functional>
 
+#include "common/auth/idle_channels.h"
 #include "common/auth/transport.h"
 #include "common/base/cluster_identity.h"
+#include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
 #include "common/base/text/percent_encoding.h"
 #include "common/http/remote_client.h"
-#include "common/http/socket_client.h"
 #include "common/http/socket_address.h"
+#include "common/http/socket_client.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
-#include "common/base/text/json_depth.h"
-#include "common/base/text/json.h"
-#include "common/auth/idle_channels.h"
 
 namespace helium::http {
 namespace {

@@ -18,8 +18,8 @@
 #include "common/base/threads/mutex.h"
 #include "common/http/basic_server.h"
 #include "common/http/browser_guard.h"
-#include "common/http/target.h"
 #include "common/http/socket_address.h"
+#include "common/http/target.h"
 #include "common/io/durable_file.h"
 #include "common/io/unix_socket.h"
 

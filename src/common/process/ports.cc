@@ -14,16 +14,17 @@
 #include <thread>
 
 #include "common/base/output.h"
-#include "common/io/durable_file.h"
 #include "common/base/threads/blocking_check.h"
+#include "common/io/durable_file.h"
 
 namespace helium::process {
 namespace {
 
 namespace fs = std::filesystem;
 
-constexpr std::array<std::string_view, 7> kHeliumPrograms{
-    "helium_control", "helium_proxy", "storage_broker", "pageserver", "safekeeper", "compute_ctl", "postgres"};
+constexpr std::array<std::string_view, 8> kHeliumPrograms{"helium_control", "helium_node", "helium_proxy",
+                                                          "storage_broker", "pageserver",  "safekeeper",
+                                                          "compute_ctl",    "postgres"};
 // How long to wait for a port that one of Helium's programs holds. The program may be about to exit.
 constexpr auto kOwnProgramTimeout = std::chrono::seconds(3);
 constexpr auto kConnectionTimeout = std::chrono::seconds(10);

@@ -111,7 +111,7 @@ json project_view(const Call& call, const state::TenantConfig& tenant) {
 
 json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& timelines) {
   const state::TenantConfig& tenant = call.project();
-  const state::TimelineConfig* default_timeline = &control::default_branch(tenant);
+  const TimelineId default_timeline = control::default_branch(tenant).id;
   control::UsageByBranch usage =
       or_throw(control::load_usage(call.cluster, tenant.id, control::Period::kMonth, state::unix_millis()));
   json views = json::array();
@@ -124,8 +124,8 @@ json branch_views(Call& call, const std::vector<const state::TimelineConfig*>& t
                                                            : branch.is_closed ? "resetting"
                                                                               : "ready"},
                                          {"state_changed_at", rfc3339(std::max(branch.created_at, branch.reset_at))},
-                                         {"default", timeline == default_timeline},
-                                         {"primary", timeline == default_timeline},
+                                         {"default", timeline->id == default_timeline},
+                                         {"primary", timeline->id == default_timeline},
                                          {"protected", branch.is_protected},
                                          {"pg_version", timeline->pg_version},
                                          {"init_source", "parent-data"}});

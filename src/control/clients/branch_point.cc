@@ -4,14 +4,14 @@
 
 #include <thread>
 
+#include "common/base/output.h"
 #include "common/base/timestamp.h"
-#include "control/state/notice.h"
 #include "common/pg/wal/wal_position.h"
 #include "control/clients/history_check.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
 #include "control/state/history_timelines.h"
-#include "common/base/output.h"
+#include "control/state/notice.h"
 
 namespace helium::clients {
 namespace {

@@ -1,5 +1,5 @@
-#include "control/clients/placement/choice.h"
 #include "control/clients/history_check.h"
+#include "control/clients/placement/choice.h"
 
 #include <fmt/format.h>
 
@@ -7,10 +7,10 @@
 #include <set>
 #include <thread>
 
-#include "control/state/notice.h"
+#include "common/wire/quorum.h"
 #include "control/clients/now.h"
 #include "control/clients/storage_api.h"
-#include "common/wire/quorum.h"
+#include "control/state/notice.h"
 
 namespace helium::clients {
 namespace {
@@ -233,18 +233,22 @@ Status check_one_history(const state::ClusterConfig& config, const TenantId& ten
   const state::WaitNotice notice(fmt::format("the safekeepers of branch '{}' to catch up", timeline.branch_name));
   const SafekeeperTimeline donor = *std::ranges::find(responses, verdict.donor_id, &SafekeeperTimeline::safekeeper_id);
   const auto deadline = std::chrono::steady_clock::now() + kStaleMajorityTimeout;
+  std::string cause;
   while (std::chrono::steady_clock::now() < deadline) {
     std::set<uint64_t> stale(verdict.stale.begin(), verdict.stale.end());
     for (const SafekeeperTimeline& each : query_safekeepers(config, members, id))
       if (each.flush_lsn >= verdict.commit_lsn) stale.erase(each.safekeeper_id);
     if (!is_quorum(donor.membership, stale)) return {};
-    for (const uint64_t member : stale) (void)catch_up_safekeeper(config, member, id, donor, verdict.commit_lsn);
+    for (const uint64_t member : stale) {
+      if (const Status done = catch_up_safekeeper(config, member, id, donor, verdict.commit_lsn); !done)
+        cause = ": " + done.error().message;
+    }
     std::this_thread::sleep_for(std::chrono::milliseconds(50));
   }
   return fail(ErrorCode::kExists,
               fmt::format("a majority of the safekeepers of branch '{}' lacks committed WAL up to {}, and has not "
-                          "fetched it from safekeeper {}",
-                          timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id),
+                          "fetched it from safekeeper {}{}",
+                          timeline.branch_name, to_string(verdict.commit_lsn), verdict.donor_id, cause),
               fmt::format("Run 'helium admin safekeeper stop {}', start the endpoint, and then start that safekeeper "
                           "again. {}.",
                           verdict.stale.front(), kRestoredStatePage));

@@ -9,8 +9,8 @@
 
 #include <span>
 
-#include "control/clients/storage_api.h"
 #include "common/wire/term_history.h"
+#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 

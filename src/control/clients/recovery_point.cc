@@ -8,7 +8,6 @@
 
 #include "common/wire/json_reader.h"
 #include "control/clients/storage_api.h"
-#include "control/clients/storage_api.h"
 
 namespace helium::clients {
 namespace {

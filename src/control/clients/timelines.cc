@@ -7,17 +7,16 @@
 #include <map>
 #include <set>
 
-#include "control/state/names.h"
-#include "control/state/notice.h"
 #include "common/base/output.h"
-#include "control/state/suggest.h"
-#include "control/clients/storage_api.h"
+#include "common/io/pg_platform.h"
+#include "control/backup/state_upload.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/missed_deletions.h"
 #include "control/clients/storage_api.h"
-#include "common/io/pg_platform.h"
-#include "control/backup/state_upload.h"
+#include "control/state/names.h"
+#include "control/state/notice.h"
 #include "control/state/postgres_builds.h"
+#include "control/state/suggest.h"
 #include "control/state/work_lock.h"
 
 namespace helium::clients {

@@ -15,6 +15,7 @@
 #include "control/core/endpoints/endpoint_start.h"
 #include "control/core/endpoints/registration.h"
 #include "control/core/endpoints/system_settings.h"
+#include "control/core/operations/operation_store.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
 #include "node/endpoints/compute_messages.h"
@@ -53,6 +54,16 @@ bool starts_with_its_node(const state::Cluster& cluster, const std::string& name
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, name);
   return endpoint && endpoint->autostart && endpoint->api_settings.effective_suspend_timeout_seconds() == 0 &&
          control::check_may_start(cluster, *endpoint);
+}
+
+// A suspension clears `autostart` only after the agent has exited.
+bool is_being_suspended(const state::Cluster& cluster, const Assignment& assignment) {
+  const auto open = control::open_operations(cluster, parse_tenant_id(assignment.tenant).value_or(TenantId()));
+  return open && std::ranges::any_of(*open, [&](const control::Operation& each) {
+           return each.next_step < each.steps.size() &&
+                  each.steps[each.next_step].kind == control::StepKind::kSuspend &&
+                  each.steps[each.next_step].endpoint == assignment.name;
+         });
 }
 
 Status send_registration(state::Cluster& cluster, state::NodeId node, const std::string& name) {
@@ -137,7 +148,9 @@ Status ComputeWatch::poll(state::Cluster& cluster, const state::NodeConfig& node
     if (needs_start || has_started) {
       HELIUM_TRY(control::update_assignment(cluster, *assignment, [&](Assignment& each) {
         each.is_running |= has_started;
-        each.needs_start |= needs_start;
+        // A suspension that begins after this check cancels the start, under the same lock.
+        each.needs_start |=
+            needs_start && !is_being_suspended(cluster, each) && starts_with_its_node(cluster, each.name);
       }));
     }
     if (listed.is_running) running.insert(listed.name);

@@ -10,15 +10,15 @@
 #include <thread>
 #include <utility>
 
+#include "common/base/text/fields.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
 #include "control/clients/placement/choice.h"
 #include "control/controller/observation.h"
+#include "control/nodes/control_health.h"
 #include "control/records/documents.h"
 #include "node/daemons/leader/election.h"
 #include "node/daemons/leadership.h"
-#include "control/nodes/control_health.h"
-#include "common/base/text/fields.h"
 
 namespace helium::controller {
 

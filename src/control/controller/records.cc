@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
 #include "control/clients/placement/choice.h"
 #include "control/clients/placement/member_changes.h"
 #include "control/records/documents.h"
-#include "common/base/text/fields.h"
 
 namespace helium::controller {
 

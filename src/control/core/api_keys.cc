@@ -5,11 +5,11 @@
 #include "common/auth/random.h"
 #include "common/base/log.h"
 #include "common/base/sha256.h"
-#include "control/state/names.h"
-#include "control/core/branch_rules.h"
-#include "control/records/documents.h"
-#include "control/core/public_error.h"
 #include "common/io/durable_file.h"
+#include "control/core/branch_rules.h"
+#include "control/core/public_error.h"
+#include "control/records/documents.h"
+#include "control/state/names.h"
 
 namespace helium::control {
 

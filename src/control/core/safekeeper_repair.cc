@@ -5,10 +5,10 @@
 #include <utility>
 
 #include "common/base/log.h"
-#include "control/clients/lost_safekeeper.h"
-#include "control/records/documents.h"
-#include "control/core/safekeeper_change.h"
 #include "common/base/text/fields.h"
+#include "control/clients/lost_safekeeper.h"
+#include "control/core/safekeeper_change.h"
+#include "control/records/documents.h"
 
 namespace helium::control {
 namespace {

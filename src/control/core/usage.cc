@@ -1,10 +1,10 @@
 #include "control/core/usage.h"
 
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "control/clients/storage_api.h"
 #include "control/records/documents.h"
 #include "control/records/error_codes.h"
-#include "control/clients/storage_api.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
 
 namespace helium::control {
 

@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include "control/clients/storage_api.h"
-#include "control/records/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/storage_errors.h"
 #include "control/jobs/program.h"
+#include "control/records/documents.h"
 
 namespace helium::jobs {
 namespace {

@@ -10,13 +10,13 @@
 #include <set>
 
 #include "common/base/log.h"
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "common/base/threads/thread.h"
 #include "common/io/durable_file.h"
-#include "control/records/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/core/public_error.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
+#include "control/records/documents.h"
 
 namespace helium::jobs {
 

@@ -18,11 +18,11 @@
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/process/spawn.h"
+#include "common/sandbox/bubblewrap.h"
+#include "control/jobs/program_output.h"
 #include "control/records/documents.h"
 #include "control/records/error_codes.h"
-#include "control/jobs/program_output.h"
 #include "node/daemons/disk_reserve.h"
-#include "common/sandbox/bubblewrap.h"
 
 namespace helium::jobs {
 namespace {

@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
-#include "control/records/error_codes.h"
-#include "common/base/text/json_depth.h"
 #include "common/base/text/json.h"
+#include "common/base/text/json_depth.h"
+#include "control/records/error_codes.h"
 
 namespace helium::jobs {
 namespace {

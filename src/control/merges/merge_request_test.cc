@@ -5,8 +5,8 @@
 #include <functional>
 #include <random>
 
-#include "control/records/error_codes.h"
 #include "control/merges/merge_store.h"
+#include "control/records/error_codes.h"
 
 namespace helium::merges {
 namespace {

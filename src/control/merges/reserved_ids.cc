@@ -1,9 +1,9 @@
 #include "control/merges/reserved_ids.h"
 
-#include "control/records/documents.h"
 #include "control/core/operations/named_lock.h"
 #include "control/jobs/program.h"
 #include "control/merges/merge_program.h"
+#include "control/records/documents.h"
 
 namespace helium::merges {
 namespace {

@@ -10,10 +10,6 @@
 #include "common/base/log.h"
 #include "common/io/pg_distribution.h"
 #include "control/backup/state_upload.h"
-#include "node/daemons/leader/election.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leader/forwarding.h"
-#include "node/daemons/leadership.h"
 #include "control/nodes/join_tokens.h"
 #include "control/nodes/node_removal.h"
 #include "control/nodes/node_rules.h"
@@ -21,6 +17,10 @@
 #include "control/nodes/releases.h"
 #include "control/state/etcd/external.h"
 #include "control/state/keys.h"
+#include "node/daemons/leader/election.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leader/forwarding.h"
+#include "node/daemons/leadership.h"
 
 namespace helium::nodes {
 namespace {

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "control/clients/health_check.h"
-#include "node/daemons/leader/etcd_member.h"
 #include "control/state/keys.h"
+#include "node/daemons/leader/etcd_member.h"
 
 namespace helium::nodes {
 

@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/relay_client.h"
 #include "control/state/names.h"
 #include "control/state/release.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/relay_client.h"
 
 namespace helium::nodes {
 namespace {

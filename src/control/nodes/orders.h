@@ -2,8 +2,8 @@
 
 #pragma once
 
-#include "node/daemons/node_messages.h"
 #include "control/state/cluster.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::nodes {
 

@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "node/daemons/node_messages.h"
 #include "control/state/config.h"
 #include "control/state/release.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::nodes {
 

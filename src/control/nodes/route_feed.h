@@ -13,8 +13,8 @@
 #include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
 #include "control/core/operations/engine.h"
-#include "node/daemons/lease.h"
 #include "control/nodes/route_log.h"
+#include "node/daemons/lease.h"
 
 namespace helium::nodes {
 

@@ -2,12 +2,12 @@
 
 #include <algorithm>
 
-#include "common/base/text/percent_encoding.h"
-#include "common/web_token/signature.h"
-#include "common/object_store/s3/http_connection.h"
-#include "control/records/error_codes.h"
-#include "control/people/records.h"
 #include "common/base/text/json.h"
+#include "common/base/text/percent_encoding.h"
+#include "common/object_store/s3/http_connection.h"
+#include "common/web_token/signature.h"
+#include "control/people/records.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 namespace {

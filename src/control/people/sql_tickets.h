@@ -10,8 +10,8 @@
 #include <string>
 
 #include "common/base/threads/mutex.h"
-#include "control/records/error_codes.h"
 #include "control/people/records.h"
+#include "control/records/error_codes.h"
 
 namespace helium::people {
 

@@ -119,11 +119,7 @@ Status stage_endpoint(state::Cluster& cluster, const Endpoint& endpoint) {
 Status remove_endpoint_record(const state::Cluster& cluster, const std::string& name) {
   const std::vector<state::Document> removals{
       {state::kEndpointKind, name}, {kSystemSettingsKind, name}, {kLaunchKind, name}, {kAssignmentKind, name}};
-  if (cluster.state().can_write()) return cluster.state().put(removals);
-  // control.db was opened on a full disk. Removing the endpoint's directory may have freed enough space.
-  state::StateStore reopened;
-  HELIUM_TRY(reopened.open(cluster.dir() / "control.db", false));
-  return reopened.put(removals);
+  return cluster.state().put(removals);
 }
 
 std::vector<state::Document> launch_documents(const Endpoint& endpoint, uint64_t start_number) {

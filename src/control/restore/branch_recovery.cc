@@ -16,11 +16,11 @@
 #include "control/core/operations/operation_store.h"
 #include "control/records/endpoint.h"
 #include "control/records/endpoint_records.h"
+#include "control/records/error_codes.h"
 #include "control/restore/storage_recovery.h"
 #include "control/state/history_timelines.h"
 #include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
-#include "control/records/error_codes.h"
 
 namespace helium::restore {
 namespace {

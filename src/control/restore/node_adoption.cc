@@ -11,9 +11,9 @@
 #include "common/http/client.h"
 #include "common/http/socket_client.h"
 #include "control/backup/state_upload.h"
-#include "node/daemons/takeover.h"
 #include "control/nodes/orders.h"
 #include "control/state/keys.h"
+#include "node/daemons/takeover.h"
 
 namespace helium::restore {
 namespace {

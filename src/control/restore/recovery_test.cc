@@ -6,10 +6,10 @@
 
 #include <algorithm>
 
+#include "control/core/branch_parents.h"
 #include "control/core/branch_rules.h"
 #include "control/restore/restored_config.h"
 #include "control/state/history_timelines.h"
-#include "control/core/branch_parents.h"
 
 namespace helium::restore {
 namespace {

@@ -19,11 +19,11 @@
 #include "control/clients/storage_api.h"
 #include "control/clients/timelines.h"
 #include "control/core/operations/operation_store.h"
+#include "control/records/error_codes.h"
 #include "control/state/etcd/client.h"
 #include "control/state/history_timelines.h"
 #include "control/state/notice.h"
 #include "node/daemons/daemons.h"
-#include "control/records/error_codes.h"
 
 namespace helium::restore {
 namespace {

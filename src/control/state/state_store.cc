@@ -200,6 +200,9 @@ Result<StateChanges> StateStore::store(const ClusterConfig& config, std::vector<
 }
 
 Status StateStore::put(const std::vector<Document>& documents) {
+  // A database that was opened on a full disk is read-only. The caller may have freed space since.
+  if (StateStore reopened; !can_write() && reopened.open(file_, false) && reopened.can_write())
+    return reopened.put(documents);
   HELIUM_TRY(records().commit(std::nullopt, documents));
   return {};
 }

@@ -38,7 +38,10 @@ using TenantScope = std::optional<std::set<TenantId>>;
 
 class StateStore {
  public:
-  Status open(const std::filesystem::path& file, bool may_create) { return sqlite_.open(file, may_create); }
+  Status open(const std::filesystem::path& file, bool may_create) {
+    file_ = file;
+    return sqlite_.open(file, may_create);
+  }
   bool can_write() const { return sqlite_.can_write(); }
   // Checks the database's pages, then returns the bytes of a file that can replace control.db.
   Result<Bytes> image() { return sqlite_.image(); }
@@ -79,6 +82,7 @@ class StateStore {
   // Applies removed or written documents to stored_, and keeps pageserver_uses_ up to date.
   Status apply_to_cache(const std::vector<Document>& documents, bool are_new = false);
 
+  std::filesystem::path file_;
   SqliteRecordStore sqlite_;
   Revision revision_ = 0;  // The revision that `stored_` reflects.
   ClusterConfig stored_;

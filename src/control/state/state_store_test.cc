@@ -8,9 +8,9 @@
 #include <nlohmann/json.hpp>
 #include <random>
 
-#include "control/state/cluster.h"
-#include "common/io/durable_file.h"
 #include "common/base/testing/source_dir.h"
+#include "common/io/durable_file.h"
+#include "control/state/cluster.h"
 
 namespace helium::state {
 namespace {

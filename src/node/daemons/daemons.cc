@@ -287,8 +287,11 @@ bool has_crashed(const Daemon& daemon) {
   return ::access(daemon.files.pid_file.c_str(), F_OK) == 0 && !find_daemon(daemon);
 }
 
-// If the file cannot be created, helium_node only starts the daemon again.
-void keep_stopped(const Daemon& daemon) { (void)open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY); }
+void keep_stopped(const Daemon& daemon) {
+  const Result<Fd> created = open_untrusted_file(stop_marker_of(daemon), O_CREAT | O_WRONLY);
+  if (!created && created.error().code != ErrorCode::kNotFound)
+    print_progress("warning: {} may be restarted automatically: {}", daemon.name, created.error().message);
+}
 
 bool was_stopped_by_command(const Daemon& daemon) { return ::access(stop_marker_of(daemon).c_str(), F_OK) == 0; }
 

@@ -7,10 +7,10 @@
 
 #include <stdexcept>
 
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "control/state/nodes.h"
 #include "control/state/record_store.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
 
 namespace helium::node {
 

@@ -3,8 +3,8 @@
 
 #pragma once
 
-#include "node/daemons/node_messages.h"
 #include "control/state/cluster.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::node {
 

@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "node/daemons/node_messages.h"
 #include "common/base/text/fields.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::node {
 

@@ -1,8 +1,8 @@
 #include "node/daemons/stopping_nodes.h"
 
 #include <algorithm>
-#include "common/base/text/json.h"
 #include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 
 namespace helium::node {
 

@@ -9,8 +9,8 @@
 #include <string>
 
 #include "common/base/testing/source_dir.h"
-#include "node/daemons/node_messages.h"
 #include "common/base/text/json.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::node {
 namespace {

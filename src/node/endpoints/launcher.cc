@@ -23,11 +23,8 @@
 #include "node/endpoints/old_primaries.h"
 
 namespace helium::node {
-namespace {
 
 namespace fs = std::filesystem;
-
-}  // namespace
 
 bool Reservation::enter() const {
   if (cgroup_files.empty()) return true;

@@ -6,8 +6,8 @@
 #include <optional>
 
 #include "common/auth/transport.h"
-#include "node/daemons/relay_client.h"
 #include "common/base/threads/thread.h"
+#include "node/daemons/relay_client.h"
 
 namespace helium::relay {
 namespace {

@@ -7,10 +7,10 @@
 #include <vector>
 
 #include "common/auth/channel.h"
+#include "common/auth/idle_channels.h"
 #include "common/base/threads/mutex.h"
 #include "common/wire/relay/relay.h"
 #include "control/state/nodes.h"
-#include "common/auth/idle_channels.h"
 
 namespace helium::relay {
 

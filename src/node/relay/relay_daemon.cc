@@ -20,10 +20,10 @@
 #include "common/io/durable_file.h"
 #include "common/io/privileges.h"
 #include "common/io/unix_socket.h"
-#include "node/daemons/relay_client.h"
-#include "node/daemons/front.h"
-#include "node/relay/relay.h"
 #include "control/state/release.h"
+#include "node/daemons/front.h"
+#include "node/daemons/relay_client.h"
+#include "node/relay/relay.h"
 
 namespace helium::relay {
 namespace {

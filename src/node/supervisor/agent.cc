@@ -6,8 +6,9 @@
 #include "common/base/output.h"
 #include "common/http/server.h"
 #include "common/process/process.h"
-#include "node/daemons/node_orders.h"
+#include "node/daemons/front.h"
 #include "node/daemons/leader/remote_command.h"
+#include "node/daemons/node_orders.h"
 #include "node/supervisor/compute_routes.h"
 #include "node/supervisor/lease_route.h"
 #include "node/supervisor/marker_watch.h"
@@ -15,7 +16,6 @@
 #include "node/supervisor/reporter.h"
 #include "node/supervisor/supervisor.h"
 #include "node/supervisor/takeover_route.h"
-#include "node/daemons/front.h"
 
 namespace helium::supervisor {
 namespace {

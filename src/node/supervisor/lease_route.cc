@@ -3,8 +3,8 @@
 #include <memory>
 
 #include "common/base/threads/mutex.h"
-#include "node/daemons/relay_messages.h"
 #include "control/state/cluster.h"
+#include "node/daemons/relay_messages.h"
 
 namespace helium::supervisor {
 

@@ -6,8 +6,8 @@
 #include <string_view>
 
 #include "common/base/daemon.h"
-#include "node/supervisor/agent.h"
 #include "node/relay/relay_daemon.h"
+#include "node/supervisor/agent.h"
 
 int main(int argc, char** argv) {
   const std::string_view first = argc > 1 ? argv[1] : "";

@@ -5,9 +5,9 @@
 #include "common/base/log.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
-#include "node/daemons/node_orders.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/keys.h"
+#include "node/daemons/node_orders.h"
 
 namespace helium::supervisor {
 

@@ -6,9 +6,9 @@
 
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
+#include "control/state/cluster.h"
 #include "node/daemons/node_messages.h"
 #include "node/supervisor/key_renewal.h"
-#include "control/state/cluster.h"
 
 namespace helium::supervisor {
 

@@ -124,7 +124,9 @@ void Supervisor::reconcile() {
       continue;
     }
     unwanted.erase(daemon.files.pid_file);
-    names.insert(daemon.id);
+    // The check of an old address ends below, and the next call starts a new one.
+    HostPort& watched_address = addresses_.try_emplace(daemon.id, daemon.status).first->second;
+    if (std::exchange(watched_address, daemon.status) == daemon.status) names.insert(daemon.id);
     if (daemon.id == node::kEtcdId)
       watch(daemon.id, std::bind_front(check_process, daemon.files.pid_file));
     else
@@ -133,11 +135,14 @@ void Supervisor::reconcile() {
     if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
     // A command that holds the lock is starting or stopping daemons itself.
     const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
-    if (!lock || node::find_daemon(daemon) || !node::check_not_fenced(cluster_)) continue;
+    if (!lock || node::find_daemon(daemon) || node::was_stopped_by_command(daemon)) continue;
+    if (!node::check_not_fenced(cluster_)) continue;
     schedule.record_start(Clock::now());
     log::info("starting a daemon", {{"daemon", daemon.id}});
     if (const Status started = node::launch_daemon(daemon); !started && !node::find_daemon(daemon))
       log::warn("could not start a daemon", {{"daemon", daemon.id}, {"error", started.error()}});
+    // A stop command writes its marker and then looks for the process, so one side always sees the other.
+    if (node::was_stopped_by_command(daemon)) process::signal_daemon(daemon.files.pid_file, SIGKILL);
   }
   const std::set<pid_t> signaled = std::exchange(stopping_, {});
   for (const auto& [pid_file, pid] : unwanted) {

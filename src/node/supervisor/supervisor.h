@@ -6,9 +6,9 @@
 #include "common/base/threads/backoff.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/periodic_task.h"
-#include "node/daemons/node_messages.h"
 #include "common/io/net.h"
 #include "control/state/cluster.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::supervisor {
 
@@ -53,6 +53,7 @@ class Supervisor {
 
   state::Cluster cluster_;                           // Only task_ uses it.
   std::map<std::string, RestartSchedule> restarts_;  // Only task_ uses it.
+  std::map<std::string, HostPort> addresses_;        // Where each daemon is checked. Only task_ uses it.
   std::set<pid_t> stopping_;  // The unwanted daemons that have been signaled. Only task_ uses it.
   mutable Mutex mutex_;
   std::map<std::string, Watched> watched_ GUARDED_BY(mutex_);

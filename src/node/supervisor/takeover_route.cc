@@ -3,11 +3,11 @@
 #include "common/base/log.h"
 #include "common/object_store/marker.h"
 #include "common/object_store/open_store.h"
+#include "control/state/work_lock.h"
 #include "node/daemons/daemons.h"
 #include "node/daemons/node_marker.h"
 #include "node/daemons/node_orders.h"
 #include "node/daemons/takeover.h"
-#include "control/state/work_lock.h"
 
 namespace helium::supervisor {
 namespace {

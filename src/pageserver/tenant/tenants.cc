@@ -4,11 +4,11 @@
 
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
+#include "pageserver/format.h"
+#include "pageserver/ingest/project_templates.h"
 #include "pageserver/layer/partial_dir.h"
 #include "pageserver/tenant/maintenance.h"
 #include "pageserver/tenant/secondaries.h"
-#include "pageserver/format.h"
-#include "pageserver/ingest/project_templates.h"
 
 namespace helium::pageserver {
 namespace {

@@ -138,8 +138,14 @@ def test_crashed_daemons_come_back_without_a_service(cluster):
     wait_until(lambda: not_running() == ["safekeeper 1"], 120, "the restarts")
     cluster.crash("node")
     endpoint.sql("CREATE TABLE t AS SELECT 1")
+    cluster.crash("sk3")
+    cluster.helium("control", "start")
+    wait_until(lambda: not_running() == ["safekeeper 1"], 120, "the restart of the safekeeper that crashed without helium_node")
     cluster.helium("start")
     assert not not_running() and endpoint.agent_pid == agent
+    freeze(node := cluster.pid("node"))
+    cluster.helium("stop")
+    assert not pid_alive(node) and not pid_alive(agent)
 
 
 def test_commands_do_not_hang_on_a_hung_agent(cluster):

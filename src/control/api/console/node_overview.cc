@@ -5,10 +5,10 @@
 #include <algorithm>
 
 #include "common/http/client.h"
-#include "node/daemons/node_messages.h"
 #include "control/nodes/control_health.h"
 #include "control/nodes/releases.h"
 #include "control/state/names.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::api {
 namespace {

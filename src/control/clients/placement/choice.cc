@@ -4,11 +4,11 @@
 #include <map>
 #include <tuple>
 
+#include "common/base/text/fields.h"
+#include "common/base/text/json.h"
 #include "control/clients/health.h"
 #include "control/clients/storage_api.h"
 #include "node/daemons/stopping_nodes.h"
-#include "common/base/text/json.h"
-#include "common/base/text/fields.h"
 
 namespace helium::clients {
 

@@ -6,14 +6,14 @@
 
 #include <semaphore>
 
-#include "control/core/computes/endpoint_sockets.h"
-#include "control/records/error_codes.h"
-#include "control/core/operations/named_lock.h"
 #include "common/io/durable_file.h"
-#include "control/state/postgres_builds.h"
 #include "common/io/privileges.h"
 #include "common/pg/admin_session.h"
 #include "common/sandbox/bubblewrap.h"
+#include "control/core/computes/endpoint_sockets.h"
+#include "control/core/operations/named_lock.h"
+#include "control/records/error_codes.h"
+#include "control/state/postgres_builds.h"
 
 namespace helium::control {
 namespace {

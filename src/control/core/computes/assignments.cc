@@ -88,7 +88,7 @@ Status update_assignment(const state::Cluster& cluster, const Assignment& known,
 
 Status cancel_pending_start(const state::Cluster& cluster, const std::string& name) {
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, name));
-  if (!assignment || !assignment->needs_start) return {};
+  if (!assignment) return {};
   return update_assignment(cluster, *assignment, [](Assignment& each) { each.needs_start = false; });
 }
 

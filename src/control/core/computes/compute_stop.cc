@@ -27,11 +27,8 @@
 #include "node/endpoints/local_limits.h"
 
 namespace helium::control {
-namespace {
 
 namespace fs = std::filesystem;
-
-}  // namespace
 
 Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files) {
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));

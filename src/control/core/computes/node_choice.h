@@ -2,9 +2,9 @@
 
 #pragma once
 
+#include "control/placement/plan_computes.h"
 #include "control/records/endpoint.h"
 #include "control/state/cluster.h"
-#include "control/placement/plan_computes.h"
 
 namespace helium::control {
 

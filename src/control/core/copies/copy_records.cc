@@ -2,9 +2,9 @@
 
 #include <set>
 
+#include "common/base/text/fields.h"
 #include "control/records/documents.h"
 #include "control/records/error_codes.h"
-#include "common/base/text/fields.h"
 
 namespace helium::control {
 

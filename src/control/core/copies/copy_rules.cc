@@ -1,9 +1,9 @@
 #include "control/core/copies/copy_rules.h"
 
-#include "control/core/branch_rules.h"
-#include "control/records/documents.h"
-#include "control/core/upgrade/upgrade_rules.h"
 #include "common/base/text/fields.h"
+#include "control/core/branch_rules.h"
+#include "control/core/upgrade/upgrade_rules.h"
+#include "control/records/documents.h"
 
 namespace helium::control {
 

@@ -1,10 +1,10 @@
 #include "control/core/operations/operation_store.h"
 
 #include "common/base/sha256.h"
-#include "control/records/documents.h"
-#include "control/core/webhooks/events.h"
-#include "common/base/text/json.h"
 #include "common/base/text/fields.h"
+#include "common/base/text/json.h"
+#include "control/core/webhooks/events.h"
+#include "control/records/documents.h"
 
 namespace helium::control {
 

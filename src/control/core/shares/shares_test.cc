@@ -5,9 +5,9 @@
 #include <future>
 #include <latch>
 
-#include "control/records/error_codes.h"
 #include "control/core/shares/request_shares.h"
 #include "control/core/shares/shared_pool.h"
+#include "control/records/error_codes.h"
 
 namespace helium::control {
 namespace {

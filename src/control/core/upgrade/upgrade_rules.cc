@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
+#include "common/base/text/fields.h"
 #include "control/core/branch_rules.h"
 #include "control/records/documents.h"
-#include "common/base/text/fields.h"
 
 namespace helium::control {
 

@@ -4,8 +4,8 @@
 
 #include <gtest/gtest.h>
 
-#include "control/state/sqlite/state_columns.h"
 #include "common/base/text/json.h"
+#include "control/state/sqlite/state_columns.h"
 
 namespace helium::state {
 namespace {

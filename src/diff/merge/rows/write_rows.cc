@@ -8,8 +8,8 @@
 #include <set>
 #include <utility>
 
-#include "diff/base/quote.h"
 #include "common/base/text/json.h"
+#include "diff/base/quote.h"
 
 namespace helium::diff::merge {
 namespace {

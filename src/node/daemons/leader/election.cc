@@ -16,13 +16,13 @@
 #include "common/base/log.h"
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
-#include "node/daemons/disk_check.h"
-#include "node/daemons/leader/etcd_member.h"
-#include "node/daemons/leadership.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
 #include "control/state/keys.h"
 #include "control/state/state_files.h"
+#include "node/daemons/disk_check.h"
+#include "node/daemons/leader/etcd_member.h"
+#include "node/daemons/leadership.h"
 #include "node/daemons/stopping_nodes.h"
 
 namespace helium::node {

@@ -12,9 +12,9 @@
 #include "common/base/threads/mutex.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
+#include "control/state/nodes.h"
 #include "node/daemons/leader/election.h"
 #include "node/daemons/leadership.h"
-#include "control/state/nodes.h"
 
 namespace helium::node {
 namespace {

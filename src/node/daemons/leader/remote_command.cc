@@ -8,12 +8,12 @@
 #include <thread>
 #include <utility>
 
+#include "common/base/text/fields.h"
 #include "common/base/threads/thread.h"
 #include "common/http/client.h"
-#include "node/daemons/node_messages.h"
 #include "control/state/etcd/replica.h"
 #include "control/state/etcd/state_log.h"
-#include "common/base/text/fields.h"
+#include "node/daemons/node_messages.h"
 
 namespace helium::node {
 
