@@ -45,6 +45,10 @@ struct Environment {
   // compute's token already limits its terms, so the safekeeper then sets this to wire::kTermMax (no limit).
   uint64_t term_step = wire::kTermStep;
 
+  // The number of entries that pruning leaves before the last one of a term history. A member that was put back in time
+  // can catch up only if the others still know its last term.
+  size_t spare_history_entries = 0;
+
   static Result<TermHistory> read_history_over_network(const HostPort& peer, const TenantTimelineId& id, Lsn at);
   static Status read_wal_over_network(const PeerWalRequest& request, const WalConsumer& consume);
 };

@@ -111,6 +111,7 @@ Status run(Arguments arguments) {
   HELIUM_ASSIGN(const std::filesystem::path datadir,
                 become_storage_user(absolute_datadir, grants_for_store(arguments.object_store)));
   Environment environment;
+  environment.spare_history_entries = 32;
   if (auth::is_enabled()) environment.term_step = wire::kTermMax;
   if (!arguments.object_store.text.empty()) {
     const auto on_unavailable = [](const Error& error) {

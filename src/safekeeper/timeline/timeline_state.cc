@@ -110,8 +110,11 @@ TimelineState::Snapshot TimelineState::snapshot() const {
 
 TimelineState::Snapshot TimelineState::snapshot_with_trimmed_history() const {
   const MutexLock lock(mutex_);
-  return {acceptor_.trim_history(peer_progress(), location_.remote_consistent_lsn).value_or(acceptor_.state()),
-          acceptor_.flush_lsn(), location_};
+  const TermHistory& history = acceptor_.state().history;
+  Lsn limit = location_.remote_consistent_lsn;
+  if (const size_t spare = context_.environment.spare_history_entries; spare > 0)
+    limit = history.size() > spare ? std::min(limit, history[history.size() - spare].lsn) : Lsn();
+  return {acceptor_.trim_history(peer_progress(), limit).value_or(acceptor_.state()), acceptor_.flush_lsn(), location_};
 }
 
 // -- appending --------------------------------------------------------------------------------------------------------

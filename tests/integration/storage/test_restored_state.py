@@ -12,6 +12,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import time
 
 import psycopg
 import pytest
@@ -86,6 +87,10 @@ def first_day(cluster):
     return main
 
 
+def may_prune_terms(status):
+    return parse_lsn(status["remote_consistent_lsn"]) > parse_lsn(status["term_history"][-1]["lsn"])
+
+
 @pytest.fixture(scope="module")
 def two_days():
     """On the second day, main gets row 2 and a branch `child` with row 3. Everything is uploaded, and caches are kept."""
@@ -104,6 +109,8 @@ def two_days():
                 wait_until(lambda: all(cluster.safekeeper(n, path=path)["commit_lsn"] == end for n in (1, 2, 3)))
                 cluster.wait_for_ingest(end, endpoint.timeline_id)
             cluster.helium("tenant", "compact")
+            wait_until(lambda: all(may_prune_terms(cluster.safekeeper(n)) for n in (1, 2, 3)))
+            time.sleep(7)  # They prune when they save their control files, which is every 5 seconds.
             cluster.stop()
             save(cluster, "new")
             yield cluster
