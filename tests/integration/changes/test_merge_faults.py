@@ -23,7 +23,8 @@ def pgbench(database, *options):
 
 @pytest.mark.long
 def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_all(fork):
-    f = fork("CREATE TABLE audit (id serial PRIMARY KEY)")
+    # A sequence with a cache is rolled back. One without advances with nextval, so a killed merge may leave a gap in it.
+    f = fork("CREATE TABLE audit (id serial PRIMARY KEY, n serial); ALTER SEQUENCE audit_id_seq CACHE 2")
     for database in (f.target, f.source):
         subprocess.run(pgbench(database, "-i", "-I", "dtp"), check=True, capture_output=True)
         database.sql("""INSERT INTO pgbench_branches VALUES (1, 0); INSERT INTO pgbench_tellers SELECT generate_series(1, 10), 1, 0;
@@ -56,6 +57,7 @@ def test_a_merge_that_is_killed_at_any_step_under_load_happens_once_or_not_at_al
                 if is_committed:
                     break
             assert step > 10
+            assert f.target.value("SELECT nextval('audit_n_seq') > max(n) FROM audit")
             assert run_job(f.job())["outcome"] == "already_merged" and f.target.sql(state) == merged
             assert load.poll() is None
         finally:
