@@ -5,7 +5,6 @@
 #include "control/merges/base_lookup.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
-#include "control/placement/move_history.h"
 
 namespace helium::merges {
 namespace {

@@ -7,7 +7,6 @@
 #include "control/jobs/computes.h"
 #include "control/merges/merge_base.h"
 #include "control/merges/merge_request.h"
-#include "control/placement/move_history.h"
 #include "control/records/endpoint.h"
 
 namespace helium::merges {

@@ -3,7 +3,6 @@
 #include "common/base/text/json.h"
 #include "control/core/branch_rules.h"
 #include "control/core/webhooks/events.h"
-#include "control/placement/move_history.h"
 #include "control/records/documents.h"
 
 namespace helium::merges {

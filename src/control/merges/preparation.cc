@@ -12,7 +12,6 @@
 #include "control/merges/hidden_timelines.h"
 #include "control/merges/merge_program.h"
 #include "control/merges/merge_store.h"
-#include "control/placement/move_history.h"
 #include "control/records/endpoint.h"
 
 namespace helium::merges {

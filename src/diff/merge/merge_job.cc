@@ -90,6 +90,7 @@ class MergeAttempt {
   Status decide();
   Status write();
   Status advance();
+  Status ask_for_base();
   Status run_second_script();
   Status check_schema();
   Status record();
@@ -123,7 +124,7 @@ class MergeAttempt {
   RelationsBefore relations_;
   std::optional<Deadline> locked_at_;  // when the merge began to hold locks on the application's tables
   MigrationEffects migrated_;
-  SharedChanges shared_with_target_{input_.base_request_id, std::nullopt, input_.fork ? input_.fork->next_xid : 0};
+  SharedChanges shared_with_target_{input_.base_request_id};
   std::optional<KnownDdl> known_ddl_;  // from before the schema was first read
   std::optional<schema::SchemaMerge> schema_;
   DataMoves moves_;
@@ -250,13 +251,19 @@ Status MergeAttempt::run_own_migration() {
   if (input_.migration.empty()) return {};
   check_migrated_base(job_.comparison, job_.raw_base, job_.raw_source, outcome_);
   if (!outcome_.problems.empty()) return {};
+  const bool compares_rows = input_.merges_rows && !input_.is_target_base;
+  if (compares_rows && !job_.base.require_base()) return ask_for_base();
   HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
   HELIUM_TRY(lock_tables({}));
   activity_ = "run the migration";
   auto& xmins = shared_with_target_.xmins_before_migration.emplace();
+  HELIUM_ASSIGN(const std::string is_new, compares_rows
+                                              ? job_.base.describe_new_rows(session_, "pg_attribute", input_.fork)
+                                              : Result<std::string>("false"));
   HELIUM_ASSIGN(
       const std::vector<Row> columns,
-      session_.query("SELECT attrelid, attnum, xmin FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0"));
+      session_.query("SELECT attrelid, attnum, xmin FROM pg_attribute t WHERE attrelid >= 16384 AND attnum > 0 AND " +
+                     is_new));
   for (const Row& row : columns) xmins[{row.oid(0), row.number(1)}] = row.oid(2);
   origin_ = SqlOrigin::kMigration;
   HELIUM_ASSIGN(migrated_, migrate(session_, input_.migration, outcome_));
@@ -315,8 +322,11 @@ Status MergeAttempt::check_changes() {
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
   HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_with_target_)
                  .check(outcome_));
-  if (job_.base.is_missed())
-    outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
+  return job_.base.is_missed() ? ask_for_base() : Status();
+}
+
+Status MergeAttempt::ask_for_base() {
+  outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
   return {};
 }
 
@@ -438,7 +448,8 @@ Status MergeAttempt::decide() {
   activity_ = "check the keys of the changed rows";
   HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
   if (!input_.is_target_base && input_.bug != MergeBug::kIgnoresChangedKeys)
-    HELIUM_TRY(check_changed_keys(session_, input_, tables_, outcome_));
+    HELIUM_TRY(check_changed_keys(session_, job_.base, input_, tables_, outcome_));
+  if (job_.base.is_missed()) return ask_for_base();
   for (StagedTable& table : tables_) {
     activity_ = "compare the rows of table " + table.layout().display_name();
     const Status decided = table.decide(log_, outcome_.problems);

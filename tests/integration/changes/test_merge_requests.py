@@ -43,6 +43,27 @@ def protect(branch):
     branch.api("PATCH", branch.path, {"branch": {"protected": True}})
 
 
+CONVERSION = "ALTER TABLE product ALTER price TYPE int USING price * 100"
+
+
+@pytest.mark.parametrize("late, source, risk", [
+    ("INSERT INTO item VALUES (1)", "UPDATE product SET id = 9 WHERE id = 1; INSERT INTO product VALUES (1, 'x', 0)", "changed-key"),
+    pytest.param("UPDATE product SET id = 9 WHERE id = 1", "DELETE FROM product WHERE id = 1", "changed-key", marks=pytest.mark.long),
+    pytest.param(CONVERSION + " + 1", CONVERSION + "; INSERT INTO product VALUES (4, 'd', 4)", "missed-rows", marks=pytest.mark.long),
+    pytest.param("DELETE FROM product WHERE id = 1", "DELETE FROM product WHERE id = 1", None, marks=pytest.mark.long)],
+    ids=["reference", "key", "conversion", "harmless"])
+def test_a_transaction_that_was_open_at_the_fork_counts_as_a_change_of_the_target(shop, tmp_path, late, source, risk):
+    shop.sql("CREATE TABLE item (id int REFERENCES product ON UPDATE CASCADE); INSERT INTO product VALUES (5, 'a', 10)")
+    with shop.connect() as connection, connection.transaction():
+        connection.execute(late)
+        shop.sql("CREATE TABLE later ()")  # Its commit also flushes the WAL of the open transaction.
+        dev = shop.child(name="dev")
+    dev.sql(source)
+    (file := tmp_path / "migration.sql").write_text(CONVERSION)
+    result = run(shop, "merge", dev.id, "--yes", *(["--migration", str(file), "--with-rows"] if CONVERSION in source else []), check=False)
+    assert f"--accept {risk}" in result.stderr if risk else result.returncode == 0, result.stderr
+
+
 @pytest.mark.long
 def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
     dev = shop.child(name="dev", expires_at="2100-01-01T00:00:00Z")

@@ -2,7 +2,6 @@
 
 #include "control/core/branch_rules.h"
 #include "control/merges/merge_runner.h"
-#include "control/placement/move_history.h"
 
 namespace helium::api {
 namespace {

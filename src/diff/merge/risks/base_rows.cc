@@ -1,6 +1,7 @@
 #include "diff/merge/risks/base_rows.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -100,6 +101,39 @@ Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& que
   }
   HELIUM_ASSIGN(std::optional<std::string> checksum, try_read_line(*session_, query));
   return checksums_[query] = std::move(checksum);
+}
+
+Result<std::string> BaseRows::describe_new_rows(Session& target, const std::string& table,
+                                                const std::optional<schema::Fork>& fork) {
+  constexpr size_t kBatchSize = 10'000;
+  constexpr uint32_t kFirstNormalXid = 3;  // PostgreSQL 18, access/transam.h.
+  const std::string all_rows = "true";
+  if (!fork || fork->next_xid == 0 || !require_base()) return all_rows;
+  HELIUM_ASSIGN(const auto readable, try_read_line(target, fmt::format("SELECT EXISTS (SELECT xmin FROM {})", table)));
+  if (!readable) return all_rows;
+  const auto next_xid = static_cast<uint32_t>(fork->next_xid);
+  std::vector<uint64_t> batch;
+  std::string open_at_fork = "0";
+  const auto ask_base = [&]() -> Status {
+    if (!session_) {
+      HELIUM_ASSIGN(session_, open_state(connection_));
+    }
+    // The status is NULL for a transaction whose rows were all frozen before the base.
+    HELIUM_ASSIGN(const std::vector<Row> found,
+                  session_->query("SELECT x::xid FROM unnest($1::xid8[]) x WHERE pg_xact_status(x) <> 'committed'",
+                                  {fmt::format("{{{}}}", fmt::join(batch, ","))}));
+    for (const Row& row : found) open_at_fork += "," + std::to_string(row.oid(0));
+    batch.clear();
+    return {};
+  };
+  HELIUM_TRY(target.for_each_row("SELECT DISTINCT xmin FROM " + table, {}, [&](Row& row) {
+    const auto age = static_cast<int32_t>(next_xid - row.oid(0));
+    if (row.oid(0) >= kFirstNormalXid && age > 0 && static_cast<uint64_t>(age) < fork->next_xid)
+      batch.push_back(fork->next_xid - age);
+    return batch.size() == kBatchSize ? ask_base() : Status();
+  }));
+  HELIUM_TRY(ask_base());
+  return fmt::format("(age(t.xmin) <= age('{}'::xid) OR t.xmin = ANY ('{{{}}}'::xid[]))", next_xid, open_at_fork);
 }
 
 Result<std::multimap<int64_t, schema::ObjectId>> BaseRows::find_tables_with_changed_blocks(

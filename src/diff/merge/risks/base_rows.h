@@ -51,6 +51,15 @@ class BaseRows {
   // from 0 to 1. For a column, deleted rows count only if no primary key tells them from changed ones.
   // A sample could miss the only changed row of a larger table, so any write to such a table gives 1.
   Result<double> share_of_changed_rows(Session& target, const schema::Comparison& in_target, schema::ObjectId id);
+
+  // Returns an SQL condition for the rows of the target's `table`, with the alias t, that were committed after the
+  // fork. A transaction that was open at the fork has an older id, so this scans the table and asks the base about each
+  // writer.
+  Result<std::string> describe_new_rows(Session& target, const std::string& table,
+                                        const std::optional<schema::Fork>& fork);
+
+  // Returns false, and sets is_missed(), if the job names no base.
+  bool require_base() { return !(is_missed_ |= connection_.is_null()); }
   // Returns true if a function had to assume a change, because the job names no base.
   bool is_missed() const { return is_missed_; }
 

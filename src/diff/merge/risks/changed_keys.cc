@@ -29,7 +29,7 @@ void add_moved_row(const MergeInput& input, const TableLayout& table, const char
 }
 
 // The target lacks rows that the source has updated. This looks for their old values among the target's newer rows.
-Status check_rows_moved_in_target(Session& session, const MergeInput& input, const StagedTable& table,
+Status check_rows_moved_in_target(Session& session, BaseRows& base, const MergeInput& input, const StagedTable& table,
                                   Outcome& outcome) {
   constexpr size_t kRowsMax = 100'000;  // With more, it assumes that it would find one.
   const TableLayout& layout = table.layout();
@@ -49,22 +49,24 @@ Status check_rows_moved_in_target(Session& session, const MergeInput& input, con
   }));
   if (missing.empty()) return {};
   bool is_found = missing.size() == kRowsMax;
-  HELIUM_TRY(
-      session.for_each_row(table.sql().select_rows_since(input.fork ? input.fork->next_xid : 0), {}, [&](Row& row) {
-        is_found |= missing.contains(hash_of([&](size_t i) { return row.value(1 + i); }));
-        return Status();
-      }));
+  HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, table.sql().target(), input.fork));
+  if (base.is_missed()) return {};
+  HELIUM_TRY(session.for_each_row(table.sql().select_rows_where(is_new), {}, [&](Row& row) {
+    is_found |= missing.contains(hash_of([&](size_t i) { return row.value(1 + i); }));
+    return Status();
+  }));
   if (is_found) add_moved_row(input, layout, "target", outcome);
   return {};
 }
 
-Status check_rows_deleted_by_both(Session& session, const MergeInput& input, const StagedTable& table,
+Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeInput& input, const StagedTable& table,
                                   bool source_has_inserted, Outcome& outcome) {
   HELIUM_ASSIGN(const std::vector<Row> deleted, session.query(table.sql().find_row_deleted_by_both()));
   if (deleted.empty()) return {};
   if (!source_has_inserted) {
-    HELIUM_ASSIGN(const std::vector<Row> moved,
-                  session.query(table.sql().find_row_with_other_key(input.fork ? input.fork->next_xid : 0)));
+    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, table.sql().target(), input.fork));
+    if (base.is_missed()) return {};
+    HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_row_with_other_key(is_new)));
     if (moved.empty()) return {};
   }
   const std::string name = table.layout().display_name();
@@ -101,17 +103,19 @@ Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table
 }
 
 // The target's new rows would have followed a changed key. Instead they would refer to the row that has reused it.
-Status check_references_to_reused_keys(Session& session, const MergeInput& input, const StagedTable& table,
-                                       Outcome& outcome) {
+Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
+                                       const StagedTable& table, Outcome& outcome) {
   HELIUM_ASSIGN(const std::vector<Row> referring,
                 session.query(kReferences, {std::to_string(table.layout().root_oid)}));
   std::set<std::string> checked;
   for (const Row& reference : referring) {
     HELIUM_ASSIGN(const bool is_reused, is_referenced_key_reused(session, table, reference));
     if (!is_reused || !checked.insert(reference.text(0)).second) continue;
-    HELIUM_ASSIGN(const std::optional<std::string> has_new_rows,
-                  try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", reference.text(0),
-                                                     is_written_since(input.fork ? input.fork->next_xid : 0))));
+    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, reference.text(0), input.fork));
+    if (base.is_missed()) return {};
+    HELIUM_ASSIGN(
+        const std::optional<std::string> has_new_rows,
+        try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", reference.text(0), is_new)));
     if (has_new_rows == "f") continue;
     add_changed_key(
         input, table.layout().display_name(),
@@ -147,8 +151,8 @@ Status check_reused_keys(Session& session, const MergeInput& input, const Staged
 
 }  // namespace
 
-Status check_changed_keys(Session& session, const MergeInput& input, const std::list<StagedTable>& tables,
-                          Outcome& outcome) {
+Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input,
+                          const std::list<StagedTable>& tables, Outcome& outcome) {
   std::set<uint32_t> roots_with_inserts;
   for (const StagedTable& table : tables)
     if (table.outcome().writes.inserted > 0) roots_with_inserts.insert(table.layout().root_oid);
@@ -157,15 +161,15 @@ Status check_changed_keys(Session& session, const MergeInput& input, const std::
     const WriteCounts& writes = table.outcome().writes;
     if (!layout.has_key) continue;
     if (writes.deleted > 0)
-      HELIUM_TRY(
-          check_rows_deleted_by_both(session, input, table, roots_with_inserts.contains(layout.root_oid), outcome));
+      HELIUM_TRY(check_rows_deleted_by_both(session, base, input, table, roots_with_inserts.contains(layout.root_oid),
+                                            outcome));
     if (writes.deleted > 0 && writes.inserted > 0) {
       HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_change_of_moved_row()));
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
-    if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, input, table, outcome));
+    if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
     if (writes.updated + writes.deleted > 0 && writes.updated + writes.deleted + writes.inserted > 1)
-      HELIUM_TRY(check_references_to_reused_keys(session, input, table, outcome));
+      HELIUM_TRY(check_references_to_reused_keys(session, base, input, table, outcome));
     if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
         std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)
       HELIUM_TRY(check_reused_keys(session, input, table, outcome));

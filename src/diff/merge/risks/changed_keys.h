@@ -8,15 +8,17 @@
 
 #include "diff/merge/merge_input.h"
 #include "diff/merge/outcome.h"
+#include "diff/merge/risks/base_rows.h"
 #include "diff/merge/rows/staged_table.h"
 
 namespace helium::diff::merge {
 
 // These add risks of the kind "changed_key" to `outcome`.
 
-// The tables must not be decided yet. Errors: those of the session and of the diff file.
-Status check_changed_keys(Session& session, const MergeInput& input, const std::list<StagedTable>& tables,
-                          Outcome& outcome);
+// The tables must not be decided yet. The result is incomplete if base.is_missed() afterwards.
+// Errors: those of the session and of the diff file.
+Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input,
+                          const std::list<StagedTable>& tables, Outcome& outcome);
 
 // A migration's new rows can get other serial keys in the target than they had in the source. This checks that the
 // source's other rows neither change nor refer to such rows. `tables_with_inserts` are OIDs in `target`. It is pure.

@@ -23,7 +23,6 @@ struct SignFinder {
       const auto found = before->find({side[column.parent].oid, column.number});
       if (found == before->end()) return true;
       xmin = found->second;
-      if (static_cast<int32_t>(xmin - shared.fork_next_xid) < 0) return true;
     }
     const auto base_merge = side.merges.find(shared.base_request_id);
     return base_merge != side.merges.end() && static_cast<int32_t>(xmin - base_merge->second) <= 0;

@@ -32,9 +32,9 @@ struct MigrationSigns {
 struct SharedChanges {
   std::string base_request_id;  // The merge that has taken the base. It has checked what its target had altered before.
   // For a target on which this merge has just run its migration: the xmin that each column had before, by the OID of
-  // its table and its number. The source has no such record, so there any other value counts as a conversion.
+  // its table and its number. It lists only the columns that were altered after the fork.
+  // The source has no such record, so there any other value counts as a conversion.
   std::optional<std::map<std::pair<uint32_t, int32_t>, uint32_t>> xmins_before_migration{};
-  uint64_t fork_next_xid = 0;
 };
 
 // `comparison` leads from the base to one side. If `selection` is null, all objects count.

@@ -42,10 +42,6 @@ std::string join_or(const std::vector<std::string>& parts, std::string_view sepa
 
 }  // namespace
 
-std::string is_written_since(uint64_t first_xid) {
-  return first_xid == 0 ? "true" : fmt::format("age(t.xmin) <= age('{}'::xid)", static_cast<uint32_t>(first_xid));
-}
-
 std::string output_text(const std::string& expression) {
   return fmt::format("(CASE WHEN {0} IS DISTINCT FROM NULL THEN pg_catalog.concat({0}) COLLATE \"C\" END)", expression);
 }
@@ -150,7 +146,7 @@ std::string RowSql::find_row_deleted_by_both() const {
                      target(), keys_match());
 }
 
-std::string RowSql::find_row_with_other_key(uint64_t first_xid) const {
+std::string RowSql::find_row_with_other_key(const std::string& condition) const {
   std::vector<std::string> staged, present, keys;
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     const Column& column = table_.columns[i];
@@ -164,7 +160,7 @@ std::string RowSql::find_row_with_other_key(uint64_t first_xid) const {
                      "JOIN {1} t ON ARRAY[{3}] = ARRAY[{4}] AND ({5}) WHERE {6} LIMIT 1",
                      stage_, target(), keys_match(), join_or(staged, ", ", "''::text"),
                      join_or(present, ", ", "''::text"), keys.size() > 1 ? join_or(keys, " OR ", "") : "true",
-                     is_written_since(first_xid));
+                     condition);
 }
 
 std::string RowSql::find_change_of_moved_row() const {
@@ -183,8 +179,8 @@ std::string RowSql::select_updates_of_missing_rows() const {
                      target(), keys_match());
 }
 
-std::string RowSql::select_rows_since(uint64_t first_xid) const {
-  return fmt::format("SELECT 0{} FROM {} t WHERE {}", all_target_values(), target(), is_written_since(first_xid));
+std::string RowSql::select_rows_where(const std::string& condition) const {
+  return fmt::format("SELECT 0{} FROM {} t WHERE {}", all_target_values(), target(), condition);
 }
 
 std::string RowSql::select_updates_of_reused_keys() const {

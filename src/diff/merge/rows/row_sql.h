@@ -26,9 +26,6 @@
 
 namespace helium::diff::merge {
 
-// Returns a condition for the rows of the table t that this transaction or a later one has written. 0 selects all rows.
-std::string is_written_since(uint64_t first_xid);
-
 class RowSql {
  public:
   // `number` makes the names of the temporary tables unique. `table` must outlive this object.
@@ -61,15 +58,15 @@ class RowSql {
 
   // Returns a row if the target lacks a row that the source deleted.
   std::string find_row_deleted_by_both() const;
-  // Returns a row if the target has the values of such a row under another key. Unless `first_xid` is 0, it considers
-  // only the rows that this transaction or a later one has written.
-  std::string find_row_with_other_key(uint64_t first_xid) const;
+  // Returns a row if the target has the values of such a row under another key. It considers
+  // only the rows t that meet the condition.
+  std::string find_row_with_other_key(const std::string& condition) const;
   // Returns a row if the target has changed a row whose values the source has moved to another key.
   std::string find_change_of_moved_row() const;
   // Selects the id of each update whose row the target lacks.
   std::string select_updates_of_missing_rows() const;
-  // Selects 0 and all columns of the target's rows. `first_xid` limits them as above.
-  std::string select_rows_since(uint64_t first_xid) const;
+  // Selects 0 and all columns of the target's rows. `condition` limits them as above.
+  std::string select_rows_where(const std::string& condition) const;
   // Selects the id and the target's row of each update whose old values the source has under another key.
   std::string select_updates_of_reused_keys() const;
   // Returns a row if the source has taken the values of these columns from one row, and given them to another.
