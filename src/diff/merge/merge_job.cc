@@ -90,7 +90,7 @@ class MergeAttempt {
   Status decide();
   Status write();
   Status advance();
-  Status ask_for_base();
+  Status request_base();
   Status run_second_script();
   Status check_schema();
   Status record();
@@ -252,7 +252,7 @@ Status MergeAttempt::run_own_migration() {
   check_migrated_base(job_.comparison, job_.raw_base, job_.raw_source, outcome_);
   if (!outcome_.problems.empty()) return {};
   const bool compares_rows = input_.merges_rows && !input_.is_target_base;
-  if (compares_rows && !job_.base.require_base()) return ask_for_base();
+  if (compares_rows && !job_.base.require_base()) return request_base();
   HELIUM_ASSIGN(code_before_scripts_, read_stored_code(session_));
   HELIUM_TRY(lock_tables({}));
   activity_ = "run the migration";
@@ -322,10 +322,10 @@ Status MergeAttempt::check_changes() {
   HELIUM_TRY(check_migrated_rows(session_, job_.base, input_, summary_, *schema_, outcome_));
   HELIUM_TRY(missed_rows_.emplace(session_, job_.base, input_, summary_, *schema_, moves_, shared_with_target_)
                  .check(outcome_));
-  return job_.base.is_missed() ? ask_for_base() : Status();
+  return job_.base.is_missed() ? request_base() : Status();
 }
 
-Status MergeAttempt::ask_for_base() {
+Status MergeAttempt::request_base() {
   outcome_.problems = {{.kind = "needs_base", .message = "the job needs a connection to the merge base"}};
   return {};
 }
@@ -449,7 +449,7 @@ Status MergeAttempt::decide() {
   HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
   if (!input_.is_target_base && input_.bug != MergeBug::kIgnoresChangedKeys)
     HELIUM_TRY(check_changed_keys(session_, job_.base, input_, tables_, outcome_));
-  if (job_.base.is_missed()) return ask_for_base();
+  if (job_.base.is_missed()) return request_base();
   for (StagedTable& table : tables_) {
     activity_ = "compare the rows of table " + table.layout().display_name();
     const Status decided = table.decide(log_, outcome_.problems);

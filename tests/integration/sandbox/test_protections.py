@@ -65,7 +65,7 @@ PROTECTIONS = {
         "common/http/client.cc", "is_too_complex(response.body)", "(OFF ? is_nested_too_deeply(response.body) : {})",
         FALSE_AGENT + "[tenants-wide]", "control has allocated"),
     "types in a response": Protection(
-        "control/core/endpoints/registration.cc", "notice.is_string()", "OFF || {}", FALSE_AGENT + "[tenants-false]",
+        "control/core/computes/node_calls.cc", "notice.is_string()", "OFF || {}", FALSE_AGENT + "[tenants-false]",
         r"AssertionError: \['doctor'\]"),
     "size of a response": Protection(
         "common/http/client.cc", "is_trusted ? kMaxTrustedBodyBytes", "OFF || {}", FALSE_AGENT + "[tenants-endless]",

@@ -114,7 +114,7 @@ Result<std::string> BaseRows::describe_new_rows(Session& target, const std::stri
   const auto next_xid = static_cast<uint32_t>(fork->next_xid);
   std::vector<uint64_t> batch;
   std::string open_at_fork = "0";
-  const auto ask_base = [&]() -> Status {
+  const auto look_up = [&]() -> Status {
     if (!session_) {
       HELIUM_ASSIGN(session_, open_state(connection_));
     }
@@ -130,9 +130,9 @@ Result<std::string> BaseRows::describe_new_rows(Session& target, const std::stri
     const auto age = static_cast<int32_t>(next_xid - row.oid(0));
     if (row.oid(0) >= kFirstNormalXid && age > 0 && static_cast<uint64_t>(age) < fork->next_xid)
       batch.push_back(fork->next_xid - age);
-    return batch.size() == kBatchSize ? ask_base() : Status();
+    return batch.size() == kBatchSize ? look_up() : Status();
   }));
-  HELIUM_TRY(ask_base());
+  HELIUM_TRY(look_up());
   return fmt::format("(age(t.xmin) <= age('{}'::xid) OR t.xmin = ANY ('{{{}}}'::xid[]))", next_xid, open_at_fork);
 }
 
