@@ -306,6 +306,7 @@ def test_on_a_full_disk_the_state_is_read_and_not_changed(temp_dir):
         (temp_dir / "ballast").unlink()
         cluster.api("POST", "/api_keys", {"key_name": "kept"})
         cluster.kill("control")
+        cluster.kill("node")  # No process may have the database open.
         os.truncate(cluster.repo / "control.db-shm", 0)
         fill("ballast")
         assert "kept" in cluster.helium("api-key", "list") and "full" in cluster.expect_error("api-key", "create", "lost")
