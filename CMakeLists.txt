@@ -47,7 +47,9 @@ include(cmake/compile_time.cmake)
 add_link_options(LINKER:--gc-sections,--as-needed,--build-id)
 find_program(HELIUM_MOLD mold)
 if(HELIUM_MOLD AND NOT CMAKE_CROSSCOMPILING)
-  add_link_options(-fuse-ld=mold)
+  # The data begins on a page boundary. Otherwise mold 1.10 can place .tbss, and with it the start of the RELRO range, in
+  # the last bytes of a page that no segment maps. Such a program cannot start, and any change of its size can cause this.
+  add_link_options(-fuse-ld=mold LINKER:-z,separate-code)
 endif()
 
 add_library(project_options INTERFACE)

@@ -62,6 +62,11 @@ def test_installed_programs_are_hardened(installed):
     for name, description in descriptions.items():
         required = ["BIND_NOW", "GNU_RELRO", "__stack_chk_fail"] + ([] if name.endswith(".so") else [r"FLAGS_1.*\bPIE\b"])
         assert [pattern for pattern in required if not re.search(pattern, description)] == [], name
+        segments = [(kind, int(start, 16), int(start, 16) + int(size, 16))
+                    for kind, start, size in re.findall(r"(LOAD|GNU_RELRO) +\w+ (\w+) \w+ \w+ (\w+)", description)]
+        [(start, end)] = [(start, end) for kind, start, end in segments if kind == "GNU_RELRO"]
+        assert any(first <= start < last for kind, first, last in segments if kind == "LOAD"), f"{name} protects unmapped memory"
+        assert end % 4096 == 0, f"the last relocated page of {name} stays writable"
     assert re.search(r"\b__\w+_chk@", descriptions["pageserver"]), "the pageserver has no fortified calls"
 
 
