@@ -84,13 +84,16 @@ std::string query_for_catalog(const std::string& catalog, const std::vector<Cata
                                                           : column;
     values.push_back(value + " AS " + column);
   }
-  return fmt::format("SELECT {}, (SELECT to_jsonb(r) FROM (SELECT {}) r) FROM {} WHERE {}",
+  // 2200 is the schema public. PostgreSQL would not move this condition into the branches of the union, and would
+  // convert all built-in objects to JSON first.
+  return fmt::format("SELECT * FROM (SELECT {}, (SELECT to_jsonb(r) FROM (SELECT {}) r) FROM {} WHERE {}) "
+                     "o (class, object, number, fields) WHERE object::oid >= 16384 OR object::oid = 2200",
                      has_oid ? "tableoid, oid, 0" : kAddressesOfRows.at(catalog), join(values),
                      quote_identifier(catalog),
                      kConditionsOfRows.contains(catalog) ? kConditionsOfRows.at(catalog) : "true");
 }
 
-// 2200 is the schema public. An internal object, such as a row type, follows from the object that owns it.
+// An internal object, such as a row type, follows from the object that owns it.
 constexpr const char* kReadRawCatalog = R"(
   SELECT type, identity, fields FROM (
     SELECT * FROM ({rows}
