@@ -34,6 +34,15 @@ std::string digest_of(std::string_view content) {
   return hex({reinterpret_cast<const uint8_t*>(digest.data()), digest.size()});
 }
 
+// Each refresh of a Cluster decodes config.json's document, which rarely changes.
+Result<StoredFile> decode_stored_file(const std::string& body) {
+  thread_local std::optional<std::pair<std::string, StoredFile>> last;
+  if (last && last->first == body) return last->second;
+  HELIUM_ASSIGN(StoredFile decoded, decode_columns<StoredFile>(body));
+  if (decoded.path == kConfigFile) last.emplace(body, decoded);
+  return decoded;
+}
+
 // Returns false for content that must not replace the copy in control.db.
 bool is_intact(const std::string& path, const std::string& content) {
   if (path == kConfigFile) return decode_config(content).has_value();
@@ -86,7 +95,7 @@ Result<std::string> StateFiles::load(const std::string& path, IfMissing if_missi
   for (Fd lock;;) {
     config_edit_ = {};
     HELIUM_ASSIGN(const std::optional<Document> document, unless_missing(store_.find(kFileKind, path)));
-    HELIUM_ASSIGN(const StoredFile stored, decode_columns<StoredFile>(document ? document->body : ""));
+    HELIUM_ASSIGN(const StoredFile stored, decode_stored_file(document ? document->body : ""));
     HELIUM_ASSIGN(const std::optional<std::string> text, unless_missing(read_text_file(dir_ / path)));
     if (!document && !text) return fail(ErrorCode::kNotFound, fmt::format("'{}' does not exist", path));
     if (text ? document && *text == stored.content && stored.replaces.empty() : if_missing == IfMissing::kSkip)

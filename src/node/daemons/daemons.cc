@@ -329,7 +329,9 @@ Status wait_until_ready(const std::string& name, pid_t pid, const HostPort& stat
                      files.log_file.string());
       printed_notice = true;
     }
-    std::this_thread::sleep_for(pause);
+    // On a busy machine, frequent requests would slow the start further.
+    const auto waited = std::chrono::duration_cast<Timeout>(std::chrono::steady_clock::now() - begin);
+    std::this_thread::sleep_for(std::clamp(waited / 8, pause, Timeout(100)));
     pause = kBackoff.next(pause);
   }
 }

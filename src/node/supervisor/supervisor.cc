@@ -36,22 +36,13 @@ Status check_process(const std::filesystem::path& pid_file) {
   return process::running_pid(pid_file) ? Status() : fail(ErrorCode::kUnavailable, "it is not running");
 }
 
-// Returns the daemons whose process runs another file than the one that a restart would run. It leaves out etcd, which
-// is not part of a release, and the relay, which like the endpoints keeps running across upgrades.
-std::vector<std::string> find_outdated_daemons(const std::vector<node::Daemon>& daemons) {
-  std::vector<std::string> names;
-  for (const node::Daemon& daemon : daemons) {
-    if (daemon.id == node::kEtcdId || daemon.id == "relay") continue;
-    // Opening and closing its own pid file would release this process's lock on it.
-    const std::optional<pid_t> pid =
-        daemon.id == node::kNodeAgentId ? ::getpid() : process::running_pid(daemon.files.pid_file);
-    const Result<std::filesystem::path> program = state::sibling_program(daemon.program);
-    if (!pid || !program) continue;
-    std::error_code error;  // Only root may inspect the proxy's process.
-    if (!std::filesystem::equivalent(fmt::format("/proc/{}/exe", *pid), *program, error) && !error)
-      names.push_back(daemon.id);
-  }
-  return names;
+// Returns true if the process runs another file than the one that a restart would run. That does not count for etcd,
+// which is not part of a release, or for the relay, which like the endpoints keeps running across upgrades.
+bool is_outdated(const node::Daemon& daemon, pid_t pid) {
+  if (daemon.id == node::kEtcdId || daemon.id == "relay") return false;
+  const Result<std::filesystem::path> program = state::sibling_program(daemon.program);
+  std::error_code error;  // Only root may inspect the proxy's process.
+  return program && !std::filesystem::equivalent(fmt::format("/proc/{}/exe", pid), *program, error) && !error;
 }
 
 // Tells the running safekeepers and pageservers which brokers exist (docs/protocols/broker.md).
@@ -107,7 +98,9 @@ void Supervisor::watch(const std::string& name, std::function<Status()> check) {
 
 void Supervisor::reconcile() {
   // Find the processes first. The configuration that is read afterwards then includes each one that was just added.
-  std::map<std::filesystem::path, pid_t> unwanted = find_storage_processes(cluster_.dir());
+  const std::map<std::filesystem::path, pid_t> storage = find_storage_processes(cluster_.dir());
+  std::map<std::filesystem::path, pid_t> unwanted = storage;
+  std::vector<std::string> outdated;
   if (!cluster_.refresh()) return;
   std::set<std::string> names{kDiskCheck};
   const bool is_removed = !node::check_not_removed(cluster_);
@@ -118,7 +111,11 @@ void Supervisor::reconcile() {
     (void)node::update_etcd_trust(cluster_, daemons.back());  // The next call repeats it.
   }
   for (const node::Daemon& daemon : daemons) {
-    if (daemon.id == node::kNodeAgentId) continue;
+    if (daemon.id == node::kNodeAgentId) {
+      // Opening and closing its own pid file would release this process's lock on it.
+      if (is_outdated(daemon, ::getpid())) outdated.push_back(daemon.id);
+      continue;
+    }
     if (is_removed) {
       if (const auto pid = process::running_pid(daemon.files.pid_file)) unwanted[daemon.files.pid_file] = *pid;
       continue;
@@ -132,7 +129,10 @@ void Supervisor::reconcile() {
     else
       watch(daemon.id, std::bind_front(check_daemon, daemon.status));
     RestartSchedule& schedule = restarts_[daemon.id];
-    if (node::find_daemon(daemon) || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
+    const auto known = storage.find(daemon.files.pid_file);
+    const std::optional<pid_t> pid = known != storage.end() ? known->second : node::find_daemon(daemon);
+    if (pid && is_outdated(daemon, *pid)) outdated.push_back(daemon.id);
+    if (pid || node::was_stopped_by_command(daemon) || !schedule.is_due(Clock::now())) continue;
     // A command that holds the lock is starting or stopping daemons itself.
     const Result<state::WorkLock> lock = state::lock_daemons(cluster_, Timeout(0));
     if (!lock || node::find_daemon(daemon) || node::was_stopped_by_command(daemon)) continue;
@@ -151,7 +151,6 @@ void Supervisor::reconcile() {
     log::info("stopping a daemon that has left the configuration", {{"directory", pid_file.parent_path().string()}});
     process::signal_daemon(pid_file, SIGTERM);
   }
-  std::vector<std::string> outdated = find_outdated_daemons(daemons);
   std::vector<PeriodicTask> ended;  // They are destroyed after the lock, which their threads need.
   const MutexLock lock(mutex_);
   outdated_daemons_ = std::move(outdated);
