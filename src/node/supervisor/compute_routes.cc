@@ -14,6 +14,7 @@
 #include "node/endpoints/compute_maintenance.h"
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/saved_assignments.h"
+#include "control/state/tenants/cluster_pool.h"
 
 namespace helium::supervisor {
 namespace {
@@ -52,31 +53,10 @@ class ComputeService {
     return node::wake_assigned_compute(*cluster, request.params.at("name"));
   }
 
-  // Opening a cluster reads its whole state, so the objects are used again.
-  Result<std::shared_ptr<state::Cluster>> borrow_cluster() {
-    std::unique_ptr<state::Cluster> cluster;
-    {
-      const MutexLock lock(mutex_);
-      if (!unused_.empty()) {
-        cluster = std::move(unused_.back());
-        unused_.pop_back();
-      }
-    }
-    if (cluster == nullptr) {
-      HELIUM_ASSIGN(state::Cluster opened, state::Cluster::open());
-      cluster = std::make_unique<state::Cluster>(std::move(opened));
-    }
-    HELIUM_TRY(cluster->refresh());
-    return std::shared_ptr<state::Cluster>(cluster.release(), [this](state::Cluster* returned) {
-      std::unique_ptr<state::Cluster> owned(returned);
-      const MutexLock lock(mutex_);
-      if (unused_.size() < kUnusedClustersMax) unused_.push_back(std::move(owned));
-    });
-  }
+  Result<std::shared_ptr<state::Cluster>> borrow_cluster() { return clusters_.borrow(); }
 
  private:
   using Clock = std::chrono::steady_clock;
-  static constexpr size_t kUnusedClustersMax = 8;
 
   static Status check_may_launch(const state::Cluster& cluster) {
     HELIUM_TRY(node::check_not_removed(cluster));
@@ -85,7 +65,7 @@ class ComputeService {
 
   Mutex mutex_;
   Clock::time_point listed_at_ GUARDED_BY(mutex_) = Clock::now();
-  std::vector<std::unique_ptr<state::Cluster>> unused_ GUARDED_BY(mutex_);
+  state::ClusterPool clusters_;
 };
 
 }  // namespace
