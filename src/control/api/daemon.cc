@@ -142,9 +142,9 @@ Status serve_cluster() {
   HELIUM_ASSIGN(Fd admin_listener, control::listen_for_commands(cluster));
   ControlMetrics metrics;
   nodes::NodeReports node_reports;
-  controller::Controller placement(engine, node_reports, *metrics.registry);
   ThreadPool reconciler_threads(/*max_threads=*/64);
   control::ReconcilerQueue reconcilers(std::bind_front(&ThreadPool::submit, &reconciler_threads));
+  controller::Controller placement(engine, reconcilers, node_reports, *metrics.registry);
   http::Server status(metrics.registry);
   status.route("GET", "/v1/reconcilers", node::on_leader("reconcilers", [&](const http::Request&) {
                  return http::Response{200, control::json_text(reconcilers.statuses())};
@@ -217,6 +217,10 @@ Status serve_cluster() {
                 http::BasicServer::start(std::move(console_listener),
                                          with_large_bodies("console", serve_console, check_large_console_body)));
   placement.start_detection();
+  const PeriodicTask timer(control::ReconcilerQueue::kTick, PeriodicTask::FirstRun::kImmediately, [&] {
+    reconcilers.start_due();
+    engine.retry_due();
+  });
   if (is_replica) follow_until_elected(cluster, engine, route_feed, dir);
   // The first run of several tasks covers all projects. With many of them, it would delay the first clients.
   const bool delays_tasks =
@@ -224,8 +228,6 @@ Status serve_cluster() {
   if (delays_tasks && wait_for_stop(dir, 2s) != 0) std::_Exit(0);
   control::Housekeeper housekeeper(engine, std::bind_front(&ControlMetrics::record_running_time, &metrics));
   add_reconcilers(reconcilers, engine, housekeeper, *metrics.registry);
-  // The loop below reads the state, which must not delay the reconcilers.
-  const PeriodicTask timer(100ms, PeriodicTask::FirstRun::kImmediately, [&] { reconcilers.start_due(); });
   placement.start();
   log::info("control plane started", {{"listen", to_string(HostPort{ports.host, ports.port})}});
 
@@ -235,7 +237,6 @@ Status serve_cluster() {
       log::info("another control node reaches a node that this one does not, so this one hands over");
       break;
     }
-    engine.retry_due();
     metrics.update(engine.counts());
   }
   for (int waits = 0; active_requests > 0 && waits < 30; ++waits) std::this_thread::sleep_for(100ms);

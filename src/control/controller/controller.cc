@@ -52,24 +52,20 @@ void log_health_changes(const placement::PlacementStatus& before, const placemen
 
 }  // namespace
 
-void Controller::repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
-  tasks_.emplace_back(interval, PeriodicTask::FirstRun::kImmediately, [this, task, last = std::string()]() mutable {
-    const auto cluster = engine_.borrow_cluster();
-    if (!cluster) return;
-    const Status done = (this->*task)(**cluster);
-    const std::string error = done ? "" : done.error().message;
-    if (std::exchange(last, error) != error && !done)
-      log::info("a placement task failed and will be retried", {{"error", done.error()}});
+void Controller::repeat(const char* name, placement::Millis interval, Status (Controller::*task)(state::Cluster&)) {
+  queue_.add(name, interval, [this, task]() -> Status {
+    HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, engine_.borrow_cluster());
+    return (this->*task)(*cluster);
   });
 }
 
-void Controller::start_detection() { repeat(200ms, &Controller::detect); }
+void Controller::start_detection() { repeat("failure detection", 200ms, &Controller::detect); }
 
 void Controller::start() {
-  repeat(500ms, &Controller::plan_and_act);
-  repeat(500ms, &Controller::watch_computes);
-  repeat(2s, &Controller::survey);
-  repeat(2s, &Controller::maintain);
+  repeat("placement", 500ms, &Controller::plan_and_act);
+  repeat("endpoints", 500ms, &Controller::watch_computes);
+  repeat("safekeeper survey", 2s, &Controller::survey);
+  repeat("storage cleanup", 2s, &Controller::maintain);
 }
 
 placement::PlacementStatus Controller::status() const {

@@ -1,6 +1,6 @@
 // Controller runs failure detection and placement in helium_control (docs/concepts/placement.md).
 //
-// It does nothing on one machine. A move that takes time is stored first and then runs on a thread of its
+// A move that takes time is stored first and then runs on a thread of its
 // own, so a restarted daemon continues it. Those threads may wait for a dead node for long and are never joined, so a
 // Controller that has been started must live until the process exits. The public functions are thread safe.
 
@@ -9,7 +9,6 @@
 #include <memory>
 #include <stop_token>
 
-#include "common/base/threads/periodic_task.h"
 #include "common/http/server.h"
 #include "control/controller/compute_controller.h"
 #include "control/controller/control_peers.h"
@@ -21,13 +20,16 @@
 #include "control/placement/better_leader.h"
 #include "control/placement/move_history.h"
 #include "control/state/tenants/tenant_watch.h"
+#include "control/core/shares/reconciler_queue.h"
 
 namespace helium::controller {
 
 class Controller {
  public:
-  Controller(control::Engine& engine, const nodes::NodeReports& reports, prometheus::Registry& registry)
+  Controller(control::Engine& engine, control::ReconcilerQueue& queue, const nodes::NodeReports& reports,
+             prometheus::Registry& registry)
       : engine_(engine),
+        queue_(queue),
         reports_(reports),
         metrics_(registry),
         computes_(engine, reports, metrics_),
@@ -74,8 +76,8 @@ class Controller {
     std::shared_ptr<const Survey> survey;
   };
 
-  void repeat(placement::Millis interval, Status (Controller::*task)(state::Cluster&));
-  // The periodic tasks. Each has a thread, so that a slow daemon delays neither detection nor planning.
+  void repeat(const char* name, placement::Millis interval, Status (Controller::*task)(state::Cluster&));
+  // The reconcilers. They are separate, so that a slow daemon delays neither detection nor planning.
   Status detect(state::Cluster& cluster);
   Status survey(state::Cluster& cluster);
   Status maintain(state::Cluster& cluster);
@@ -94,6 +96,7 @@ class Controller {
   void attempt(Job& job, const Survey& survey);
 
   control::Engine& engine_;
+  control::ReconcilerQueue& queue_;
   const nodes::NodeReports& reports_;
   PlacementMetrics metrics_;
   ComputeController computes_;
@@ -118,8 +121,6 @@ class Controller {
   placement::PlacementStatus storage_status_ GUARDED_BY(jobs_mutex_);
   std::optional<SettledPlan> settled_ GUARDED_BY(jobs_mutex_);
   SlowScan replanning_ GUARDED_BY(jobs_mutex_){std::chrono::minutes(1)};
-
-  std::vector<PeriodicTask> tasks_;
 };
 
 }  // namespace helium::controller

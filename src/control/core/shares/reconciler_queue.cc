@@ -15,7 +15,7 @@ void ReconcilerQueue::start_due() {
     const MutexLock lock(mutex_);
     const Time now = clock_();
     for (Reconciler& each : reconcilers_) {
-      if (each.started || (each.ended && now < *each.ended + each.interval)) continue;
+      if (each.started || (each.ended && now + kTick / 2 < *each.ended + each.interval)) continue;
       each.started = now;
       due.push_back(&each);
     }

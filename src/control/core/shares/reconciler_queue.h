@@ -25,6 +25,8 @@ class ReconcilerQueue {
  public:
   using Time = std::chrono::steady_clock::time_point;
   using Executor = std::function<void(std::function<void()>)>;
+  // How often the host calls start_due(). A reconciler starts at the call that is nearest to its time.
+  static constexpr std::chrono::milliseconds kTick{100};
 
   // The queue must outlive the tasks that it gives to `execute`.
   explicit ReconcilerQueue(Executor execute, std::function<Time()> clock = std::chrono::steady_clock::now)
