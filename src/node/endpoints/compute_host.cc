@@ -105,23 +105,6 @@ Status discard_endpoint_dir(const state::Cluster& cluster, const ComputeOrder& o
   return sync_dir(cluster.endpoints_dir());
 }
 
-Status end_saved_assignment(const state::Cluster& cluster, const ComputeOrder& order, SavedAssignment saved) {
-  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
-  saved.start_number = order.start_number;
-  saved.is_ended = true;
-  // On a full disk, the removal of the files makes space for the second attempt below.
-  if (Status stored = save_assignment(cluster, order.name, saved); !stored && !order.removes_files) return stored;
-  HELIUM_TRY(kill_compute(cluster, endpoint));
-  if (!order.retains_roles) HELIUM_TRY(remove_roles_copy(cluster.endpoint_files(order.name).dir));
-  if (!order.removes_files) return {};
-  HELIUM_TRY(discard_endpoint_dir(cluster, order));
-  ::unlink(state::credentials_file(cluster, compute_credentials_name(order.name)).c_str());
-  saved.registration.clear();
-  if (save_assignment(cluster, order.name, saved)) return {};
-  delete_removed_endpoints(cluster);
-  return save_assignment(cluster, order.name, saved);
-}
-
 Status save_ordered_credentials(const state::Cluster& cluster, const ComputeOrder& order) {
   if (!cluster.config.auth) return {};
   HELIUM_ASSIGN(const auth::Credentials credentials, auth::decode_credentials(order.credentials));
@@ -147,37 +130,76 @@ nlohmann::json live_fields(const std::string& registration) {
                          : nullptr;
 }
 
+// Observes one endpoint, and performs its steps. The caller holds the lock of its assignment.
+struct EndpointHost {
+  const state::Cluster& cluster;
+  const ComputeOrder& order;
+  const SavedAssignment saved;  // As before the steps, like `endpoint` and `agent`.
+  const bool takes_over = false;
+  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, saved.registration);
+  const std::optional<pid_t> agent = find_local_agent(cluster, endpoint);
+  std::optional<LaunchedCompute> launched{};
+  bool is_thawed = false;
+
+  Status perform(const Result<EndpointSteps>& steps) {
+    if (!steps) return fail(steps.error());
+    for (const EndpointStep& step : *steps) HELIUM_TRY(perform(step));
+    return {};
+  }
+
+  Status perform(const EndpointStep& step) {
+    const std::string& name = order.name;
+    using enum EndpointStep::Kind;
+    switch (step.kind) {
+      case kSave:
+        if (save_assignment(cluster, name, step.saved)) break;
+        delete_removed_endpoints(cluster);  // The disk may be full.
+        return save_assignment(cluster, name, step.saved);
+      case kSaveIfPossible: (void)save_assignment(cluster, name, step.saved); break;
+      case kSaveCredentials: return save_ordered_credentials(cluster, order);
+      case kRestoreSettings: return restore_system_settings(cluster, name, order.system_settings);
+      case kSignal: signal_agent(cluster, name, order.is_immediate ? SIGINT : SIGTERM); break;
+      case kKill: return kill_compute(cluster, endpoint);
+      case kRemoveRoles: return remove_roles_copy(cluster.endpoint_files(name).dir);
+      case kDiscardFiles: return discard_endpoint_dir(cluster, order);
+      case kRemoveCredentials:
+        ::unlink(state::credentials_file(cluster, compute_credentials_name(name)).c_str());
+        break;
+      case kThaw: {
+        HELIUM_ASSIGN(is_thawed, resume_saved(cluster, name, step.saved));
+        break;
+      }
+      case kLaunch: {
+        const std::string& registration = step.saved.registration;
+        HELIUM_ASSIGN(launched, launch_saved(cluster, saved_endpoint(cluster, name, registration), registration,
+                                             takes_over, order.flags));
+        break;
+      }
+    }
+    return {};
+  }
+
+  // Call it once, after a start or a wake has succeeded.
+  LaunchedCompute take_compute() {
+    return launched ? std::move(*launched) : running_agent(cluster, order.name, agent.value());
+  }
+};
+
 // Executes the orders that change an existing assignment.
 Result<ComputeReply> change_assignment(const state::Cluster& cluster, const ComputeOrder& order) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
-  HELIUM_ASSIGN(SavedAssignment saved, read_saved_assignment(cluster, order.name));
-  if (order.start_number < saved.start_number)
-    return fail(ErrorCode::kExists, fmt::format("the order for endpoint '{}' is outdated", order.name), "Try again.");
-  if (order.action == ComputeAction::kEnd) {
-    HELIUM_TRY(end_saved_assignment(cluster, order, std::move(saved)));
-    return ComputeReply();
-  }
-  if (order.action == ComputeAction::kStop) {
-    const std::optional<pid_t> pid = find_local_agent(cluster, saved_endpoint(cluster, order.name, saved.registration));
-    signal_agent(cluster, order.name, order.is_immediate ? SIGINT : SIGTERM);
-    return ComputeReply{.pid = pid.value_or(0)};
-  }
-  if (saved.is_ended) return ComputeReply();
-  if (!order.credentials.empty() && order.start_number == saved.start_number)
-    HELIUM_TRY(save_ordered_credentials(cluster, order));
+  HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
+  EndpointHost host{cluster, order, saved};
+  HELIUM_TRY(host.perform(plan_order({saved, host.agent.has_value()}, order)));
+  if (order.action == ComputeAction::kStop) return ComputeReply{.pid = host.agent.value_or(0)};
+  if (order.action == ComputeAction::kEnd || saved.is_ended) return ComputeReply();
+  if (order.action == ComputeAction::kThaw)
+    return ComputeReply{.state = std::string(to_string(host.is_thawed ? control::ComputeState::kRunning
+                                                                      : control::ComputeState::kStopped))};
   // A request would thaw a frozen agent, so the leader gets its pid only if there is something to send.
   const bool stays_frozen =
       is_paused(cluster, order.name) && live_fields(saved.registration) == live_fields(order.registration);
-  if (!order.registration.empty() && std::exchange(saved.registration, order.registration) != order.registration)
-    HELIUM_TRY(save_assignment(cluster, order.name, saved));
-  if (order.action == ComputeAction::kThaw) {
-    HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, order.name, saved));
-    return ComputeReply{.state = std::string(
-                            to_string(is_resumed ? control::ComputeState::kRunning : control::ComputeState::kStopped))};
-  }
-  if (stays_frozen) return ComputeReply();
-  return ComputeReply{
-      .pid = find_local_agent(cluster, saved_endpoint(cluster, order.name, saved.registration)).value_or(0)};
+  return ComputeReply{.pid = stays_frozen ? 0 : host.agent.value_or(0)};
 }
 
 // Returns kRunning, or kStarting after `timeout`. If the start fails, the error has the end of the agent's log.
@@ -256,21 +278,13 @@ Result<LaunchedCompute> start_assigned_compute(const state::Cluster& cluster, co
                                                bool takes_over) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, order.name));
   HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, order.name));
-  if (order.start_number <= saved.start_number)
-    return fail(ErrorCode::kExists, fmt::format("the order to start endpoint '{}' is outdated", order.name),
-                "Try again.");
-  const control::Endpoint previous = saved_endpoint(cluster, order.name, saved.registration);
-  if (const std::optional<pid_t> pid = find_local_agent(cluster, previous)) {
-    if (!saved.is_ended && saved.start_number >= order.first_start) return running_agent(cluster, order.name, *pid);
-    HELIUM_TRY(kill_compute(cluster, previous));
-  }
-  const control::Endpoint endpoint = saved_endpoint(cluster, order.name, order.registration);
-  if (!saved.registration.empty() && !is_same_endpoint(previous, endpoint))
-    HELIUM_TRY(discard_endpoint_dir(cluster, order));
-  HELIUM_TRY(save_ordered_credentials(cluster, order));
-  HELIUM_TRY(save_assignment(cluster, order.name, {order.start_number, false, order.registration}));
-  if (!order.system_settings.empty()) HELIUM_TRY(restore_system_settings(cluster, order.name, order.system_settings));
-  return launch_saved(cluster, endpoint, order.registration, takes_over, order.flags);
+  EndpointHost host{cluster, order, saved, takes_over};
+  ObservedEndpoint observed{saved, host.agent.has_value()};
+  observed.has_foreign_files =
+      !saved.registration.empty() &&
+      !is_same_endpoint(host.endpoint, saved_endpoint(cluster, order.name, order.registration));
+  HELIUM_TRY(host.perform(plan_order(observed, order)));
+  return host.take_compute();
 }
 
 Result<ComputeReply> execute_compute_order(const state::Cluster& cluster, const ComputeOrder& order) {
@@ -335,25 +349,24 @@ Status wake_assigned_compute(const state::Cluster& cluster, const std::string& n
     HELIUM_ASSIGN(const state::WorkLock launches, state::lock_launches(cluster, state::WorkLock::Mode::kShared));
     HELIUM_ASSIGN(const state::WorkLock lock, lock_saved_assignment(cluster, name));
     HELIUM_ASSIGN(const SavedAssignment saved, read_saved_assignment(cluster, name));
-    if (saved.is_ended)
-      return fail(ErrorCode::kNotFound, fmt::format("endpoint '{}' is not assigned to this node", name));
+    HELIUM_TRY(plan_wake({saved}, name));  // An ended assignment must not be thawed either.
     endpoint = saved_endpoint(cluster, name, saved.registration);
     HELIUM_ASSIGN(const bool is_resumed, resume_saved(cluster, name, saved));
     if (is_resumed) return {};
-    // Two launches with one start number must never run together, because they would share the cache and their terms.
     if (const control::ComputeState state = local_state(cluster, endpoint);
         state == control::ComputeState::kStopping || state == control::ComputeState::kFailed)
       process::wait_until_stopped(cluster.endpoint_files(name).pid_file, kAgentExitTimeout);
-    if (const std::optional<pid_t> pid = find_local_agent(cluster, endpoint)) {
-      launched = running_agent(cluster, name, *pid);
-    } else {
-      if (local_state(cluster, endpoint) == control::ComputeState::kFenced ||
-          (endpoint.is_primary() && is_primary_lock_held(cluster, endpoint.timeline)))
-        return fail(ErrorCode::kExists, fmt::format("the branch of endpoint '{}' has another primary", name));
+    const ComputeOrder order{.name = name};
+    EndpointHost host{cluster, order, saved};
+    ObservedEndpoint observed{saved, host.agent.has_value()};
+    if (!host.agent) {
+      observed.has_other_primary = local_state(cluster, endpoint) == control::ComputeState::kFenced ||
+                                   (endpoint.is_primary() && is_primary_lock_held(cluster, endpoint.timeline));
       HELIUM_TRY(update_compute_trust(cluster, name));
-      HELIUM_ASSIGN(launched, launch_saved(cluster, endpoint, saved.registration, /*takes_over=*/false, {}));
-      has_launched = true;
     }
+    HELIUM_TRY(host.perform(plan_wake(observed, name)));
+    has_launched = host.launched.has_value();
+    launched = host.take_compute();
   }
   HELIUM_ASSIGN(const control::ComputeState state, wait_until_ready_for(cluster, endpoint, launched, kNodeWakeTimeout));
   if (state == control::ComputeState::kRunning) return {};

@@ -11,14 +11,9 @@
 #include "control/records/endpoint.h"
 #include "control/state/cluster.h"
 #include "control/state/work_lock.h"
+#include "node/endpoints/endpoint_machine.h"
 
 namespace helium::node {
-
-struct SavedAssignment {
-  uint64_t start_number = 0;   // The highest that any order for the endpoint has had.
-  bool is_ended = true;        // If so, the file remains only to refuse orders that arrive late.
-  std::string registration{};  // Empty after the endpoint's directory has been removed.
-};
 
 std::filesystem::path saved_assignment_file(const state::Cluster& cluster, const std::string& name);
 // Returns the directory to which the directories of endpoints are moved before they are deleted.
