@@ -26,20 +26,14 @@ namespace {
 using control::Assignment;
 using node::ComputeAction;
 
-// Ends a compute that no assignment covers. Its node was unreachable when the endpoint was moved, reset or deleted.
 Status end_unassigned_compute(const state::Cluster& cluster, state::NodeId node, const node::ListedCompute& listed) {
   const Result<control::Endpoint> endpoint = control::find_endpoint(cluster, listed.name);
   if (!endpoint && endpoint.error().code != ErrorCode::kNotFound) return fail(endpoint.error());
-  const bool keeps_files = endpoint && control::node_of(cluster.config, *endpoint) == node;
-  if (keeps_files && listed.is_ended && !listed.is_running) return {};
+  const control::Endpoint known = endpoint.value_or(control::Endpoint{.name = listed.name});
+  control::AssignmentHost host = control::assignment_host(cluster, known);
+  if (!endpoint) host.home = 0;
   if (listed.is_running) log::info("ending a compute that is no longer assigned", {{"endpoint", listed.name}});
-  // The node refuses the order if it has got a later one.
-  HELIUM_TRY(control::send_compute_order(cluster, node,
-                                         {.action = ComputeAction::kEnd,
-                                          .name = listed.name,
-                                          .start_number = listed.start_number,
-                                          .removes_files = !keeps_files}));
-  return {};
+  return control::end_uncovered_compute(host, node, listed);
 }
 
 Status handle_stop(state::Cluster& cluster, const Assignment& assignment) {

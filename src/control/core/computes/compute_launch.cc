@@ -25,11 +25,10 @@ namespace {
 Result<Assignment> store_assigned_launch(const state::Cluster& cluster, const Endpoint& endpoint, uint64_t number) {
   HELIUM_ASSIGN(const state::WorkLock lock, lock_assignment_record(cluster, endpoint.name));
   HELIUM_ASSIGN(const std::optional<Assignment> before, load_assignment(cluster, endpoint.name));
-  Assignment assignment{endpoint.name, to_string(endpoint.tenant), to_string(endpoint.timeline),
-                        node_of(cluster.config, endpoint), number};
-  if (before && before->node == assignment.node && before->timeline == assignment.timeline) assignment = *before;
-  assignment.last_start = number;
-  assignment.is_running = true;
+  const Assignment assignment = assignment_for_launch(
+      before,
+      {endpoint.name, to_string(endpoint.tenant), to_string(endpoint.timeline), node_of(cluster.config, endpoint)},
+      number);
   std::vector<state::Document> writes = launch_documents(endpoint, number);
   writes.push_back(assignment_document(assignment));
   for (state::Document& each : platform_documents(cluster, endpoint)) writes.push_back(std::move(each));

@@ -75,7 +75,8 @@ Status change_node(state::Cluster& cluster, const placement::ComputeMove& move) 
   bool needs_start = assignment && (assignment->is_running || assignment->needs_start);
   if (move.kind == kDrain) {
     needs_start = (assignment && assignment->needs_start) || find_compute(cluster, endpoint);
-    HELIUM_TRY(reserve_start_number(cluster, endpoint));  // A former leader must not stop the compute.
+    // A former leader must not stop the compute.
+    HELIUM_TRY(assignment_host(cluster, endpoint).reserve_start_number());
     // If these steps fail, reassign() kills or fences the compute.
     if (const ComputeState state = compute_state(cluster, endpoint); state != ComputeState::kStopping && assignment)
       (void)send_compute_order(

@@ -34,7 +34,7 @@ Status end_assignment(const state::Cluster& cluster, const Endpoint& endpoint, b
   HELIUM_ASSIGN(const state::WorkLock timeline_lock, state::lock_timeline(cluster, endpoint.timeline));
   HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
   if (!assignment && !removes_files) return {};
-  HELIUM_TRY(revoke_from_node(cluster, endpoint, removes_files));
+  HELIUM_TRY(revoke_from_node(assignment_host(cluster, endpoint), removes_files));
   if (!assignment) return {};
   HELIUM_ASSIGN(const state::WorkLock record_lock, lock_assignment_record(cluster, endpoint.name));
   HELIUM_TRY(cluster.state().put({{kAssignmentKind, endpoint.name}}));
@@ -98,29 +98,27 @@ Status stop_remote_computes(const state::Cluster& cluster, const std::vector<End
   return first_error;
 }
 
-Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint) {
-  HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
-  return commit_next_start_number(cluster, last);
-}
-
-Result<uint64_t> revoke_from_node(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files) {
-  HELIUM_ASSIGN(const std::optional<Assignment> assignment, load_assignment(cluster, endpoint.name));
-  HELIUM_ASSIGN(const uint64_t number, reserve_start_number(cluster, endpoint));
-  const node::ComputeOrder order{.action = node::ComputeAction::kEnd,
-                                 .name = endpoint.name,
-                                 .start_number = number,
-                                 .removes_files = removes_files};
-  const state::NodeId node = assignment ? assignment->node : node_of(cluster.config, endpoint);
-  if (send_compute_order(cluster, node, order, kComputeChangeTimeout) || !assignment || !endpoint.is_primary() ||
-      assignment->timeline != to_string(endpoint.timeline))
-    return number;
-  // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
-  const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
-  if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return number;
-  if (std::ranges::count(others, ComputeState::kStarting, &RunningPrimary::state) > 0)
-    return fail(ErrorCode::kUnavailable, "another primary of the branch is starting", "Try again.");
-  HELIUM_TRY(fence_timeline(cluster, {endpoint.tenant, endpoint.timeline}));
-  return number;
+AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& endpoint) {
+  AssignmentHost host{endpoint.name, node_of(cluster.config, endpoint)};
+  host.load = [&] { return load_assignment(cluster, endpoint.name); };
+  host.reserve_start_number = [&]() -> Result<uint64_t> {
+    HELIUM_ASSIGN(const uint64_t last, last_start_number(cluster, endpoint.name));
+    return commit_next_start_number(cluster, last);
+  };
+  host.send = [&](state::NodeId node, const node::ComputeOrder& order) -> Status {
+    HELIUM_TRY(send_compute_order(cluster, node, order, kComputeChangeTimeout));
+    return {};
+  };
+  host.fence = [&](const Assignment& assignment) -> Status {
+    if (!endpoint.is_primary() || assignment.timeline != to_string(endpoint.timeline)) return {};
+    // The election of a primary that has taken the branch over was a fence already, and another one would stop it.
+    const std::vector<RunningPrimary> others = conflicting_primaries(cluster, endpoint);
+    if (std::ranges::count(others, ComputeState::kRunning, &RunningPrimary::state) > 0) return {};
+    if (std::ranges::count(others, ComputeState::kStarting, &RunningPrimary::state) > 0)
+      return fail(ErrorCode::kUnavailable, "another primary of the branch is starting", "Try again.");
+    return fence_timeline(cluster, {endpoint.tenant, endpoint.timeline});
+  };
+  return host;
 }
 
 void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint) {

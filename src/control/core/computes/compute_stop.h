@@ -11,6 +11,7 @@
 #include "control/records/endpoint.h"
 #include "control/state/cluster.h"
 #include "node/daemons/daemons.h"
+#include "control/core/computes/assignment_protocol.h"
 
 namespace helium::control {
 
@@ -32,12 +33,8 @@ Status record_stop(const state::Cluster& cluster, const Endpoint& endpoint);
 Status stop_remote_computes(const state::Cluster& cluster, const std::vector<Endpoint>& endpoints, node::StopMode mode,
                             Timeout timeout);
 
-// Returns a start number that is higher than that of every order which may still be on its way to a node. The
-// commit fails on a former leader, whose commands may still be running. The next leader's numbers are all higher.
-Result<uint64_t> reserve_start_number(const state::Cluster& cluster, const Endpoint& endpoint);
-
-// Like end_assignment(), but the assignment stays stored. Returns the start number of the order.
-Result<uint64_t> revoke_from_node(const state::Cluster& cluster, const Endpoint& endpoint, bool removes_files);
+// Returns the host that uses the cluster's state, nodes and safekeepers. Both arguments must outlive it.
+AssignmentHost assignment_host(const state::Cluster& cluster, const Endpoint& endpoint);
 
 // Deletes the role lists that the branch's other primaries saved for the proxy, because this endpoint may change roles.
 void drop_stale_role_caches(const state::Cluster& cluster, const Endpoint& endpoint);

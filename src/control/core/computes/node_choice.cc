@@ -98,31 +98,18 @@ state::NodeId node_for_new_endpoint(const state::Cluster& cluster, const Endpoin
 
 Status reassign(state::Cluster& cluster, Endpoint& endpoint, state::NodeId target, bool needs_start) {
   HELIUM_ASSIGN(const uint64_t last_launch, recorded_start_number(cluster, endpoint.name));
-  uint64_t number = 0;
-  if (last_launch != 0) {
-    // The target may have files from an earlier assignment. Its response also shows that it can take the endpoint.
-    HELIUM_ASSIGN(number, reserve_start_number(cluster, endpoint));
-    HELIUM_TRY(send_compute_order(
-        cluster, target,
-        {.action = node::ComputeAction::kEnd, .name = endpoint.name, .start_number = number, .removes_files = true},
-        kComputeChangeTimeout));
-  }
-  if (last_launch != 0 || is_local(cluster.config, endpoint)) {
-    HELIUM_ASSIGN(number, revoke_from_node(cluster, endpoint, /*removes_files=*/true));
-  }
+  HELIUM_ASSIGN(Assignment moved, prepare_move(assignment_host(cluster, endpoint),
+                                               {.name = endpoint.name, .node = target, .needs_start = needs_start},
+                                               last_launch != 0, cluster.config.own_node));
   HELIUM_ASSIGN(const state::WorkLock record_lock, lock_assignment_record(cluster, endpoint.name));
   HELIUM_ASSIGN(const state::ClusterLock lock, cluster.take_lock());
   HELIUM_TRY(cluster.load(endpoint.tenant));
   HELIUM_ASSIGN(endpoint, find_endpoint(cluster, endpoint.name));
   endpoint.node = target;
   HELIUM_TRY(stage_endpoint(cluster, endpoint));
-  cluster.stage(assignment_document({.name = endpoint.name,
-                                     .tenant = to_string(endpoint.tenant),
-                                     .timeline = to_string(endpoint.timeline),
-                                     .node = target,
-                                     .first_start = number + 1,
-                                     .last_start = number,
-                                     .needs_start = needs_start}));
+  moved.tenant = to_string(endpoint.tenant);
+  moved.timeline = to_string(endpoint.timeline);
+  cluster.stage(assignment_document(moved));
   HELIUM_TRY(cluster.store());
   publish_routes(cluster, {endpoint.tenant, endpoint.timeline});
   return {};
