@@ -22,22 +22,22 @@ HELIUM_FIELDS(S3Access, endpoint, region, keys_file, ca_file)
 
 namespace helium::state {
 
+#define HELIUM_SETTING_KEY(type, member, ...) , member
+#define HELIUM_FIELDS_AND_SETTINGS(...) HELIUM_FIELDS(__VA_ARGS__)
+
 HELIUM_REQUIRED_FIELDS(FrontPorts, port, http_port, host, are_chosen)
-HELIUM_FIELDS(ControlConfig, listen, recovery_seconds, projects_max, branches_max, endpoints_max, allow_plain_http,
-              replaces_safekeepers, jwks_networks, webhook_networks)
-HELIUM_FIELDS(ProxyConfig, listen, domain, tls_cert, tls_key, allow_superusers, https_port, load_balancers,
-              local_networks, public_address)
-HELIUM_FIELDS(IsolationConfig, enabled, disk_bytes, lag_limit_bytes)
-HELIUM_FIELDS(PostgresDefaults, settings, extensions, superuser)
-HELIUM_FIELDS(ComputeLimitsConfig, enabled, cgroup, memory_bytes, units_max, frozen_seconds)
+HELIUM_FIELDS_AND_SETTINGS(ControlConfig, listen HELIUM_CONTROL_SETTINGS(HELIUM_SETTING_KEY))
+HELIUM_FIELDS_AND_SETTINGS(ProxyConfig, listen HELIUM_PROXY_SETTINGS(HELIUM_SETTING_KEY))
+HELIUM_FIELDS_AND_SETTINGS(IsolationConfig, enabled HELIUM_SANDBOX_SETTINGS(HELIUM_SETTING_KEY))
+HELIUM_FIELDS_AND_SETTINGS(PostgresDefaults, settings HELIUM_POSTGRES_SETTINGS(HELIUM_SETTING_KEY))
+HELIUM_FIELDS_AND_SETTINGS(ComputeLimitsConfig HELIUM_COMPUTE_SETTINGS(HELIUM_SETTING_KEY))
 HELIUM_REQUIRED_FIELDS(BrokerConfig, port, http_port, advertised)
 HELIUM_REQUIRED_FIELDS(SafekeeperAddress, host, pg_port, http_port)
 HELIUM_FIELDS(SafekeeperConfig, id, pg_port, http_port, advertised, role, node)
 HELIUM_FIELDS(PageserverConfig, id, port, http_port, advertised, disk_budget, memory_budget, job_budget, node)
-HELIUM_FIELDS(ClusterConfig, cluster_id, host, storage_broker, pageservers, last_pageserver_id, safekeepers,
-              endpoint_port, pg_distrib_dir, auth, pgpass, check_redo, object_store, s3, keep_wal_mb, evict_idle_after,
-              wal_upload_interval, disk_reserve_bytes, temp_limit_bytes, saved_cache_budget_bytes, control, proxy,
-              postgres, compute_limits, isolation, nodes, last_node_id, cluster_version, revision)
+HELIUM_FIELDS_AND_SETTINGS(ClusterConfig, cluster_id, host, storage_broker, pageservers, last_pageserver_id,
+                           safekeepers, auth, object_store, s3, control, proxy, postgres, compute_limits, isolation,
+                           nodes, last_node_id, cluster_version, revision HELIUM_CLUSTER_SETTINGS(HELIUM_SETTING_KEY))
 
 namespace {
 

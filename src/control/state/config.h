@@ -27,6 +27,7 @@
 #include "control/state/nodes.h"
 #include "control/state/project.h"
 #include "control/state/tenants/shared_list.h"
+#include "control/state/settings/declarations.h"
 
 namespace helium::state {
 
@@ -167,56 +168,33 @@ struct FrontPorts {
 
 struct ControlConfig {
   FrontPorts listen{7480, 7481};
-  // How long a project or branch that was deleted through the API stays recoverable before its data is purged.
-  uint32_t recovery_seconds = 7 * 86400;
-  // Limits that the API enforces. branches_max and endpoints_max apply per project.
-  uint32_t projects_max = 1000, branches_max = 10'000, endpoints_max = 2000;
-  bool allow_plain_http = false;     // Whether the API accepts requests without TLS from other machines.
-  bool replaces_safekeepers = true;  // Whether a safekeeper that has lost WAL is replaced automatically.
-  // The address ranges from which a JWKS may be fetched although they are not public, and without TLS.
-  std::vector<std::string> jwks_networks{};
-  std::vector<std::string> webhook_networks{};  // The same for the receivers of webhooks.
+  HELIUM_CONTROL_SETTINGS(HELIUM_SETTING_MEMBER)
   friend bool operator==(const ControlConfig&, const ControlConfig&) = default;
 };
 
 struct ProxyConfig {
   FrontPorts listen{4432, 4433};
-  std::string domain = "helium.localhost";  // An endpoint's host name is ID.DOMAIN.
-  std::string tls_cert, tls_key;            // If empty, the proxy generates its own certificate.
-  bool allow_superusers = false;            // Whether superusers other than cloud_admin may log in through the proxy.
-  uint16_t https_port = 0;                  // A second port for clients that cannot choose one, or 0.
-  std::vector<std::string> load_balancers;  // The addresses, networks and ranges that send a PROXY header.
-  // The addresses, networks and ranges that may use PostgreSQL's protocol without TLS, as loopback addresses may.
-  std::vector<std::string> local_networks{};
-  std::string public_address{};  // If set, connection strings contain this HOST or HOST:PORT instead of ID.DOMAIN.
+  HELIUM_PROXY_SETTINGS(HELIUM_SETTING_MEMBER)
   friend bool operator==(const ProxyConfig&, const ProxyConfig&) = default;
 };
 
 // What applies to the PostgreSQL of every project (control/core/endpoints/inherited_settings.h).
 struct PostgresDefaults {
   std::map<std::string, std::string> settings;  // Names are in lower case.
-  // The extensions that ordinary roles may create besides the trusted ones. "default" stands for a built-in list.
-  std::vector<std::string> extensions{"default"};
-  bool superuser = false;  // Whether the owners of a project that has no setting of its own are superusers.
+  HELIUM_POSTGRES_SETTINGS(HELIUM_SETTING_MEMBER)
   friend bool operator==(const PostgresDefaults&, const PostgresDefaults&) = default;
 };
 
 // Whether and how compute units limit endpoints (docs/operations/compute-units.md).
 struct ComputeLimitsConfig {
-  bool enabled = false;
-  std::string cgroup = "/";   // Helium creates its cgroups below this one.
-  uint64_t memory_bytes = 0;  // The memory for all endpoints of each machine. 0 derives it from the machine.
-  uint32_t units_max = 2;     // The largest size in compute units that the API accepts for an endpoint.
-  // How long an idle endpoint stays frozen before it is stopped. With 0, idle endpoints are stopped at once.
-  uint32_t frozen_seconds = 3600;
+  HELIUM_COMPUTE_SETTINGS(HELIUM_SETTING_MEMBER)
   friend bool operator==(const ComputeLimitsConfig&, const ComputeLimitsConfig&) = default;
 };
 
 // Whether each endpoint has a sandbox (docs/operations/isolation.md). It needs compute limits and authentication.
 struct IsolationConfig {
   bool enabled = false;
-  uint64_t disk_bytes = uint64_t{4} << 30;        // The disk of an endpoint, for each compute unit of its maximum size.
-  uint64_t lag_limit_bytes = uint64_t{16} << 30;  // The safekeepers' option --lag-limit-bytes.
+  HELIUM_SANDBOX_SETTINGS(HELIUM_SETTING_MEMBER)
   friend bool operator==(const IsolationConfig&, const IsolationConfig&) = default;
 };
 
@@ -231,28 +209,12 @@ struct ClusterConfig {
   // tenant by its pageserver id.
   uint64_t last_pageserver_id = 1;
   std::vector<SafekeeperConfig> safekeepers;
-  uint16_t endpoint_port = 55432;  // The port of the first endpoint. Its HTTP port is the next one.
-  std::string pg_distrib_dir;      // The directory that holds vNN/bin/postgres. Empty for Debian's directories.
+  HELIUM_CLUSTER_SETTINGS(HELIUM_SETTING_MEMBER)
   // Whether the cluster's processes require authentication (docs/operations/security.md).
   bool auth = false;
-  bool pgpass = false;      // Whether starting an endpoint adds cloud_admin's password to the user's password file.
-  bool check_redo = false;  // Whether the pageserver compares its redo with PostgreSQL's page images.
   // A directory, s3://BUCKET/PREFIX, or "none". Empty means object_store in the cluster directory.
   std::string object_store;
   S3Access s3;
-  // The values of the safekeepers' options --keep-wal-mb and --evict-idle-after (in seconds). If unset, the
-  // safekeepers' defaults apply.
-  std::optional<uint64_t> keep_wal_mb, evict_idle_after;
-  // The seconds within which committed WAL must reach the object store, from 1 to 86400. If unset, it is 60.
-  std::optional<uint64_t> wal_upload_interval;
-  // The free disk space that is kept for the safekeepers and the control plane (disk_reserve.h). If unset, it is
-  // derived from the size of the disk.
-  std::optional<uint64_t> disk_reserve_bytes;
-  // The limit on temporary files for endpoints that have no limit of their own. If unset, it is derived from the disk
-  // space.
-  std::optional<uint64_t> temp_limit_bytes;
-  // The limit for the saved caches of all stopped endpoints of a machine. If unset, it is derived from the disk's size.
-  std::optional<uint64_t> saved_cache_budget_bytes{};
   ControlConfig control;
   ProxyConfig proxy;
   PostgresDefaults postgres;

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include <algorithm>
 #include <charconv>
 #include <filesystem>
 #include <sstream>
@@ -170,6 +171,7 @@ std::vector<Setting> make_settings() {
   const Codec<uint64_t> size_or_zero{
       [](const std::string& value) { return value.empty() ? Result<uint64_t>(0) : parse_size(value); },
       [](uint64_t bytes) { return bytes == 0 ? "" : format_exact_size(bytes); }};
+  const Codec<uint64_t> sandbox_disk{parse_sandbox_disk, format_exact_size};
   const auto count = optional_codec(number_codec<uint64_t>(0, UINT32_MAX));
   const Codec<std::vector<std::string>> networks{
       parse_networks, [](const std::vector<std::string>& list) { return fmt::format("{}", fmt::join(list, ",")); }};
@@ -177,94 +179,22 @@ std::vector<Setting> make_settings() {
                                                      return list.empty() ? "none" : networks.format(list);
                                                    }};
 #define FIELD(member) [](auto& config) -> auto& { return config.member; }
-  return {
+  // These settings are not simply one member of the configuration's own structs.
+  std::vector<Setting> settings{
       make_setting("api-host", kApiRestart, text, FIELD(control.listen.host),
                    "Address on which the API listens. Use 0.0.0.0 to accept connections from other machines."),
       port_setting("api-port", kApiRestart, FIELD(control.listen),
                    "Port of the API. The next port serves its status and metrics."),
-      make_setting("api-allow-plain-http", kImmediate, flag, FIELD(control.allow_plain_http),
-                   "Accept API requests without TLS from other machines."),
       make_setting("proxy-host", kProxyRestart, text, FIELD(proxy.listen.host),
                    "Address on which the proxy listens. Use 0.0.0.0 to accept connections from other machines."),
       port_setting("proxy-port", kProxyRestart, FIELD(proxy.listen),
                    "Port of the proxy. The next port serves its status and metrics."),
-      make_setting("https-port", kProxyRestart, number_codec<uint16_t>(0, 65535), FIELD(proxy.https_port),
-                   "A second port of the proxy, or 0 for none. Neon's serverless driver connects to port 443."),
-      make_setting("load-balancers", kProxyRestart, networks, FIELD(proxy.load_balancers),
-                   "Networks whose connections begin with a header of the PROXY protocol."),
-      make_setting("local-networks", kProxyRestart, networks, FIELD(proxy.local_networks),
-                   "Networks that may connect to the proxy without TLS, as loopback addresses may."),
-      make_setting("public-address", kProxyRestart, text_codec(parse_public_address), FIELD(proxy.public_address),
-                   "HOST or HOST:PORT that connection strings have instead of an endpoint's host name."),
-      make_setting("domain", kProxyRestart, text, FIELD(proxy.domain),
-                   "DNS domain of the endpoints. The host name of an endpoint is ID.DOMAIN."),
-      make_setting("tls-cert", kProxyRestart, path, FIELD(proxy.tls_cert),
-                   "Path of the proxy's TLS certificate for *.DOMAIN. Default: one that the proxy generates."),
-      make_setting("tls-key", kProxyRestart, path, FIELD(proxy.tls_key),
-                   "Path of the private key of that certificate."),
-      make_setting("allow-superusers", kProxyRestart, flag, FIELD(proxy.allow_superusers),
-                   "Let superusers other than cloud_admin log in through the proxy."),
-      make_setting("projects-max", kImmediate, limit, FIELD(control.projects_max), "Maximum number of projects."),
-      make_setting("branches-max", kImmediate, limit, FIELD(control.branches_max),
-                   "Maximum number of branches and snapshots in a project."),
-      make_setting("endpoints-max", kImmediate, limit, FIELD(control.endpoints_max),
-                   "Maximum number of endpoints in a project."),
-      make_setting("recovery-period", kImmediate, period, FIELD(control.recovery_seconds),
-                   "How long a deleted branch or project can be recovered."),
-      make_setting("replaces-safekeepers", kImmediate, flag, FIELD(control.replaces_safekeepers),
-                   "Replace a safekeeper that has lost WAL automatically."),
-      make_setting("jwks-networks", kImmediate, networks, FIELD(control.jwks_networks),
-                   "Private networks from which a JWKS may be fetched, also without TLS."),
-      make_setting("webhook-networks", kImmediate, networks, FIELD(control.webhook_networks),
-                   "Private networks to which webhooks may be sent, also without TLS."),
-      make_setting("endpoint-port", kImmediate, number_codec<uint16_t>(1, 65534), FIELD(endpoint_port),
-                   "Lowest port for endpoints that have their own pair of TCP ports."),
-      make_setting("pgpass", kEndpointRestart, flag, FIELD(pgpass), "Write the password of cloud_admin to ~/.pgpass."),
-      make_setting("saved-cache-budget", kImmediate, size, FIELD(saved_cache_budget_bytes),
-                   "Disk space for the caches of stopped endpoints. Default: 25 % of the disk."),
-      make_setting("temp-limit", kEndpointRestart, size, FIELD(temp_limit_bytes),
-                   "Disk space for each endpoint's temporary files, such as 10GB. Default: 25 % of the free space."),
-      make_setting("extensions", kEndpointRestart, extensions, FIELD(postgres.extensions),
-                   "Extensions that ordinary roles may create besides the trusted ones."),
-      make_setting("superuser", kEndpointRestart, flag, FIELD(postgres.superuser),
-                   "Make the owners of all projects superusers, unless a project has its own setting. They can then "
-                   "run programs on the server. Without sandboxes, they can reach all projects."),
-      make_setting("compute-limits", kEndpointRestart, flag, FIELD(compute_limits.enabled),
-                   "Limit the processor time and memory of each endpoint to its compute units. Needs root."),
-      make_setting("compute-cgroup", kEndpointRestart, text_codec(parse_cgroup), FIELD(compute_limits.cgroup),
-                   "The cgroup below which Helium creates those of the endpoints."),
-      make_setting("compute-memory", kImmediate, size_or_zero, FIELD(compute_limits.memory_bytes),
-                   "Memory for all endpoints of a machine. Default: 75 % of the machine."),
-      make_setting("compute-units-max", kImmediate, number_codec<uint32_t>(1, 1024), FIELD(compute_limits.units_max),
-                   "Largest size of an endpoint, in compute units."),
-      make_setting("compute-frozen-seconds", kImmediate, number_codec<uint32_t>(0, 86400),
-                   FIELD(compute_limits.frozen_seconds),
-                   "How long an idle endpoint stays frozen before it is stopped."),
-      make_setting("sandbox-disk", kEndpointRestart, Codec<uint64_t>{parse_sandbox_disk, format_exact_size},
-                   FIELD(isolation.disk_bytes), "Size of the disk of a sandbox, for each compute unit."),
-      make_setting("sandbox-lag-limit", kClusterRestart, size_or_zero, FIELD(isolation.lag_limit_bytes),
-                   "With sandboxes, the lag of the pageserver at which the safekeepers slow a branch."),
       budget_setting("disk-budget", &PageserverConfig::disk_budget,
                      "Maximum size of the layer files on a pageserver's disk, such as 100GB. Default: no limit."),
       budget_setting("memory-budget", &PageserverConfig::memory_budget,
                      "Memory of a pageserver for WAL that is not yet in layer files. Default: 1GB."),
       budget_setting("job-budget", &PageserverConfig::job_budget,
                      "What the compaction of a pageserver may write per second, or 0 for no limit. Default: 256MB."),
-      make_setting("check-redo", kPageserverRestart, flag, FIELD(check_redo),
-                   "Make the pageserver compare its WAL replay with the page images of wal_consistency_checking."),
-      make_setting("pg-distrib-dir", kImmediate, path, FIELD(pg_distrib_dir),
-                   "Directory with your own PostgreSQL builds, as vNN/bin/postgres. It is searched first."),
-      make_setting("disk-reserve", kClusterRestart, size, FIELD(disk_reserve_bytes),
-                   "Free disk space reserved for the safekeepers and the control plane, such as 5GB. Default: 20 % of"
-                   " the disk, but at most 1GB."),
-      make_setting("wal-upload-interval", kClusterRestart, optional_codec(number_codec<uint64_t>(1, 86400)),
-                   FIELD(wal_upload_interval),
-                   "Seconds within which committed WAL reaches the object store. The loss of the machine can cost the"
-                   " commits of this period. Default: 60."),
-      make_setting("keep-wal-mb", kClusterRestart, count, FIELD(keep_wal_mb),
-                   "Megabytes of uploaded WAL that a safekeeper keeps for lagging readers. Default: 1024."),
-      make_setting("evict-idle-after", kClusterRestart, count, FIELD(evict_idle_after),
-                   "Seconds after which an unused branch leaves the safekeepers' memory and disks. Default: 900."),
       make_setting("s3-endpoint", kClusterRestart, optional_text, FIELD(s3.endpoint),
                    "URL of the S3 server: https://HOST[:PORT] or http://HOST[:PORT]."),
       make_setting("s3-region", kClusterRestart, optional_text, FIELD(s3.region),
@@ -275,7 +205,25 @@ std::vector<Setting> make_settings() {
       make_setting("s3-ca-file", kClusterRestart, path, FIELD(s3.ca_file),
                    "CA certificates (PEM file) to trust instead of the system's."),
   };
+#define ADD(type, member, initial, name, effect, codec, description) \
+  settings.push_back(                                                \
+      make_setting(name, effect, codec, [part](auto& config) -> auto& { return part(config).member; }, description));
+#define ADD_ALL(list, place)                                       \
+  {                                                                \
+    const auto part = [](auto& config) -> auto& { return place; }; \
+    list(ADD)                                                      \
+  }
+  ADD_ALL(HELIUM_PROXY_SETTINGS, config.proxy)
+  ADD_ALL(HELIUM_CONTROL_SETTINGS, config.control)
+  ADD_ALL(HELIUM_POSTGRES_SETTINGS, config.postgres)
+  ADD_ALL(HELIUM_COMPUTE_SETTINGS, config.compute_limits)
+  ADD_ALL(HELIUM_SANDBOX_SETTINGS, config.isolation)
+  ADD_ALL(HELIUM_CLUSTER_SETTINGS, config)
+#undef ADD_ALL
+#undef ADD
 #undef FIELD
+  std::ranges::sort(settings, {}, &Setting::name);
+  return settings;
 }
 
 }  // namespace
