@@ -43,6 +43,8 @@ Result<Assignment> prepare_move(const AssignmentHost& host, Assignment fresh, bo
 Status end_uncovered_compute(const AssignmentHost& host, state::NodeId node, const node::ListedCompute& listed) {
   const bool keeps_files = host.home == node;
   if (keeps_files && listed.is_ended && !listed.is_running) return {};
+  // To a former leader, the computes of its successor look uncovered. The commit proves that this is the leader.
+  HELIUM_TRY(host.reserve_start_number());
   // The node refuses the order if it has got a later one.
   return send_end(host, node, listed.start_number, !keeps_files);
 }
