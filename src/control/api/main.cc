@@ -24,6 +24,8 @@ int main(int argc, char** argv) {
   helium::block_stop_signals();
   helium::raise_descriptor_limit();
   helium::limit_free_heap_memory();
+  // Work moves between many threads, so each further heap would grow to the size of the largest task.
+  ::mallopt(M_ARENA_MAX, 2);
   ::umask(0077);
   const rlimit none{0, 0};  // Disable core files, which would contain passwords.
   ::setrlimit(RLIMIT_CORE, &none);

@@ -119,8 +119,8 @@ Status admit_operation(const state::Cluster& cluster, const Operation& operation
 }
 
 Status check_point_limit(const state::Cluster& cluster, const TenantId& tenant) {
-  const auto counts = [](const Endpoint& each) { return each.is_point_in_time && !is_job_endpoint(each); };
-  if (std::ranges::count_if(endpoints_on(cluster, {tenant, {}}), counts) < kPointsPerProject) return {};
+  const auto counts = [&](const Endpoint& each) { return each.tenant == tenant && !is_job_endpoint(each); };
+  if (std::ranges::count_if(point_in_time_endpoints(cluster), counts) < kPointsPerProject) return {};
   return fail(kNotAllowed,
               fmt::format("the project has reached its limit of {} point-in-time endpoints", kPointsPerProject),
               fmt::format("Try again later. Each one is removed {} seconds after its last use.", kPointIdleSeconds));

@@ -194,9 +194,9 @@ void read_endpoint_options(const Input& input, const Input& pg_settings, control
 void plan_endpoint(Call& call, control::Operation& operation, const state::TimelineConfig& timeline,
                    const Input& input) {
   const bool is_primary = input["type"].one_of({"read_write", "read_only"}) == "read_write";
-  const std::vector<control::Endpoint> all = control::endpoints_on(call.cluster, {operation.tenant, {}});
-  if (is_primary &&
-      (control::primary_among(all, timeline.id) || !operation.holds.insert("primary of " + timeline.branch.id).second))
+  const std::vector<control::Endpoint> others = control::endpoints_on(call.cluster, {operation.tenant, timeline.id});
+  if (is_primary && (control::primary_among(others, timeline.id) ||
+                     !operation.holds.insert("primary of " + timeline.branch.id).second))
     reject_request(control::kObjectConflict, "a read_write endpoint already exists on this branch");
   check_restricted_endpoints(call, operation, timeline);
 

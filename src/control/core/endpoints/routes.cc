@@ -164,19 +164,34 @@ bool publish_tenant(const state::Cluster& cluster, const state::TenantConfig& te
   return is_complete;
 }
 
+// Returns the only timeline whose routes depend on the document. An invalid id stands for all of its tenant.
+TimelineId timeline_routed_by(const state::Cluster& cluster, const state::Document& document) {
+  if (document.kind == state::kTimelineKind)
+    return parse_timeline_id(document.id.substr(document.id.find('/') + 1)).value_or(TimelineId());
+  if (document.kind == kAssignmentKind || (document.kind == state::kEndpointKind && !document.body.empty()))
+    return find_endpoint(cluster, document.id).value_or(Endpoint()).timeline;
+  if (document.kind != kOpenOperationKind) return {};
+  const Result<Operation> operation = load_operation(cluster, document.id);
+  if (!operation || std::ranges::count(operation->steps, StepKind::kSwap, &Step::kind) > 0) return {};
+  return cluster.state().find_branch(operation->branch_id).value_or(TenantTimelineId()).timeline;
+}
+
 }  // namespace
 
 void remove_route(const state::Cluster& cluster, const std::string& id) {
   ::unlink((routes_dir(cluster) / (id + ".json")).c_str());
 }
 
-void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
+bool publish_routes(const state::Cluster& cluster, const TenantTimelineId& id) {
   const state::TimelineConfig* timeline = cluster.config.find_timeline(id);
-  if (!timeline || !has_routes(cluster)) return;
+  if (!timeline || !has_routes(cluster)) return true;
   const state::TenantConfig& tenant = *cluster.config.find_tenant(id.tenant);
   const PendingWork pending = pending_work_of(cluster, id.tenant);
+  bool is_complete = true;
   for (; timeline != nullptr; timeline = state::predecessor_of(tenant, *timeline))
-    publish_timeline(cluster, tenant, *timeline, endpoints_on(cluster, {tenant.id, timeline->id}), pending);
+    is_complete &=
+        publish_timeline(cluster, tenant, *timeline, endpoints_on(cluster, {tenant.id, timeline->id}), pending);
+  return is_complete;
 }
 
 void publish_operation(const state::Cluster& cluster, const Operation& operation) {
@@ -234,14 +249,17 @@ Status publish_changed_routes(const state::Cluster& cluster, state::Revision& si
                 cluster.state().records().changes_since(
                     since, {state::kTenantKind, state::kTimelineKind, state::kEndpointKind, kOpenOperationKind,
                             kAssignmentKind, kJwksKind, kJwksKeysKind, kDataApiKind}));
-  std::set<std::string> owners, ids;
+  std::set<TenantTimelineId> changed;
   for (const std::vector<state::Document>* documents : {&changes.removed, &changes.written}) {
-    for (const state::Document& document : *documents) owners.insert(document.owner);
+    for (const state::Document& document : *documents) {
+      const TenantId tenant = parse_tenant_id(document.owner).value_or(TenantId());
+      if (!changed.contains({tenant, {}})) changed.insert({tenant, timeline_routed_by(cluster, document)});
+    }
   }
   bool is_complete = true;
-  for (const std::string& owner : owners) {
-    if (const state::TenantConfig* tenant = cluster.config.find_tenant(parse_tenant_id(owner).value_or(TenantId())))
-      is_complete &= publish_tenant(cluster, *tenant, ids);
+  for (const TenantTimelineId& id : changed) {
+    if (!id.timeline.is_valid()) is_complete &= publish_project_routes(cluster, id.tenant);
+    if (!changed.contains({id.tenant, {}})) is_complete &= publish_routes(cluster, id);
   }
   if (is_complete) since = changes.revision;
   return {};

@@ -16,7 +16,8 @@ namespace helium::control {
 // Updates the routes and registrations that a commit affects. Meant to be installed as Cluster::on_change.
 void publish_changes(const state::Cluster& cluster, const state::StateChanges& changes);
 // Updates the routes of the timeline's branch and of its endpoints.
-void publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);
+// Returns false if a route could not be written.
+bool publish_routes(const state::Cluster& cluster, const TenantTimelineId& id);
 // Updates the routes that depend on the operation's remaining steps (pending_work.h). Call when the operation has been
 // stored for the first time, and when it has ended.
 void publish_operation(const state::Cluster& cluster, const Operation& operation);

@@ -9,6 +9,7 @@ constexpr size_t kIdleClustersMax = 32;
 // Each Cluster has a connection to SQLite, with its descriptors and its page cache.
 constexpr std::chrono::seconds kIdleClusterLifetime{30};
 constexpr size_t kUnsharedMax = 128;  // Tenants and timelines.
+constexpr Revision kRevisionsBehindMax = 32;
 
 }  // namespace
 
@@ -24,9 +25,12 @@ Result<std::shared_ptr<Cluster>> ClusterPool::borrow() {
   }
   // The tests set this failpoint. Their few tenants would otherwise rarely be shared.
   const size_t unshared_max = failpoint_is_set(Failpoint::kCheckState) ? 0 : kUnsharedMax;
-  if (!cluster->has_state() || cluster->config.tenants.unshared_count() > unshared_max)
+  // An object that has been idle for long would otherwise get its own copy of everything that has changed since.
+  if (!cluster->has_state() || cluster->state().loaded_revision() + kRevisionsBehindMax < latest_revision_ ||
+      cluster->config.tenants.unshared_count() > unshared_max)
     HELIUM_TRY(share_tenants(*cluster));
   HELIUM_TRY(cluster->refresh());
+  latest_revision_ = cluster->state().loaded_revision();
   return std::shared_ptr<Cluster>(cluster.release(),
                                   [this](Cluster* used) { release(std::unique_ptr<Cluster>(used)); });
 }

@@ -3,6 +3,7 @@
 
 #pragma once
 
+#include <atomic>
 #include <deque>
 
 #include "common/base/threads/mutex.h"
@@ -24,6 +25,7 @@ class ClusterPool {
   Status share_tenants(Cluster& cluster);
   void release(std::unique_ptr<Cluster> cluster);
 
+  std::atomic<Revision> latest_revision_ = 0;  // That of the last borrowed object.
   Mutex mutex_, source_mutex_;
   std::deque<Idle> idle_ GUARDED_BY(mutex_);                 // The most recently used one is last.
   std::optional<Cluster> source_ GUARDED_BY(source_mutex_);  // The others take their tenants from this one.
