@@ -147,9 +147,12 @@ def test_a_changed_key_neither_duplicates_a_row_nor_joins_two(fork, source, targ
     assert f.change(source, target).blocked("changed_key", default_choice="source")["object"] == "public.invoice"
 
 
-def test_a_row_of_the_target_does_not_come_to_refer_to_the_row_that_has_reused_a_key(fork):
-    f = fork("""CREATE TABLE kind (code text PRIMARY KEY, name text); INSERT INTO kind VALUES ('a', 'apples');
-                CREATE TABLE item (code text REFERENCES kind ON UPDATE CASCADE)""")
+@pytest.mark.parametrize("partitions, reference", [
+    ("", "kind ON UPDATE CASCADE"), ("", "kind"), ("PARTITION BY LIST (code); CREATE TABLE part PARTITION OF kind DEFAULT", "part ON UPDATE CASCADE")],
+    ids=["cascade", "no-action", "partition"])
+def test_a_row_of_the_target_does_not_come_to_refer_to_the_row_that_has_reused_a_key(fork, partitions, reference):
+    f = fork(f"""CREATE TABLE kind (code text PRIMARY KEY, name text) {partitions}; INSERT INTO kind VALUES ('a', 'apples');
+                 CREATE TABLE item (code text REFERENCES {reference})""")
     f.change("UPDATE kind SET code = 'b'; INSERT INTO kind VALUES ('a', 'axes')")
     f.merge(mode="rehearse")
     f.target.sql("INSERT INTO item VALUES ('a')")

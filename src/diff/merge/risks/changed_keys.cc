@@ -80,9 +80,10 @@ Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeI
 }
 
 constexpr const char* kReferences = R"(
-  SELECT conrelid::regclass, json_agg(attname), confupdtype = 'c'
+  SELECT conrelid::regclass, json_agg(attname)
   FROM pg_constraint JOIN pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey)
-  WHERE confrelid = $1 AND conparentid = 0 GROUP BY conname, 1, 3 ORDER BY conname)";
+  WHERE (confrelid = $1::oid OR pg_partition_root(confrelid) = $1::oid) AND conparentid = 0
+  GROUP BY conname, 1 ORDER BY conname)";
 
 // Takes a row of kReferences. Another unique column shows exactly whether a value has moved, unlike the diff's own key.
 Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table, const Row& reference) {
@@ -95,14 +96,15 @@ Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table
     has_whole_key &= columns[i].role != ColumnRole::kKey || names.contains(columns[i].name);
   }
   const bool is_value = !has_whole_key && !referenced.empty();
-  if (!is_value && (!reference.boolean(2) || table.outcome().writes.updated == 0)) return false;
+  if (!is_value && table.outcome().writes.updated == 0) return false;
   HELIUM_ASSIGN(const std::vector<Row> reused,
                 session.query(is_value ? table.sql().find_values_that_changed_rows(referenced)
                                        : table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
   return !reused.empty();
 }
 
-// The target's new rows would have followed a changed key. Instead they would refer to the row that has reused it.
+// The target's new rows would have followed or prevented a changed key. Instead they would refer to the row that has
+// reused it.
 Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
                                        const StagedTable& table, Outcome& outcome) {
   HELIUM_ASSIGN(const std::vector<Row> referring,
