@@ -302,7 +302,14 @@ Status MergeAttempt::plan_schema() {
   const schema::Scope scope{.tables = summary_.table_filters,
                             .is_merge = true,
                             .is_undo = input_.is_undo && input_.bug != MergeBug::kRevertsPrerequisites};
-  schema_.emplace(job_.comparison, std::move(target), input_.fork, scope, input_.identities);
+  std::optional<schema::Fork> fork = input_.fork;
+  if (fork) {
+    const schema::Catalog& base = job_.comparison.a;
+    HELIUM_TRY(schema::find_uncommitted(session_, schema::unconfirmed_writers(base, target, *fork), fork->open_xids));
+    HELIUM_TRY(job_.base.find_uncommitted(schema::unconfirmed_writers(target, base, *fork), fork->open_xids));
+    if (job_.base.is_missed()) return request_base();
+  }
+  schema_.emplace(job_.comparison, std::move(target), fork, scope, input_.identities);
   HELIUM_ASSIGN(moves_, find_data_moves(job_.diff, *schema_, {input_.base_request_id}));
   migration_ = schema_->migration(migration_options());
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});

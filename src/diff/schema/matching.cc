@@ -11,9 +11,17 @@
 namespace helium::diff::schema {
 namespace {
 
+uint32_t writer_of(const Object& column) {
+  return static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
+}
+
+// It is positive if the transaction began before the fork.
+int32_t age_at(const Fork& fork, uint32_t xid) {
+  return static_cast<int32_t>(static_cast<uint32_t>(fork.next_xid) - xid);
+}
+
 bool is_unchanged_since(const Fork& fork, const Object& column) {
-  const auto xmin = static_cast<uint32_t>(std::strtoul(column.detail("xmin").c_str(), nullptr, 10));
-  return fork.is_linear || static_cast<int32_t>(xmin - static_cast<uint32_t>(fork.next_xid)) < 0;
+  return fork.is_linear || (age_at(fork, writer_of(column)) > 0 && !fork.open_xids.contains(writer_of(column)));
 }
 
 // Parents are matched before their parts.
@@ -166,6 +174,23 @@ std::string name_key(const Object& object) {
 
 std::string address_of(const Object& object) {
   return std::to_string(object.oid) + (object.kind == Kind::kColumn ? ":" + std::to_string(object.number) : "");
+}
+
+std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& other, const Fork& fork) {
+  if (fork.is_linear) return {};
+  std::set<uint32_t> tables, seen{0, 1, 2};  // These three are no transactions (PostgreSQL 18, access/transam.h).
+  for (const Object& each : other.objects) {
+    if (each.kind != Kind::kColumn) continue;
+    if (each.oid < fork.next_oid) tables.insert(each.oid);
+    seen.insert(writer_of(each));
+  }
+  std::vector<uint64_t> writers;
+  for (const Object& each : own.objects) {
+    if (each.kind != Kind::kColumn || !tables.contains(each.oid) || !seen.insert(writer_of(each)).second) continue;
+    if (const int32_t age = age_at(fork, writer_of(each)); age > 0 && static_cast<uint64_t>(age) < fork.next_xid)
+      writers.push_back(fork.next_xid - age);
+  }
+  return writers;
 }
 
 Matching match(const Catalog& a, const Catalog& b, const std::optional<Fork>& fork, const Identities& identities) {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -22,7 +23,13 @@ struct Fork {
   uint32_t next_oid = 0;
   uint64_t next_xid = 0;
   bool is_linear = false;  // One state is an ancestor of the other. The numbers are then not needed.
+  // Transactions below `next_xid` that were open at the fork. It must have those among unconfirmed_writers().
+  std::set<uint32_t> open_xids{};
 };
+
+// Returns the full ids of the transactions that began before the fork and wrote a column of a shared table in `own`,
+// but no column in `other`. Only the server of `other` knows whether they had committed at the fork.
+std::vector<uint64_t> unconfirmed_writers(const Catalog& own, const Catalog& other, const Fork& fork);
 
 // Gives the address in B of objects of A that are younger than the fork, or an empty string if B never had the object.
 using Identities = std::map<std::string, std::string>;

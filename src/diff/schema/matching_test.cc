@@ -36,6 +36,17 @@ TEST(Matching, NumbersFromAfterTheForkMeanNothing) {
   EXPECT_EQ(matching.to_b[column], same_name);
 }
 
+TEST(Matching, AColumnOfATransactionThatWasOpenAtTheForkIsNew) {
+  Catalog a = shop(), b = shop();
+  const ObjectId column = add_column(a, kTable, 3, "x");
+  add_column(b, kTable, 3, "y", /*xmin=*/999);
+  EXPECT_THAT(unconfirmed_writers(a, b, kFork), ElementsAre());
+  EXPECT_THAT(unconfirmed_writers(b, a, kFork), ElementsAre(999));
+  Fork fork = kFork;
+  fork.open_xids = {999};
+  EXPECT_EQ(match(a, b, fork).to_b[column], kNone);
+}
+
 TEST(Matching, AColumnThatWasDroppedAndAddedAgainIsAnotherColumn) {
   Catalog b = shop();
   b.objects[kPrice].number = 3;

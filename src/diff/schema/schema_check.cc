@@ -11,7 +11,7 @@
 namespace helium::diff::schema {
 namespace {
 
-constexpr Fork kSameDatabase{.is_linear = true};
+const Fork kSameDatabase{.is_linear = true};
 
 std::string shown_value(const Catalog& catalog, ObjectId id, const std::string& property) {
   constexpr size_t kMaxBytes = 300;

@@ -1,6 +1,7 @@
 #include "diff/schema/schema_diff.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <future>
@@ -13,15 +14,28 @@
 
 namespace helium::diff::schema {
 
-Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork,
-                                   const Identities& identities) {
+Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork, const Identities& identities) {
   auto other = std::async(std::launch::async, [&] { return read_catalog(b); });
   Comparison comparison;
   HELIUM_ASSIGN(comparison.a, read_catalog(a));
   HELIUM_ASSIGN(comparison.b, other.get());
+  if (fork) {
+    HELIUM_TRY(find_uncommitted(a, unconfirmed_writers(comparison.b, comparison.a, *fork), fork->open_xids));
+    HELIUM_TRY(find_uncommitted(b, unconfirmed_writers(comparison.a, comparison.b, *fork), fork->open_xids));
+  }
   comparison.matching = match(comparison.a, comparison.b, fork, identities);
   mark_rewritten_columns(comparison, fork);
   return comparison;
+}
+
+Status find_uncommitted(Session& session, const std::vector<uint64_t>& xids, std::set<uint32_t>& found) {
+  if (xids.empty()) return {};
+  // The status is NULL for a transaction whose rows have all been frozen.
+  HELIUM_ASSIGN(const std::vector<Row> rows,
+                session.query("SELECT x::xid FROM unnest($1::xid8[]) x WHERE pg_xact_status(x) <> 'committed'",
+                              {fmt::format("{{{}}}", fmt::join(xids, ","))}));
+  for (const Row& row : rows) found.insert(row.oid(0));
+  return {};
 }
 
 Status find_filled_columns(Session& session, Comparison& comparison) {

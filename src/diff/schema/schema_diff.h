@@ -21,8 +21,7 @@
 namespace helium::diff::schema {
 
 // Reads both catalogs at the same time, and matches them.
-Result<Comparison> compare_schemas(Session& a, Session& b, const std::optional<Fork>& fork,
-                                   const Identities& identities);
+Result<Comparison> compare_schemas(Session& a, Session& b, std::optional<Fork> fork, const Identities& identities);
 
 // Finds the new columns that have a default and a value in every row, although they have no attmissingval. That happens
 // with a volatile default, or if the table was rewritten later. A merge gives the default to the target's own rows.
@@ -46,5 +45,9 @@ Result<size_t> write_schema_diff(const Comparison& comparison, const Scope& scop
 
 // Errors: those of the reader.
 Result<Comparison> read_comparison(const DiffReader& reader);
+
+// Adds those of the full transaction ids to `found` that have not committed in the session's state. None of them may be
+// newer than that state. Errors: those of the session.
+Status find_uncommitted(Session& session, const std::vector<uint64_t>& xids, std::set<uint32_t>& found);
 
 }  // namespace helium::diff::schema

@@ -9,7 +9,7 @@
 
 namespace helium::diff::schema::testing {
 
-inline constexpr Fork kFork{.next_oid = 20000, .next_xid = 1000};
+inline const Fork kFork{.next_oid = 20000, .next_xid = 1000};
 
 inline ObjectId add(Catalog& catalog, Object object) {
   catalog.objects.push_back(std::move(object));

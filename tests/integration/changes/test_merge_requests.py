@@ -65,6 +65,19 @@ def test_a_transaction_that_was_open_at_the_fork_counts_as_a_change_of_the_targe
 
 
 @pytest.mark.long
+def test_a_column_whose_creation_was_open_at_the_fork_is_not_the_branchs_new_column(shop, tmp_path):
+    with shop.connect() as connection, connection.transaction():
+        connection.execute("ALTER TABLE product ADD of_target text")
+        shop.sql("CREATE TABLE later ()")
+        dev = shop.child(name="dev")
+    (file := tmp_path / "migration.sql").write_text("ALTER TABLE product ADD of_source text")
+    dev.sql(file.read_text() + "; UPDATE product SET of_source = 'x' WHERE id = 1")
+    assert "rename" not in run(shop, "diff", shop.id, dev.id).stdout.lower()
+    run(shop, "merge", dev.id, "--yes", "--migration", str(file), "--with-rows")
+    assert shop.sql("SELECT ARRAY[of_source, of_target] FROM product WHERE id = 1") == ["x", None]
+
+
+@pytest.mark.long
 def test_repeated_merges_in_both_directions_use_the_right_base(api, shop):
     dev = shop.child(name="dev", expires_at="2100-01-01T00:00:00Z")
     dev.sql("ALTER TABLE product ADD COLUMN color text; UPDATE product SET price = 11 WHERE id = 1")

@@ -10,6 +10,7 @@
 #include "diff/base/queries.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
+#include "diff/schema/schema_diff.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -103,6 +104,14 @@ Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& que
   return checksums_[query] = std::move(checksum);
 }
 
+Status BaseRows::find_uncommitted(const std::vector<uint64_t>& xids, std::set<uint32_t>& found) {
+  if (xids.empty() || !require_base()) return {};
+  if (!session_) {
+    HELIUM_ASSIGN(session_, open_state(connection_));
+  }
+  return schema::find_uncommitted(*session_, xids, found);
+}
+
 Result<std::string> BaseRows::describe_new_rows(Session& target, const std::string& table,
                                                 const std::optional<schema::Fork>& fork) {
   constexpr size_t kBatchSize = 10'000;
@@ -113,19 +122,8 @@ Result<std::string> BaseRows::describe_new_rows(Session& target, const std::stri
   if (!readable) return all_rows;
   const auto next_xid = static_cast<uint32_t>(fork->next_xid);
   std::vector<uint64_t> batch;
-  std::string open_at_fork = "0";
-  const auto look_up = [&]() -> Status {
-    if (!session_) {
-      HELIUM_ASSIGN(session_, open_state(connection_));
-    }
-    // The status is NULL for a transaction whose rows were all frozen before the base.
-    HELIUM_ASSIGN(const std::vector<Row> found,
-                  session_->query("SELECT x::xid FROM unnest($1::xid8[]) x WHERE pg_xact_status(x) <> 'committed'",
-                                  {fmt::format("{{{}}}", fmt::join(batch, ","))}));
-    for (const Row& row : found) open_at_fork += "," + std::to_string(row.oid(0));
-    batch.clear();
-    return {};
-  };
+  std::set<uint32_t> open_at_fork;
+  const auto look_up = [&] { return find_uncommitted(std::exchange(batch, {}), open_at_fork); };
   HELIUM_TRY(target.for_each_row("SELECT DISTINCT xmin FROM " + table, {}, [&](Row& row) {
     const auto age = static_cast<int32_t>(next_xid - row.oid(0));
     if (row.oid(0) >= kFirstNormalXid && age > 0 && static_cast<uint64_t>(age) < fork->next_xid)
@@ -133,7 +131,8 @@ Result<std::string> BaseRows::describe_new_rows(Session& target, const std::stri
     return batch.size() == kBatchSize ? look_up() : Status();
   }));
   HELIUM_TRY(look_up());
-  return fmt::format("(age(t.xmin) <= age('{}'::xid) OR t.xmin = ANY ('{{{}}}'::xid[]))", next_xid, open_at_fork);
+  return fmt::format("(age(t.xmin) <= age('{}'::xid) OR t.xmin = ANY ('{{{}}}'::xid[]))", next_xid,
+                     fmt::join(open_at_fork, ","));
 }
 
 Result<std::multimap<int64_t, schema::ObjectId>> BaseRows::find_tables_with_changed_blocks(

@@ -58,6 +58,9 @@ class BaseRows {
   Result<std::string> describe_new_rows(Session& target, const std::string& table,
                                         const std::optional<schema::Fork>& fork);
 
+  // Calls schema::find_uncommitted() in the base.
+  Status find_uncommitted(const std::vector<uint64_t>& xids, std::set<uint32_t>& found);
+
   // Returns false, and sets is_missed(), if the job names no base.
   bool require_base() { return !(is_missed_ |= connection_.is_null()); }
   // Returns true if a function had to assume a change, because the job names no base.
