@@ -22,6 +22,7 @@
 #include "control/state/keys.h"
 #include "control/state/work_lock.h"
 #include "node/endpoints/old_primaries.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::controller {
 namespace {
@@ -110,7 +111,10 @@ Result<wire::Membership> change_member(state::Cluster& cluster, const Move& move
   return changed;
 }
 
-Status remove_stale_copy(const state::ClusterConfig& config, const Move& move, const TimelineSurvey& survey) {
+Status remove_stale_copy(const state::Cluster& cluster, const Move& move, const TimelineSurvey& survey) {
+  // To a former leader, a member that its successor has added looks stale.
+  HELIUM_TRY(state::etcd::confirm_leadership(cluster.dir()));
+  const state::ClusterConfig& config = cluster.config;
   const state::TimelineConfig* timeline = config.find_timeline(key_of(move));
   if (timeline == nullptr || is_member_of(*timeline, move.from)) return {};
   // The newcomer of an aborted change may be the only one that has seen that change's generation.
@@ -169,7 +173,7 @@ Result<std::optional<wire::Membership>> perform_move(state::Cluster& cluster, co
     case MoveKind::kFailOver: done = control::fail_over_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kMigrate: done = control::migrate_tenant(cluster, move.tenant, move.to, stop); break;
     case MoveKind::kCreateCopy: done = clients::create_missed_timeline(cluster, key_of(move), move.to); break;
-    case MoveKind::kRemoveCopy: done = remove_stale_copy(cluster.config, move, survey.at(key_of(move))); break;
+    case MoveKind::kRemoveCopy: done = remove_stale_copy(cluster, move, survey.at(key_of(move))); break;
     case MoveKind::kDropTenant: done = control::drop_tenant_at(cluster, move.tenant, move.from); break;
     default: break;
   }

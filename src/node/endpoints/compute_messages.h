@@ -47,13 +47,14 @@ struct ComputeOrder {
   int64_t written_since = 0;                  // kRead. An older file is returned as empty. In seconds since 1970.
   bool is_immediate = false;                  // kStop
   bool removes_files = false;                 // kEnd
-  bool retains_roles = false;  // kEnd. The proxy can then still tell a client why the endpoint does not start.
-  bool is_complete = false;    // kList. If false, only running endpoints are listed.
-  bool needs_sandbox = false;  // kStart. A node refuses the order until its configuration says so too.
+  bool retains_roles = false;      // kEnd. The proxy can then still tell a client why the endpoint does not start.
+  bool is_complete = false;        // kList. If false, only running endpoints are listed.
+  bool needs_sandbox = false;      // kStart. A node refuses the order until its configuration says so too.
+  std::optional<int64_t> epoch{};  // That of the sender, if it is an elected leader. See LeaderEpochs.
 };
 HELIUM_FIELDS(ComputeOrder, action, name, start_number, first_start, registration, credentials, system_settings, flags,
               pid, log_offset, method, path, body, timeout_ms, max_bytes, written_since, is_immediate, removes_files,
-              retains_roles, is_complete, needs_sandbox)
+              retains_roles, is_complete, needs_sandbox, epoch)
 
 struct ListedCompute {
   std::string name;

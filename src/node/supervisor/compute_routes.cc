@@ -15,6 +15,7 @@
 #include "node/endpoints/compute_messages.h"
 #include "node/endpoints/saved_assignments.h"
 #include "control/state/tenants/cluster_pool.h"
+#include "node/endpoints/leader_epochs.h"
 
 namespace helium::supervisor {
 namespace {
@@ -26,9 +27,11 @@ class ComputeService {
  public:
   Result<node::ComputeReply> execute(const std::string& body) {
     HELIUM_ASSIGN(const auto order, node::decode_message<node::ComputeOrder>(body));
-    if (order.action == node::ComputeAction::kList) {
+    {
       const MutexLock lock(mutex_);
-      listed_at_ = Clock::now();
+      if (order.epoch && !epochs_.admit(*order.epoch, Clock::now()))
+        return fail(ErrorCode::kUnavailable, "another control node has become the leader", "Try again.");
+      if (order.action == node::ComputeAction::kList) listed_at_ = Clock::now();
     }
     HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, borrow_cluster());
     if (order.action != node::ComputeAction::kStart && order.action != node::ComputeAction::kThaw)
@@ -65,6 +68,7 @@ class ComputeService {
 
   Mutex mutex_;
   Clock::time_point listed_at_ GUARDED_BY(mutex_) = Clock::now();
+  node::LeaderEpochs epochs_ GUARDED_BY(mutex_);
   state::ClusterPool clusters_;
 };
 

@@ -20,6 +20,7 @@
 #include "node/daemons/node_messages.h"
 #include "node/endpoints/compute_host.h"
 #include "node/endpoints/frozen_records.h"
+#include "control/state/etcd/replica.h"
 
 namespace helium::control {
 namespace {
@@ -60,6 +61,11 @@ Result<node::ComputeReply> post_compute_order(const state::NodeConfig& node, con
   return node::decode_compute_reply(*body);
 }
 
+node::ComputeOrder with_epoch(const state::Cluster& cluster, node::ComputeOrder order) {
+  if (const int64_t epoch = state::etcd::shared_epoch(cluster.dir()); epoch != 0) order.epoch = epoch;
+  return order;
+}
+
 bool is_declared_down(const state::Cluster& cluster, state::NodeId node) {
   return load_compute_nodes(cluster)[node].is_down;
 }
@@ -84,9 +90,9 @@ Result<node::ComputeReply> send_compute_order(const state::Cluster& cluster, sta
   // The caller may hold the locks that the endpoint's failover needs, so it must not wait for the whole timeout.
   const auto promise = std::make_shared<std::promise<Result<node::ComputeReply>>>();
   std::future<Result<node::ComputeReply>> reply = promise->get_future();
-  const auto post = [promise, target = *node, address = node::node_agent_address(cluster, *node), order, timeout] {
-    promise->set_value(post_compute_order(target, address, order, timeout));
-  };
+  const auto post = [promise, target = *node, address = node::node_agent_address(cluster, *node),
+                     order = with_epoch(cluster, order),
+                     timeout] { promise->set_value(post_compute_order(target, address, order, timeout)); };
   HELIUM_ASSIGN(std::thread thread, start_thread(post));
   thread.detach();
   while (reply.wait_for(kNodeHealthPoll) != std::future_status::ready) {
@@ -98,7 +104,8 @@ Result<node::ComputeReply> send_compute_order(const state::Cluster& cluster, sta
 Result<node::ComputeReply> list_computes_on(const state::Cluster& cluster, const state::NodeConfig& node,
                                             bool is_complete) {
   return post_compute_order(node, node::node_agent_address(cluster, node),
-                            {.action = node::ComputeAction::kList, .is_complete = is_complete}, kComputeQueryTimeout);
+                            with_epoch(cluster, {.action = node::ComputeAction::kList, .is_complete = is_complete}),
+                            kComputeQueryTimeout);
 }
 
 Status wait_for_compute(const state::Cluster& cluster, const Endpoint& endpoint, const node::LaunchedCompute& compute) {
