@@ -22,9 +22,17 @@ std::string Document::key() const {
 }
 
 std::string encode_changes(const RecordChanges& changes) {
-  nlohmann::json out = changes;
-  out["format_version"] = kChangesFormatVersion;
-  return out.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  const auto dump = [](const nlohmann::json& value) {
+    return value.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+  };
+  nlohmann::json head = RecordChanges{changes.revision, changes.is_complete, changes.last_number, changes.removed};
+  head["format_version"] = kChangesFormatVersion;
+  // The documents are converted one by one. A JSON value of a whole state would take several times its size.
+  std::string text = dump(head);
+  CHECK(text.ends_with(R"("written":[]})"));
+  text.resize(text.size() - 2);
+  for (const Document& document : changes.written) text.append(text.back() == '[' ? "" : ",").append(dump(document));
+  return std::move(text) + "]}";
 }
 
 Result<RecordChanges> decode_changes(std::string_view text) {
