@@ -46,8 +46,12 @@ ClusterConfig sample() {
 TEST(Config, RoundTrip) {
   ClusterConfig config = sample();
   config.remove_tenant(config.tenants[0].id);  // Tenants are stored in control.db.
-  config.control = {{1, 2, "0.0.0.0", true}, 3, 4, 5, 6};
-  config.proxy = {{7, 8}, "db.example", "/cert", "/key"};
+  config.control = {.listen = {1, 2, "0.0.0.0", true},
+                    .projects_max = 4,
+                    .branches_max = 5,
+                    .endpoints_max = 6,
+                    .recovery_seconds = 3};
+  config.proxy = {.listen = {7, 8}, .domain = "db.example", .tls_cert = "/cert", .tls_key = "/key"};
   const Result<ClusterConfig> decoded = decode_config(encode_config(config));
   ASSERT_TRUE(decoded) << decoded.error().message;
   EXPECT_EQ(*decoded, config);
