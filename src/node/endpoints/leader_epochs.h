@@ -19,15 +19,15 @@ class LeaderEpochs {
 
   // Returns false if an order with this epoch must be refused.
   bool admit(int64_t epoch, Time now) {
-    if (epoch < latest_ && now - heard_at_ < kLifetime) return false;
+    if (epoch < latest_ && now - received_at_ < kLifetime) return false;
     latest_ = epoch;
-    heard_at_ = now;
+    received_at_ = now;
     return true;
   }
 
  private:
   int64_t latest_ = 0;
-  Time heard_at_{};
+  Time received_at_{};
 };
 
 }  // namespace helium::node
