@@ -1,6 +1,7 @@
 """Distributes the tests among pytest-xdist's workers, and records the processor time of each test."""
 
 import contextlib
+import gc
 import os
 import pathlib
 
@@ -56,6 +57,7 @@ _counted_seconds = 0
 
 def pytest_collection_finish():
     global _counted_seconds
+    gc.freeze()  # Each full collection would otherwise visit all modules and tests.
     _counted_seconds = _processor_seconds()
 
 

@@ -6,7 +6,7 @@ import ssl
 import subprocess
 import sys
 
-from harness.cluster import INITDB_IMAGES, ROOT, Cluster, HeliumError, wait_until
+from harness.cluster import INITDB_IMAGES, PG_VERSION, ROOT, Cluster, HeliumError, wait_until
 from harness.control_plane import Api
 
 sys.path.append(str(ROOT / "scripts"))
@@ -42,7 +42,7 @@ class NodeCluster(Cluster):
     def copy_initdb_images(self, host, pageserver):
         cache = host.disk / ".helium" / f"pageserver_{pageserver}" / "initdb_cache"
         cache.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for image in INITDB_IMAGES.glob("initdb_*"):
+        for image in INITDB_IMAGES.glob(f"initdb_PostgreSQL_{PG_VERSION}.*"):
             subprocess.run(["cp", "--archive", "--no-clobber", image, cache], check=True)
 
     def run(self, *arguments, check=True, timeout=180, on=None):

@@ -25,8 +25,13 @@ def to_json_schema(node, closed):
 
 
 @functools.cache
+def _document():
+    return yaml.load(FILE.read_text(), yaml.CSafeLoader)
+
+
+@functools.cache
 def description(closed=False):
-    return to_json_schema(yaml.load(FILE.read_text(), yaml.CSafeLoader), closed)
+    return to_json_schema(_document(), closed)
 
 
 @functools.cache
