@@ -68,7 +68,8 @@ def captured_between_hosts(cluster, host):
     """Yields a list that gets the ports and the payload of each TCP packet between this host and another one."""
     addresses, packets, stop = {socket.inet_aton(each.address) for each in cluster.hosts.values()}, [], threading.Event()
     with host.as_client():
-        capture = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_P_ALL))
+        # With a protocol, it would also get the packets of the loopback interface until it is bound (packet(7)).
+        capture = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
     capture.bind(("eth0", ETH_P_ALL))
     capture.settimeout(0.1)
 
