@@ -151,7 +151,8 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
 int run(int argc, char** argv) {
   state::Cluster::on_change = control::write_derived_files;
   state::Cluster::documents_for_changes = control::branch_event_documents;
-  static CommandLine line;  // main() does not destroy it, because it has thousands of parts.
+  // main() exits without static destructors, which saves the time to free all commands and options.
+  static CommandLine line;
   line.app.set_help_flag("-h,--help,--help-all", "Print an overview, or with --help-all this text, and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
