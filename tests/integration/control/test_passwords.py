@@ -8,7 +8,6 @@ import psycopg
 import pytest
 
 from harness.control_plane import Branch
-from harness.cluster import pid_alive, wait_until
 from test_control_failures import interrupt
 
 pytestmark = pytest.mark.own_cluster
@@ -41,13 +40,6 @@ def with_uri(branch, like):
     return branch
 
 
-def wait_for_idle_suspend(branch):
-    """Suspends the endpoint by the agent's own timeout, so that the control plane does not fetch the roles first."""
-    agent = branch.agent_pid()
-    branch.agent("PUT", "/v1/suspend_timeout", {"seconds": 0.05})
-    wait_until(lambda: not pid_alive(agent), 120, "sleep")
-
-
 def test_a_password_set_by_sql_holds_on_branches_and_after_restores(api, main):
     dev = main.child()
     leaked = dev.password
@@ -77,7 +69,7 @@ def test_a_restore_keeps_a_change_that_the_api_has_not_seen(api, main):
     before = lsn_of(dev)
     dev.sql("ALTER ROLE app PASSWORD NULL", user="app", password=role)
     dev.sql(f"ALTER ROLE {OWNER} PASSWORD 'fresh'")
-    wait_for_idle_suspend(dev)
+    dev.wait_for_idle_suspend()
     api.expect_error(412, "GET", f"{dev.path}/roles/{OWNER}/reveal_password")
     api("POST", f"{dev.path}/restore", {"source_branch_id": dev.id, "source_lsn": before,
                                         "preserve_under_name": "broken"})
@@ -127,7 +119,7 @@ def test_a_reset_does_not_take_an_older_password_from_a_suspended_parent(api, ma
     parent = main.child()
     child = parent.child()
     parent.sql(f"ALTER ROLE {OWNER} PASSWORD 'older'")
-    wait_for_idle_suspend(parent)
+    parent.wait_for_idle_suspend()
     child.sql(f"ALTER ROLE {OWNER} PASSWORD 'newer'")
     api("GET", f"{child.path}/roles")
     api("POST", f"{child.path}/restore", {"source_branch_id": parent.id})

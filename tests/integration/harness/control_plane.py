@@ -1,19 +1,21 @@
 """A cluster with helium_control, and a client that validates each API response against Neon's OpenAPI description
 and our own (openapi.py)."""
 
+import contextlib
 import functools
 import json
 import pathlib
 import re
 import subprocess
 import urllib.parse
+from http.client import HTTPException
 
 import psycopg
 import pytest
 import yaml
 
 from harness import openapi
-from harness.cluster import BIN, ROOT, Cluster, agent_http, cache_initdb_images, link_cached_initdb_images, wait_until
+from harness.cluster import BIN, ROOT, Cluster, agent_http, cache_initdb_images, link_cached_initdb_images, pid_alive, wait_until
 
 
 @functools.cache
@@ -139,6 +141,17 @@ class Branch:
     def agent(self, method, path, body=None):
         """Sends a request to the endpoint's agent."""
         return agent_http(method, self.dir, path, body)
+
+    def send_suspend_timeout(self, seconds):
+        """Gives the running agent a timeout that may be shorter than the API allows. Repeat the call while you wait for its
+        effect, because the controller sends the stored timeout again some time after each change of the project."""
+        with contextlib.suppress(OSError, HTTPException):  # The agent may exit before it responds.
+            self.agent("PUT", "/v1/suspend_timeout", {"seconds": seconds})
+
+    def wait_for_idle_suspend(self, what="sleep"):
+        """Suspends the running endpoint by the agent's own timeout, so that the control plane takes no part."""
+        agent = self.agent_pid()
+        wait_until(lambda: not pid_alive(agent) or self.send_suspend_timeout(0.04), 120, what, interval=0.05)
 
     def admin(self, dbname="neondb", **options):
         """Connects to the running endpoint as the administrator, through its Unix socket."""

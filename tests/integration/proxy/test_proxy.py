@@ -33,16 +33,9 @@ def starts(branch):
     return (branch.dir / "compute.log").read_text().count("compute_ctl started")
 
 
-def set_suspend_timeout(branch, seconds=0.04):
-    with contextlib.suppress(ConnectionError, HTTPException):  # the agent may exit before it responds
-        branch.agent("PUT", "/v1/suspend_timeout", {"seconds": seconds})
-
-
 def wait_for_idle_suspend(branch):
     branch.sql("SELECT 1")
-    agent = branch.agent_pid()
-    set_suspend_timeout(branch)
-    wait_until(lambda: not pid_alive(agent), 120, "sleep", interval=0.01)
+    branch.wait_for_idle_suspend()
 
 
 def client_at_challenge(branch, role=OWNER, source="127.0.0.1"):
@@ -202,9 +195,9 @@ def test_a_writer_that_races_with_suspend_always_learns_the_outcome(api, main, s
         with main.connect() as connection:
             assert connection.execute(f"SELECT ARRAY(TABLE {table} ORDER BY n)").fetchone()[0] == acknowledged
             before = starts(main)
-            set_suspend_timeout(main, 0.02)
             with pytest.raises(psycopg.OperationalError):
                 for turn in range(10_000):
+                    main.send_suspend_timeout(0.02)
                     number += 1
                     connection.execute(f"INSERT INTO {table} VALUES ({number})")
                     acknowledged.append(number)
@@ -465,11 +458,11 @@ def test_a_frozen_proxy_keeps_an_endpoint_awake_and_a_dead_one_does_not(api, mai
         agent = main.agent_pid()
         os.kill(api.cluster.pid("proxy"), signal.SIGSTOP)
         try:
-            set_suspend_timeout(main, 1)
-            wait_until(lambda: main.agent("GET", "/v1/activity")["keeps_awake"] == ["client of the proxy"], 120, interval=0.02)
+            wait_until(lambda: main.send_suspend_timeout(1) or main.agent("GET", "/v1/activity")["keeps_awake"] == ["client of the proxy"],
+                       120, interval=0.02)
         finally:
             api.cluster.restart("proxy")
-    wait_until(lambda: not pid_alive(agent), 120, "sleep")
+    wait_until(lambda: not pid_alive(agent) or main.send_suspend_timeout(1), 120, "sleep")
 
 
 @pytest.mark.parametrize("daemons", [["pageserver"], ["sk1", "sk2"]], ids=["pageserver", "safekeepers"])

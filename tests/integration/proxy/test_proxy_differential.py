@@ -14,9 +14,9 @@ import time
 import pytest
 
 from harness.control_plane import ControlPlaneCluster, as_admin
-from harness.cluster import PG_DISTRIB_DIR, pid_alive, wait_until
+from harness.cluster import PG_DISTRIB_DIR, wait_until
 from harness.proxy_support import SSL_REQUEST, Client, Refused, message, tls_context
-from test_proxy import OWNER, proxy_with, set_suspend_timeout
+from test_proxy import OWNER, proxy_with
 
 pytestmark = pytest.mark.own_cluster
 
@@ -234,9 +234,7 @@ def test_the_proxy_responds_as_postgres_does_and_then_allows_suspend(make_cluste
         branch.sql("SELECT 1")
         sessions = [compare_exchange(branch, seed) for seed in range(first, first + 40)]
         end_transactions(branch, sessions)
-        agent = branch.agent_pid()
-        set_suspend_timeout(branch)
-        wait_until(lambda: not pid_alive(agent), 120, f"sleep after the seeds from {first} on")
+        branch.wait_for_idle_suspend(f"sleep after the seeds from {first} on")
         for session in sessions:
             with pytest.raises(Refused, match="57P01"), session.socket:
                 session.read_until(b"Z")
