@@ -455,7 +455,7 @@ Status MergeAttempt::decide() {
   activity_ = "check the keys of the changed rows";
   HELIUM_TRY(check_serial_key_resolutions(session_, input_, schema_->merged().b, tables_, outcome_.problems));
   if (!input_.is_target_base && input_.bug != MergeBug::kIgnoresChangedKeys)
-    HELIUM_TRY(check_changed_keys(session_, job_.base, input_, tables_, outcome_));
+    HELIUM_TRY(check_changed_keys(session_, job_.base, input_, *schema_, tables_, outcome_));
   if (job_.base.is_missed()) return request_base();
   for (StagedTable& table : tables_) {
     activity_ = "compare the rows of table " + table.layout().display_name();

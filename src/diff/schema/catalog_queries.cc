@@ -248,7 +248,9 @@ void add_indexes(std::vector<Branch>& all) {
                                                   "coninhcount,conparentid,conindid}'::text[], "
                                                   "CASE contype WHEN 'x' THEN c.reloptions END, " +
                                                   index_columns),
-       .details = "'type', contype, 'no inherit', connoinherit, " + details});
+       .details = R"('type', contype, 'no inherit', connoinherit,
+                     'column numbers', CASE contype WHEN 'f' THEN array_to_string(conkey || confkey, ' ') END, )" +
+                  details});
 }
 
 void add_code(std::vector<Branch>& all) {

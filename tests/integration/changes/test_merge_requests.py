@@ -48,10 +48,11 @@ CONVERSION = "ALTER TABLE product ALTER price TYPE int USING price * 100"
 
 @pytest.mark.parametrize("late, source, risk", [
     ("INSERT INTO item VALUES (1)", "UPDATE product SET id = 9 WHERE id = 1; INSERT INTO product VALUES (1, 'x', 0)", "changed-key"),
+    ("UPDATE product SET id = 9 WHERE id = 1; INSERT INTO product VALUES (1, 'x', 0)", "INSERT INTO item VALUES (1)", "changed-key"),
     pytest.param("UPDATE product SET id = 9 WHERE id = 1", "DELETE FROM product WHERE id = 1", "changed-key", marks=pytest.mark.long),
     pytest.param(CONVERSION + " + 1", CONVERSION + "; INSERT INTO product VALUES (4, 'd', 4)", "missed-rows", marks=pytest.mark.long),
     pytest.param("DELETE FROM product WHERE id = 1", "DELETE FROM product WHERE id = 1", None, marks=pytest.mark.long)],
-    ids=["reference", "key", "conversion", "harmless"])
+    ids=["reference", "reuse", "key", "conversion", "harmless"])
 def test_a_transaction_that_was_open_at_the_fork_counts_as_a_change_of_the_target(shop, tmp_path, late, source, risk):
     shop.sql("CREATE TABLE item (id int REFERENCES product ON UPDATE CASCADE); INSERT INTO product VALUES (5, 'a', 10)")
     with shop.connect() as connection, connection.transaction():

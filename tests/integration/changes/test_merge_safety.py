@@ -2,6 +2,8 @@
 Method: the merge job on stock PostgreSQL, with that server running the same statements as the oracle.
 """
 
+import re
+
 import pytest
 
 from merge_support import Database, finish_job, fork, merge_server, resolve, rules, start_job, totals, wait_for_waiter  # noqa: F401
@@ -165,6 +167,22 @@ def test_a_reference_to_another_unique_column_does_not_move_to_another_row(fork,
     f = fork("""CREATE TABLE seat (id int PRIMARY KEY, place int UNIQUE); INSERT INTO seat VALUES (1, 1), (2, 2);
                 CREATE TABLE ticket (place int REFERENCES seat (place))""")
     assert "rows in public.ticket" in f.change(source, "INSERT INTO ticket VALUES (1)").blocked("changed_key")["message"]
+
+
+def test_a_change_of_the_source_is_not_joined_with_the_row_to_which_the_target_has_given_a_key(fork):
+    f = fork("""CREATE TABLE kind (code text PRIMARY KEY, name text, note text); INSERT INTO kind VALUES ('a', 'apples'), ('c', 'apples');
+                CREATE TABLE seat (id int PRIMARY KEY, hall int, place int, price int, UNIQUE (hall, place));
+                INSERT INTO seat VALUES (1, 7, 1), (2, 7, 2), (3, 7, 3);
+                CREATE TABLE ticket (id int PRIMARY KEY, p int, h int, FOREIGN KEY (h, p) REFERENCES seat (hall, place));
+                INSERT INTO ticket VALUES (1, 3, 7)""")
+    f.change("""ALTER TABLE kind RENAME code TO letter; CREATE TABLE item (code text REFERENCES kind); INSERT INTO item VALUES ('a');
+                UPDATE kind SET note = 'red' WHERE letter = 'a'; UPDATE ticket SET p = 1""",
+             "UPDATE kind SET name = 'axes' WHERE code = 'a'; UPDATE seat SET price = 5; UPDATE seat SET id = 4 WHERE id = 2")
+    f.merge(mode="rehearse", accept=["missed_rows"])
+    f.target.sql("INSERT INTO kind VALUES ('b', 'apples'); UPDATE seat SET place = 9 WHERE id = 1; INSERT INTO seat VALUES (5, 7, 1)")
+    problems = f.problems("changed_key", accept=["missed_rows"])
+    assert [(each["kind"], *re.findall(r"public\.(\w+)", each["message"])) for each in problems] == [
+        ("changed_key", "kind", "item"), ("changed_key", "kind", "kind"), ("changed_key", "seat", "ticket")]
 
 
 def test_a_reference_with_several_columns_is_compared_as_a_whole(fork):

@@ -23,6 +23,14 @@ constexpr const char* kTableSizes = R"(
          (SELECT oid FROM pg_database WHERE datname = current_database())
   FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
 
+constexpr const char* kFilesOfTable = R"(
+  SELECT coalesce(nullif(reltablespace, 0), dattablespace), d.oid, relfilenode FROM pg_class c, pg_database d
+  WHERE datname = current_database() AND relkind = 'r'
+    AND c.oid IN (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid)))";
+constexpr const char* kScanOfBlocks = R"(
+  (SELECT found.* FROM unnest('{}'::tid[], '{}'::tid[]) blocks (low, high),
+    LATERAL (SELECT * FROM {} t WHERE ctid >= blocks.low AND ctid < blocks.high OFFSET 0) found))";
+
 // The arguments are a query of hashed_rows(), and the sample's size or else the two arrays that the first has returned,
 // and whether a missing row counts as changed.
 constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} ORDER BY key LIMIT {}) sample";
@@ -95,20 +103,42 @@ Result<BaseRows> BaseRows::create(const nlohmann::json& job) {
   return base;
 }
 
-Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& query) {
-  if (connection_.is_null() || checksums_.contains(query)) return checksums_[query];
+Result<Session*> BaseRows::session() {
   if (!session_) {
     HELIUM_ASSIGN(session_, open_state(connection_));
   }
+  return session_.get();
+}
+
+Result<std::string> BaseRows::describe_changed_blocks(Session& target, const schema::Comparison& in_target,
+                                                      schema::ObjectId table, const std::string& name) const {
+  std::set<std::string> files_of_base;
+  for (const schema::ObjectId id : schema::CatalogIndex(in_target.a).partition_tree(table))
+    files_of_base.insert(in_target.a[id].detail("file"));
+  HELIUM_ASSIGN(const std::vector<Row> files,
+                target.query(kFilesOfTable, {std::to_string(in_target.b[in_target.matching.to_b[table]].oid)}));
+  std::vector<std::string> firsts, ends;
+  for (const Row& file : files) {
+    const auto* blocks = changes_.blocks_of({file.oid(0), file.oid(1), file.oid(2)});
+    if (!blocks || !files_of_base.contains(file.text(2))) return name;
+    for (const rows::BlockRange& range : *blocks) {
+      firsts.push_back(fmt::format("({},0)", range.first));
+      ends.push_back(fmt::format("({},0)", range.end));
+    }
+  }
+  return fmt::format(kScanOfBlocks, array_text(firsts), array_text(ends), name);
+}
+
+Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& query) {
+  if (connection_.is_null() || checksums_.contains(query)) return checksums_[query];
+  HELIUM_TRY(session());
   HELIUM_ASSIGN(std::optional<std::string> checksum, try_read_line(*session_, query));
   return checksums_[query] = std::move(checksum);
 }
 
 Status BaseRows::find_uncommitted(const std::vector<uint64_t>& xids, std::set<uint32_t>& found) {
   if (xids.empty() || !require_base()) return {};
-  if (!session_) {
-    HELIUM_ASSIGN(session_, open_state(connection_));
-  }
+  HELIUM_TRY(session());
   return schema::find_uncommitted(*session_, xids, found);
 }
 

@@ -58,6 +58,14 @@ class BaseRows {
   Result<std::string> describe_new_rows(Session& target, const std::string& table,
                                         const std::optional<schema::Fork>& fork);
 
+  // Returns SQL for a FROM clause that has at least the rows that the target had written to a table when the job
+  // started. `name` is its present name there. It reads only the changed blocks if they are known.
+  Result<std::string> describe_changed_blocks(Session& target, const schema::Comparison& in_target,
+                                              schema::ObjectId table, const std::string& name) const;
+
+  // Connects on the first call. require_base() must have returned true.
+  Result<Session*> session();
+
   // Calls schema::find_uncommitted() in the base.
   Status find_uncommitted(const std::vector<uint64_t>& xids, std::set<uint32_t>& found);
 

@@ -6,6 +6,7 @@
 
 #include "common/base/text/json.h"
 #include "diff/base/queries.h"
+#include "diff/merge/risks/keys_reused_in_target.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -153,7 +154,7 @@ Status check_reused_keys(Session& session, const MergeInput& input, const Staged
 
 }  // namespace
 
-Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input,
+Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome) {
   std::set<uint32_t> roots_with_inserts;
   for (const StagedTable& table : tables)
@@ -175,6 +176,15 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
     if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
         std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)
       HELIUM_TRY(check_reused_keys(session, input, table, outcome));
+  }
+  HELIUM_ASSIGN(const std::set<ReusedKey> reused, find_keys_reused_in_target(session, base, merge, tables));
+  for (const ReusedKey& key : reused) {
+    add_changed_key(
+        input, key.table,
+        fmt::format(
+            "the target may have given a key of table {} to another row, so the source's changes in {} could be joined with an unrelated one",
+            key.table, key.changed_table),
+        outcome);
   }
   return {};
 }

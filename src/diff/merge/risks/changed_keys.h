@@ -17,7 +17,7 @@ namespace helium::diff::merge {
 
 // The tables must not be decided yet. The result is incomplete if base.is_missed() afterwards.
 // Errors: those of the session and of the diff file.
-Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input,
+Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& input, const schema::SchemaMerge& merge,
                           const std::list<StagedTable>& tables, Outcome& outcome);
 
 // A migration's new rows can get other serial keys in the target than they had in the source. This checks that the

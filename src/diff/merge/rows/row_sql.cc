@@ -189,6 +189,23 @@ std::string RowSql::select_updates_of_reused_keys() const {
                      all_target_values(), stage_, target(), keys_match());
 }
 
+std::string RowSql::select_updated_rows() const {
+  return fmt::format("SELECT s.old_hash{} FROM {} s JOIN {} t ON {} WHERE s.op = 'u'", all_target_values(), stage_,
+                     target(), keys_match());
+}
+
+std::string RowSql::select_written_values(const std::vector<size_t>& columns) const {
+  std::vector<std::string> values, unchanged;
+  for (const size_t i : columns) {
+    const Column& column = table_.columns[i];
+    values.push_back(output_text(column.is_written() ? updated_value(column, i) : fmt::format("s.new_{}", i)));
+    if (column.is_written()) unchanged.push_back(is_unchanged(i));
+  }
+  return fmt::format("SELECT DISTINCT {0} FROM {1} s LEFT JOIN {2} t ON s.op = 'u' AND {3} "
+                     "WHERE (s.op = 'i' OR s.op = 'u' AND NOT ({4})) AND num_nulls({0}) = 0",
+                     join_or(values, ", ", ""), stage_, target(), keys_match(), join_or(unchanged, " AND ", "true"));
+}
+
 std::string RowSql::find_values_that_changed_rows(const std::vector<size_t>& columns) const {
   std::vector<std::string> before, after;
   for (const size_t i : columns) {

@@ -69,6 +69,11 @@ class RowSql {
   std::string select_rows_where(const std::string& condition) const;
   // Selects the id and the target's row of each update whose old values the source has under another key.
   std::string select_updates_of_reused_keys() const;
+  // Selects old_hash and all columns of the target's row for each update.
+  std::string select_updated_rows() const;
+  // Selects the distinct values that these columns get in the changes that write any of them. It leaves out those with
+  // a NULL.
+  std::string select_written_values(const std::vector<size_t>& columns) const;
   // Returns a row if the source has taken the values of these columns from one row, and given them to another.
   std::string find_values_that_changed_rows(const std::vector<size_t>& columns) const;
 

@@ -38,6 +38,14 @@ int64_t& count_of(WriteCounts& counts, bool has_old_row, bool has_new_row) {
 
 }  // namespace
 
+bool StagedTable::differs_from_base(const Row& updated) const {
+  std::vector<std::string> fields(changes_.columns.size());
+  for (size_t i = 0; i < layout_.columns.size(); ++i)
+    if (layout_.columns[i].role == ColumnRole::kValue)
+      fields[layout_.columns[i].position] = encode_copy_field(updated.value(1 + i));
+  return hash_of_values(layout_, {fields.begin(), fields.end()}) != updated.text(0);
+}
+
 StagedTable::StagedTable(Session& session, const DiffReader& diff, const DiffTable& changes, TableLayout layout)
     : session_(session),
       diff_(diff),

@@ -45,6 +45,8 @@ class StagedTable {
 
   // Returns the base's and the source's row of a staged change. It does not use the session.
   Result<RowVersions> read_change(int64_t id) const;
+  // Takes a row of RowSql::select_updated_rows(). A value whose type has changed may count as different.
+  bool differs_from_base(const Row& updated) const;
 
   const DiffTable& changes() const { return changes_; }
   const TableLayout& layout() const { return layout_; }
