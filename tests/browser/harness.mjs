@@ -48,7 +48,7 @@ export async function api(method, path, body) {
 }
 
 export const launch = () =>
-  chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-proxy-server', '--disable-gpu'] });
+  chromium.launch({ executablePath: '/usr/bin/chromium-headless-shell', args: ['--no-proxy-server', '--disable-gpu'] });
 
 /** Runs the steps in order, and fails if a visitor has recorded a problem. It then closes the browser. */
 export async function runSteps(browser, steps) {
