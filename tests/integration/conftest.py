@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from harness import directories
+from harness import directories, failpoints
 from harness.api_clusters import WorkerCluster
 from harness.cgroups import cgroup  # noqa: F401
 from harness.cluster import PG_DISTRIB_DIR, Cluster
@@ -149,6 +149,9 @@ def pytest_runtest_setup(item):
     """Applies the marks `on_disk` and `cold`. It is not a fixture, because the cluster of a whole file starts before a test's fixtures."""
     # Long tests may need much space, and files in memory count towards a cgroup's limit.
     directories.test_needs_a_disk = any(map(item.get_closest_marker, ("on_disk", "long"))) or "cgroup" in item.fixturenames
+    # Most tests log in for each statement, and the iterations of SCRAM would take a twentieth of their time.
+    has_default_logins = item.get_closest_marker("long") or item.path.parent.name in ("docs", "install", "proxy")
+    os.environ |= failpoints.env(scram_iterations=False if has_default_logins else 16)
     mark = item.get_closest_marker("cold")
     if mark and mark.args != (False,):
         os.environ["HELIUM_COLD"] = "1"

@@ -7,6 +7,7 @@
 
 #include "common/auth/base64.h"
 #include "common/auth/random.h"
+#include "common/base/failpoint.h"
 
 namespace helium::auth {
 namespace {
@@ -21,6 +22,8 @@ ScramKey exclusive_or(ScramKey x, const ScramKey& y) {
 }
 
 // Computes the function Hi() of RFC 5802.
+uint32_t new_iterations() { return failpoint_number(Failpoint::kScramIterations).value_or(kScramIterations); }
+
 ScramKey salted_password(std::string_view password, ByteView salt, uint32_t iterations) {
   return pbkdf2_sha256(as_bytes(password), salt, iterations);
 }
@@ -77,7 +80,7 @@ std::optional<ScramVerifier> parse_verifier(std::string_view text) {
 }
 
 std::string make_verifier(std::string_view password) {
-  return format_verifier(derive_verifier(password, random_bytes(kSaltBytes), kScramIterations));
+  return format_verifier(derive_verifier(password, random_bytes(kSaltBytes), new_iterations()));
 }
 
 ScramVerifier derive_verifier(std::string_view password, ByteView salt, uint32_t iterations) {
@@ -89,7 +92,7 @@ ScramVerifier derive_verifier(std::string_view password, ByteView salt, uint32_t
 ScramVerifier mock_verifier(ByteView secret, std::string_view name) {
   const ScramKey salt = scram_hmac(secret, name);
   // The verifier's StoredKey is left as all zeros. No input is known to hash to zeros, so no password can match it.
-  return {.salt = Bytes(salt.begin(), salt.begin() + kSaltBytes)};
+  return {.iterations = new_iterations(), .salt = Bytes(salt.begin(), salt.begin() + kSaltBytes)};
 }
 
 std::optional<ScramKey> check_password(const ScramVerifier& verifier, std::string_view password) {

@@ -56,6 +56,8 @@ enum class Failpoint {
   kNoPrewarm,
   // Replaces the 30 seconds for which a stopping PostgreSQL may make no progress.
   kStopStallSeconds,
+  // Replaces the number of iterations in new SCRAM verifiers, which makes each login cheaper.
+  kScramIterations,
   kCount,  // The number of failpoints.
 };
 

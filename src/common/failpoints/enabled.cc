@@ -46,6 +46,7 @@ constexpr Definition kDefinitions[] = {
     {Failpoint::kArenaMb, "arena_mb", ValueKind::kNumber, FailpointScope::kSandboxes},
     {Failpoint::kNoPrewarm, "no_prewarm", ValueKind::kNone, FailpointScope::kSandboxes},
     {Failpoint::kStopStallSeconds, "stop_stall_seconds", ValueKind::kNumber, FailpointScope::kSandboxes},
+    {Failpoint::kScramIterations, "scram_iterations", ValueKind::kNumber},
 };
 static_assert(std::size(kDefinitions) == static_cast<size_t>(Failpoint::kCount));
 

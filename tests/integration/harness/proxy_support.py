@@ -30,9 +30,9 @@ def mac(key, text):
 
 
 @functools.cache
-def scram_keys(password, salt):
+def scram_keys(password, salt, iterations=4096):
     """Returns the SCRAM client key, stored key and server key."""
-    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 4096)
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, iterations)
     return mac(salted, b"Client Key"), hashlib.sha256(mac(salted, b"Client Key")).digest(), mac(salted, b"Server Key")
 
 
@@ -153,7 +153,7 @@ class Client(PgConnection):
         return self
 
     def send_proof(self, password):
-        client_key, stored_key, _ = scram_keys(password, self.salt)
+        client_key, stored_key, _ = scram_keys(password, self.salt, int(self.challenge.rpartition(b"i=")[2]))
         last = b"c=biws," + self.challenge.split(b",")[0]
         proof = bytes(x ^ y for x, y in zip(client_key, mac(stored_key, b"n=,r=x," + self.challenge + b"," + last)))
         return self.send(message(b"p", last + b",p=" + base64.b64encode(proof)))
