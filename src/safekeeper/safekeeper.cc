@@ -301,6 +301,8 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   if (timeline) {
     timeline->stop();
     if (backup_) backup_->remove_timeline(id);
+    // Wait for a recovery or a write that began before the stop. It would report the missing files as damage.
+    const MutexLock write_lock(timeline->wal().write_mutex);
   }
   remove_files(id);
   log::info("timeline deleted", {{"timeline", to_string(id)}});
@@ -593,7 +595,9 @@ void Safekeeper::recovery_loop() {
       if (stopping_) return;
     }
     if (!listing.timeline || listing.timeline->recovered()) continue;
-    if (const auto recovered = timeline(listing.id); !recovered && recovered.error().code != ErrorCode::kCorrupt) {
+    const auto recovered = timeline(listing.id);
+    if (!recovered && recovered.error().code != ErrorCode::kCorrupt && !listing.timeline->stopping() &&
+        find(listing.id)) {
       log::warn("could not recover a timeline, will retry on first use",
                 {{"timeline", to_string(listing.id)}, {"error", recovered.error()}});
     }

@@ -8,6 +8,7 @@
 #include <gtest/gtest.h>
 
 #include <functional>
+#include <future>
 
 #include "common/base/log.h"
 #include "common/pg/constants.h"
@@ -213,6 +214,19 @@ State state_of(Machine& machine) {
   if (!timeline) return {};
   const safekeeper::TimelineView view = timeline->view();
   return {true, view.membership.generation, view.term, view.log_term, view.flush_lsn};
+}
+
+TEST(TimelineDeletion, WaitsForARecoveryThatIsReadingTheFiles) {
+  Machine machine(1);
+  machine.boot();
+  ASSERT_TRUE(steps().front().run(machine));
+  const std::shared_ptr<Timeline> timeline = machine.timeline();
+  MutexLock recovery(timeline->wal().write_mutex);
+  auto deleted = std::async(std::launch::async, [&] { return machine.safekeeper().delete_timeline(timeline_id()); });
+  EXPECT_EQ(deleted.wait_for(std::chrono::milliseconds(200)), std::future_status::timeout);
+  recovery.unlock();
+  EXPECT_TRUE(deleted.get());
+  EXPECT_EQ(timeline->wal().ensure_open().error().code, ErrorCode::kCanceled);
 }
 
 // Returns the states before and after each step of a run without faults.
