@@ -146,6 +146,77 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error, const std::v
   return 2;
 }
 
+void add_admin_group(CommandLine& line) {
+  add_group(line.app, "admin",
+            "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
+}
+
+struct Declaration {
+  void (*add)(CommandLine&);
+  std::string_view commands;  // The first words for which it is needed. If there are none, it is always needed.
+
+  bool names(std::string_view word) const { return fmt::format(" {} ", commands).contains(fmt::format(" {} ", word)); }
+};
+
+// The declarations of these commands add to each other's groups.
+constexpr std::string_view kStorageCommands = "tenant timeline cluster node admin safekeeper pageserver storage_broker";
+
+constexpr Declaration kDeclarations[] = {
+    {add_cluster_commands, "init start stop"},
+    {add_config_commands, "config restart"},
+    {add_front_commands, "status api-key ca control proxy"},
+    {add_postgres_commands, "postgres"},
+    {add_branch_commands, "branch"},
+    {add_project_commands, "project"},
+    {add_snapshot_commands, "snapshot"},
+    {add_masking_commands, "masking"},
+    {add_role_commands, "role"},
+    {add_database_commands, "database"},
+    {add_diff_commands, "diff row-history"},
+    {add_merge_commands, "merge merge-request merge-rule undo"},
+    {add_webhook_commands, "webhook"},
+    {add_context_commands, ""},
+    {add_tenant_commands, kStorageCommands},
+    {add_timeline_commands, kStorageCommands},
+    {add_transfer_commands, kStorageCommands},
+    {add_history_commands, kStorageCommands},
+    {add_lifecycle_commands, kStorageCommands},
+    {add_backup_commands, kStorageCommands},
+    {add_node_commands, kStorageCommands},
+    {add_placement_command, kStorageCommands},
+    {add_isolate_command, kStorageCommands},
+    {add_endpoint_commands, "endpoint"},
+    {add_admin_group, ""},
+    {add_safekeeper_commands, kStorageCommands},
+    {add_pageserver_commands, kStorageCommands},
+    {add_broker_commands, kStorageCommands},
+    {add_connect_commands, "psql connection-string"},
+    {add_logs_command, "logs"},
+    {add_doctor_command, "doctor"},
+    {add_service_commands, "service"},
+    {add_completion_command, ""},
+    {add_auth_commands, "auth"},
+    {add_people_commands, "console user org sso"},
+    {add_verify_command, "verify"},
+    {add_layer_commands, kStorageCommands},
+};
+
+// Declares only what a known command needs, because all declarations take half of a short command's time. Returns the
+// others.
+std::vector<Declaration> declare_commands(CommandLine& line, std::string_view first_word) {
+  const bool is_known =
+      std::ranges::any_of(kDeclarations, [&](const Declaration& each) { return each.names(first_word); });
+  std::vector<Declaration> omitted;
+  for (const Declaration& each : kDeclarations) {
+    if (is_known && !each.commands.empty() && !each.names(first_word)) {
+      omitted.push_back(each);
+    } else {
+      each.add(line);
+    }
+  }
+  return omitted;
+}
+
 }  // namespace
 
 int run(int argc, char** argv) {
@@ -156,51 +227,17 @@ int run(int argc, char** argv) {
   line.app.set_help_flag("-h,--help,--help-all", "Print an overview, or with --help-all this text, and exit.");
   line.app.set_version_flag("--version", "helium " HELIUM_VERSION, "Print the version and exit.");
   line.app.require_subcommand(1);
-  add_cluster_commands(line);
-  add_config_commands(line);
-  add_front_commands(line);
-  add_postgres_commands(line);
-  add_branch_commands(line);
-  add_project_commands(line);
-  add_snapshot_commands(line);
-  add_masking_commands(line);
-  add_role_commands(line);
-  add_database_commands(line);
-  add_diff_commands(line);
-  add_merge_commands(line);
-  add_webhook_commands(line);
-  add_context_commands(line);
-  add_tenant_commands(line);
-  add_timeline_commands(line);
-  add_transfer_commands(line);
-  add_history_commands(line);
-  add_lifecycle_commands(line);
-  add_backup_commands(line);
-  add_node_commands(line);
-  add_placement_command(line);
-  add_isolate_command(line);
-  add_endpoint_commands(line);
-  add_group(line.app, "admin",
-            "Manage and inspect the storage daemons and their files. The word 'admin' may be left out.");
-  add_safekeeper_commands(line);
-  add_pageserver_commands(line);
-  add_broker_commands(line);
-  add_connect_commands(line);
-  add_logs_command(line);
-  add_doctor_command(line);
-  add_service_commands(line);
-  add_completion_command(line);
-  add_auth_commands(line);
-  add_people_commands(line);
-  add_verify_command(line);
-  add_layer_commands(line);
   const bool is_forwarded = argc > 1 && std::string_view(argv[1]) == node::kForwardedCommandFlag;
   std::vector<std::string> arguments = expand_remote_shortcut({argv + (is_forwarded ? 2 : 1), argv + argc});
+  const std::vector<Declaration> omitted = declare_commands(line, arguments.empty() ? "--help" : arguments[0]);
   expand_admin_shortcut(line, arguments);
   split_off_psql_arguments(line.app, arguments);
   try {
     line.app.parse(std::vector<std::string>(arguments.rbegin(), arguments.rend()));  // CLI11 takes them in reverse.
   } catch (const CLI::ParseError& error) {
+    if (error.get_exit_code() != 0) {
+      for (const Declaration& each : omitted) each.add(line);  // A suggestion may name any command.
+    }
     return report_usage(line.app, error, arguments);
   }
   Status status = check_command_supports_context(line.app);
