@@ -59,4 +59,12 @@ def test_workflows_pass_actionlint():
 
 @pytest.mark.parametrize("arguments", ["types", "test", "format --check"])
 def test_the_console_passes(arguments):
-    run("scripts/console", *arguments.split(), advice="See console/README.md.")
+    inputs = ("console/", "tests/browser/", "scripts/console", "docs/reference/openapi.yaml")
+    contents = [each for each in texts().items() if each[0].startswith(inputs) and each[0] != "console/openapi.d.ts"]
+    contents += [(ROOT / each / "package-lock.json").read_text() for each in ("console", "console/generator")]
+    checksum = hashlib.sha256(repr([subprocess.check_output(["node", "--version"]), contents]).encode()).hexdigest()
+    record = CACHE / f"accepted.console-{arguments.split()[0]}"
+    if arguments == "test" or not record.exists() or record.read_text() != checksum:
+        run("scripts/console", *arguments.split(), advice="See console/README.md.")
+        record.parent.mkdir(parents=True, exist_ok=True)
+        record.write_text(checksum)
