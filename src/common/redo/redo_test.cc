@@ -205,7 +205,7 @@ struct DamagedReplay {
         const Status status = redo_block(*decoded, ref, context, page);
         check(status);
         if (!status) {
-          ASSERT_EQ(page, before);
+          ASSERT_EQ(as_text(page), as_text(before));
         }
         (void)redo_vm_side_effect(*decoded, context, page);
       }

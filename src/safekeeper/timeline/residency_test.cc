@@ -180,7 +180,7 @@ class TestTimeline {
     Bytes stored;
     while (const auto piece = reader.read(kStart + stored.size()).value())
       stored.insert(stored.end(), piece->wal.begin(), piece->wal.end());
-    EXPECT_TRUE(stored == wal);
+    EXPECT_TRUE(as_text(stored) == as_text(wal));
   }
   // Reads all WAL from the first LSN through a TimelineReader.
   Bytes read_all(uint64_t piece = 300'000) {

@@ -1,6 +1,7 @@
 // The main() of all unit test programs. It adds each test's processor time to the report that ./check reads.
 
 #include <gmock/gmock.h>
+#include <malloc.h>
 #include <sys/times.h>
 #include <unistd.h>
 
@@ -27,6 +28,9 @@ class ProcessorTimeRecorder : public testing::EmptyTestEventListener {
 }  // namespace
 
 int main(int argc, char** argv) {
+  // Many tests allocate whole WAL segments in a loop. Reusing that memory saves its page faults.
+  ::mallopt(M_MMAP_THRESHOLD, 32 << 20);
+  ::mallopt(M_TRIM_THRESHOLD, 256 << 20);
   testing::InitGoogleMock(&argc, argv);
   testing::UnitTest::GetInstance()->listeners().Append(new ProcessorTimeRecorder);
   return RUN_ALL_TESTS();

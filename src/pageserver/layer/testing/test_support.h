@@ -44,7 +44,10 @@ struct Content {
   ValueKind kind = ValueKind::kData;
   bool will_init = true;
   Bytes bytes;
-  friend bool operator==(const Content&, const Content&) = default;
+  // Text is compared with memcmp(), and bytes with a loop that is slow without optimization.
+  friend bool operator==(const Content& a, const Content& b) {
+    return a.kind == b.kind && a.will_init == b.will_init && as_text(a.bytes) == as_text(b.bytes);
+  }
 };
 
 inline Bytes bytes_of(std::string_view text) { return {as_bytes(text).begin(), as_bytes(text).end()}; }
@@ -142,7 +145,7 @@ inline void expect_same(const TimelineStore& store, const Model& model, const Ke
   ASSERT_EQ(latest->has_value(), !expected.empty()) << to_string(key) << " at " << to_string(at);
   if (*latest) {
     EXPECT_EQ((*latest)->lsn, expected[0].first);
-    EXPECT_TRUE((*latest)->bytes.to_bytes() == expected[0].second.bytes);
+    EXPECT_TRUE(as_text((*latest)->bytes.to_bytes()) == as_text(expected[0].second.bytes));
   }
 }
 

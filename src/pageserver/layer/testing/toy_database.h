@@ -48,7 +48,7 @@ struct Record {
   Status write_to(TimelineStore& store) const {
     std::vector<Put> puts;
     for (const Change& change : changes) {  // adjacent changes with equal bytes share one value
-      const bool is_shared = !puts.empty() && std::ranges::equal(puts.back().bytes, change.bytes);
+      const bool is_shared = !puts.empty() && as_text(puts.back().bytes) == as_text(change.bytes);
       puts.push_back(
           {change.key, change.kind, change.will_init, is_shared ? puts.back().bytes : ByteView(change.bytes)});
     }
