@@ -315,6 +315,12 @@ Status MergeAttempt::plan_schema() {
   outcome_.scripts = input_.scripts.value_or(Scripts{migration_.before, migration_.after});
   add_schema_problems(schema_->conflicts(), "schema_conflict",
                       "Change the object on one branch so that both branches agree, and merge again.");
+  for (const schema::ObjectId id : find_affected_children(job_.comparison, schema_->selection())) {
+    const std::string child = job_.comparison.a.full_name(id);
+    add_schema_problems(
+        {{child, fmt::format("Table {} inherits the columns that would change, but is not selected.", child)}},
+        "unsupported", "Name that table too.");
+  }
   add_schema_problems(migration_.unsupported, "unsupported",
                       "Pass the statements that changed the schema with --migration FILE.");
   return {};

@@ -90,8 +90,10 @@ std::vector<ObjectId> find_missing_dependents(const Comparison& comparison, cons
   const CatalogIndex index(b);
   std::vector<ObjectId> needed, found;
   std::vector<bool> is_seen = selection.b;
-  for (ObjectId id = 0; id < b.size(); ++id)
-    if (selection.b[id] && (b[id].kind == Kind::kTable || is_part(b[id].kind))) needed.push_back(id);
+  for (ObjectId id = 0; id < b.size(); ++id) {
+    const bool is_restored = comparison.matching.to_a[id] == kNone && b[id].kind != Kind::kSchema;
+    if (selection.b[id] && (b[id].kind == Kind::kTable || is_part(b[id].kind) || is_restored)) needed.push_back(id);
+  }
   for (size_t i = 0; i < needed.size(); ++i) {
     for (const auto* others : {&index.dependents, &index.linked, &index.parts}) {
       for (const ObjectId other : (*others)[needed[i]]) {
@@ -103,6 +105,24 @@ std::vector<ObjectId> find_missing_dependents(const Comparison& comparison, cons
     }
   }
   return found;
+}
+
+std::vector<ObjectId> find_affected_children(const Comparison& comparison, const Selection& selection) {
+  const auto& [a, b, matching] = comparison;
+  std::set<ObjectId> altered;
+  for (ObjectId id = 0; id < b.size(); ++id)
+    if (selection.b[id] && b[id].kind == Kind::kColumn && matching.to_a[id] == kNone)
+      altered.insert(matching.to_a[b[id].parent]);
+  for (ObjectId id = 0; id < a.size(); ++id)
+    if (selection.a[id] && a[id].kind == Kind::kColumn &&
+        (matching.to_b[id] == kNone || comparison.differs(id, "type")))
+      altered.insert(a[id].parent);
+  std::vector<ObjectId> children;
+  for (ObjectId id = 0; id < a.size(); ++id)
+    if (!selection.a[id] && a[id].has("inherits") &&
+        std::ranges::any_of(a[id].dependencies, [&](ObjectId parent) { return altered.contains(parent); }))
+      children.push_back(id);
+  return children;
 }
 
 SeparatePartitions find_separate_partitions(const Comparison& comparison, const Selection& selection) {

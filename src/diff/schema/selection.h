@@ -27,9 +27,13 @@ struct Selection {
 // functions and extensions that they need in B.
 Selection select_tables(const Comparison& comparison, const Scope& scope);
 
-// Returns the objects that only B has, that are not selected, and that depend on a selected table. DROP ... CASCADE
-// removes such objects together with the table.
+// Returns the objects that only B has, that are not selected, and that depend on a selected table or on what is
+// restored with it. DROP ... CASCADE removes such objects together with the table.
 std::vector<ObjectId> find_missing_dependents(const Comparison& comparison, const Selection& selection);
+
+// Returns the tables of A that are not selected, and inherit from a table in which a selected column is added, dropped
+// or converted. PostgreSQL would make that change in them too.
+std::vector<ObjectId> find_affected_children(const Comparison& comparison, const Selection& selection);
 
 // The OIDs of the partitions whose rows a merge cannot write through the root of their tree, in A and in B. These are
 // the ones that were created, dropped, attached or detached, and those of a tree that is only partly selected.

@@ -373,6 +373,19 @@ def test_an_undo_of_a_table_changes_nothing_else_and_names_what_depended_on_it(f
     assert "mr-1 has already undone" in f.blocked("already_undone", request_id="mr-2", **undo)["message"]
 
 
+def test_an_undo_of_a_table_changes_no_child_that_was_not_named_and_names_the_users_of_its_sequence(fork):
+    f = fork(ACCOUNTS + """CREATE TABLE child () INHERITS (account); INSERT INTO child VALUES (5, 'kid');
+                           CREATE TABLE sale (id serial); CREATE TABLE refund (id int DEFAULT nextval('sale_id_seq'))""")
+    f.target.sql("ALTER TABLE account DROP role; DROP TABLE sale CASCADE")
+    undo = {"undo": True, "base_lsn": "0/20000000"}
+    f.diff(tables=["account"], for_undo=True)
+    problem = f.blocked("unsupported", **undo)
+    assert (problem["object"], problem["hint"]) == ("public.child", "Name that table too.")
+    f.diff(tables=["account", "child", "sale"], for_undo=True)
+    assert "SET DEFAULT nextval" in str(f.merge(**undo)["not_merged"])
+    assert f.target.sql("TABLE child") == [(5, "kid")]
+
+
 def test_a_merge_blocks_neither_the_readers_of_an_indexed_table_nor_the_writers_of_other_rows(fork):
     f = fork(ACCOUNTS + TOKENS + """CREATE FUNCTION waiting(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS
                                       'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN $1; END'""")
