@@ -183,6 +183,20 @@ def test_a_change_of_the_source_is_not_joined_with_the_row_to_which_the_target_h
     problems = f.problems("changed_key", accept=["missed_rows"])
     assert [(each["kind"], *re.findall(r"public\.(\w+)", each["message"])) for each in problems] == [
         ("changed_key", "kind", "item"), ("changed_key", "kind", "kind"), ("changed_key", "seat", "ticket")]
+    assert "the key (7, 1) of" in problems[2]["message"]
+
+
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_a_row_with_a_new_key_is_recognized_by_a_unique_value_or_despite_its_time_of_change(fork, side):
+    f = fork("""CREATE EXTENSION citext;
+                CREATE TABLE a (id citext PRIMARY KEY, name text UNIQUE, n int); INSERT INTO a VALUES ('x', 'ann');
+                CREATE TABLE b (id numeric PRIMARY KEY, name text, "updatedAt" timestamptz); INSERT INTO b VALUES (1, 'ann');
+                CREATE TABLE child (a citext REFERENCES a, b int)""")
+    reuse = """UPDATE a SET id = 'y', n = 5; INSERT INTO a VALUES ('x', 'eve');
+               UPDATE b SET id = 7, "updatedAt" = now(); INSERT INTO b VALUES (1, 'eve');"""
+    source, target = (reuse, "INSERT INTO child VALUES ('X', 1);")[::1 if side == "source" else -1]
+    f.change(source, target + "ALTER TABLE child ADD FOREIGN KEY (b) REFERENCES b")
+    assert [each["object"] for each in f.problems("changed_key", accept=["missed_rows"])] == ["public.a", "public.b"]
 
 
 def test_a_reference_with_several_columns_is_compared_as_a_whole(fork):

@@ -37,8 +37,7 @@ Status check_rows_moved_in_target(Session& session, BaseRows& base, const MergeI
   const auto hash_of = [&](const auto& value_at) {
     Values values;
     for (size_t i = 0; i < layout.columns.size(); ++i)
-      if (layout.columns[i].role == ColumnRole::kValue && layout.columns[i].converted_from.empty())
-        values.push_back(value_at(i));
+      if (layout.columns[i].identifies_row && layout.columns[i].converted_from.empty()) values.push_back(value_at(i));
     return std::hash<std::string>()(encode_copy_line(values));
   };
   std::set<size_t> missing;
@@ -182,8 +181,8 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
     add_changed_key(
         input, key.table,
         fmt::format(
-            "the target may have given a key of table {} to another row, so the source's changes in {} could be joined with an unrelated one",
-            key.table, key.changed_table),
+            "the target may have given the key ({}) of table {} to another row, so the source's changes in {} could be joined with an unrelated one",
+            key.value, key.table, key.changed_table),
         outcome);
   }
   return {};

@@ -1,6 +1,7 @@
 #include "diff/merge/risks/keys_reused_in_target.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <iterator>
@@ -10,6 +11,7 @@
 #include "diff/base/queries.h"
 #include "diff/base/quote.h"
 #include "diff/schema/sql_text.h"
+#include "diff/merge/rows/target_table.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -29,6 +31,7 @@ struct KeyedTable {
   Session* session;
   std::string name{};
   std::vector<std::string> key{}, identity{};
+  std::vector<std::string> operators{};  // the equality of each column of the key
 
   std::string identity_hash() const {
     return fmt::format("hashtextextended(concat(ROW({})) COLLATE \"C\", 0)", schema::join(identity));
@@ -38,9 +41,10 @@ struct KeyedTable {
 // The hash of each row's identity by its key. It is absent if the table cannot be read.
 using IdentityHashes = std::optional<std::map<Values, std::string>>;
 
-Result<IdentityHashes> read_identities(const KeyedTable& table, const std::string& from, const std::string& condition) {
+Result<IdentityHashes> read_identities(const KeyedTable& table, const std::string& from, const std::string& condition,
+                                       const std::vector<std::string>& key_columns) {
   std::vector<std::string> texts;
-  for (const std::string& column : table.key) texts.push_back(output_text(column));
+  for (const std::string& column : key_columns) texts.push_back(output_text(column));
   HELIUM_ASSIGN(
       const auto line,
       try_read_line(
@@ -59,40 +63,58 @@ Result<IdentityHashes> read_identities(const KeyedTable& table, const std::strin
   return found;
 }
 
-// Compares in the columns' own types, which can use the index. If that is not possible, it compares their text.
+// Compares as the key's index does. If that is not possible, it compares the text. The result has the keys as they were
+// given.
 Result<IdentityHashes> look_up_identities(const KeyedTable& table, const std::vector<Values>& keys) {
-  std::vector<std::string> typed_arrays, texts, text_arrays;
+  std::vector<std::string> arrays, given, by_index, by_text;
+  std::string typed_arrays, names, typed_names;
   for (size_t i = 0; i < table.key.size(); ++i) {
     std::vector<std::string> values;
     for (const Values& key : keys) values.push_back(key.at(i).value_or(""));
     const std::string literal = quote_literal(array_text(values));
-    typed_arrays.push_back(
-        fmt::format("coalesce({}, ARRAY(SELECT {} FROM {} t LIMIT 0))", literal, table.key[i], table.name));
-    texts.push_back(output_text(table.key[i]));
-    text_arrays.push_back(literal + "::text[]");
+    arrays.push_back(literal + "::text[]");
+    names += fmt::format("{}text_{}", i == 0 ? "" : ", ", i);
+    // coalesce() gives the literal the column's type.
+    typed_arrays +=
+        fmt::format(", coalesce({}, ARRAY(SELECT {} FROM {} t LIMIT 0))", literal, table.key[i], table.name);
+    typed_names += fmt::format(", typed_{}", i);
+    given.push_back(fmt::format("k.text_{}", i));
+    by_index.push_back(fmt::format("{} {} k.typed_{}", table.key[i], table.operators[i], i));
+    by_text.push_back(output_text(table.key[i]) + " = " + given.back());
   }
-  const auto read = [&](const auto& columns, const auto& arrays) {
+  const auto read = [&](const std::string& more_arrays, const std::string& more_names, const auto& conditions) {
     return read_identities(
-        table, table.name,
-        fmt::format("({}) IN (SELECT * FROM unnest({}))", schema::join(columns), schema::join(arrays)));
+        table,
+        fmt::format("unnest({}{}) k ({}{}), {}", schema::join(arrays), more_arrays, names, more_names, table.name),
+        fmt::format("{}", fmt::join(conditions, " AND ")), given);
   };
-  HELIUM_ASSIGN(IdentityHashes found, read(table.key, typed_arrays));
+  HELIUM_ASSIGN(IdentityHashes found, read(typed_arrays, typed_names, by_index));
   if (found) return found;
-  return read(texts, text_arrays);
+  return read("", "", by_text);
 }
+
+std::string equality_of(const UniqueIndexes& indexes, const std::string& column) {
+  for (const auto& [oid, operators] : indexes)
+    if (operators.contains(column) && !operators.at(column).empty()) return operators.at(column);
+  return "=";
+}
+
+using FoundKey = std::optional<Values>;
+// The columns by which a row is recognized.
+enum class Identity { kPrimaryKey, kUniqueIndex, kAllValues };
 
 class ReusedKeySearch {
  public:
   ReusedKeySearch(Session& target, BaseRows& base, const schema::Comparison& in_target, const KeyUse& use)
       : target_(target), base_(base), in_target_(in_target), use_(use), table_(in_target.a[use.key.at(0)].parent) {}
 
-  Result<bool> run() {
+  Result<FoundKey> run() {
     const RowSql& sql = use_.changes->sql();
     HELIUM_TRY(
         target_.execute("DECLARE used_keys CURSOR FOR " +
                         (use_.is_reference ? sql.select_written_values(use_.positions) : sql.select_updated_rows())));
-    bool is_found = false;
-    for (size_t fetched = kKeysPerBatch; fetched == kKeysPerBatch && !is_found && !base_.is_missed();) {
+    FoundKey found;
+    for (size_t fetched = kKeysPerBatch; fetched == kKeysPerBatch && !found && !base_.is_missed();) {
       std::vector<Values> keys;
       fetched = 0;
       HELIUM_TRY(target_.for_each_row(fmt::format("FETCH {} used_keys", kKeysPerBatch), {}, [&](Row& row) {
@@ -106,10 +128,10 @@ class ReusedKeySearch {
         return Status();
       }));
       if (keys.empty() || !base_.require_base()) continue;
-      HELIUM_ASSIGN(is_found, is_any_reused(keys));
+      HELIUM_ASSIGN(found, find_reused(keys));
     }
     HELIUM_TRY(target_.execute("CLOSE used_keys"));
-    return is_found;
+    return found;
   }
 
  private:
@@ -131,7 +153,7 @@ class ReusedKeySearch {
   }
 
   // Reads the target's names again, because the first script may have renamed or dropped some.
-  Result<std::pair<KeyedTable, KeyedTable>> describe_tables(std::vector<schema::ObjectId> identity) {
+  Result<std::pair<KeyedTable, KeyedTable>> describe_tables(const std::vector<schema::ObjectId>& identity) {
     const auto& [base, target, matching] = in_target_;
     HELIUM_ASSIGN(
         const std::vector<Row> present,
@@ -139,6 +161,7 @@ class ReusedKeySearch {
             "SELECT attnum, attname, attrelid::regclass FROM pg_attribute WHERE attrelid = $1 AND NOT attisdropped",
             {std::to_string(target[matching.to_b[table_]].oid)}));
     HELIUM_ASSIGN(Session* const of_base, base_.session());
+    HELIUM_ASSIGN(const UniqueIndexes indexes, read_unique_indexes(target_, target[matching.to_b[table_]].oid));
     const std::string only = base[table_].has("partition key") ? "" : "ONLY ";
     KeyedTable before{of_base, only + base.full_name(table_)}, now{&target_};
     const auto add = [&](auto list, schema::ObjectId id) {
@@ -146,40 +169,68 @@ class ReusedKeySearch {
         if (matching.to_b[id] == schema::kNone || row.number(0) != target[matching.to_b[id]].number) continue;
         (before.*list).push_back("t." + quote_identifier(base[id].name));
         (now.*list).push_back("t." + quote_identifier(row.text(1)));
+        if (list == &KeyedTable::key) {
+          before.operators.push_back(equality_of(indexes_of_base_, base[id].name));
+          now.operators.push_back(equality_of(indexes, row.text(1)));
+        }
         now.name = only + row.text(2);
       }
     };
     for (const schema::ObjectId id : use_.key) add(&KeyedTable::key, id);
-    for (schema::ObjectId id = 0; id < base.size(); ++id)
-      if (identity.empty() ? is_other_column(id) : std::ranges::count(identity, id) > 0) add(&KeyedTable::identity, id);
+    for (const schema::ObjectId id : identity) add(&KeyedTable::identity, id);
     return std::pair(before, now);
   }
 
-  Result<bool> is_any_reused(const std::vector<Values>& keys) {
-    const std::vector<schema::ObjectId> exact_identity = rest_of_primary_key();
-    HELIUM_ASSIGN(const auto tables, describe_tables(exact_identity));
+  Result<FoundKey> find_reused(const std::vector<Values>& keys) {
+    const schema::Catalog& base = in_target_.a;
+    HELIUM_ASSIGN(Session* const of_base, base_.session());
+    HELIUM_ASSIGN(indexes_of_base_, read_unique_indexes(*of_base, base[table_].oid));
+    if (const auto primary = rest_of_primary_key(); !primary.empty())
+      return find_reused_by(Identity::kPrimaryKey, primary, keys);
+    std::vector<schema::ObjectId> values;
+    for (schema::ObjectId id = 0; id < base.size(); ++id)
+      if (is_other_column(id) && !is_time_of_change(base[id].name, base[id].get("type"))) values.push_back(id);
+    for (const auto& [oid, operators] : indexes_of_base_) {
+      std::vector<schema::ObjectId> indexed = values;
+      std::erase_if(indexed, [&](schema::ObjectId id) { return !operators.contains(base[id].name); });
+      if (indexed.size() < operators.size()) continue;
+      HELIUM_ASSIGN(const FoundKey found, find_reused_by(Identity::kUniqueIndex, indexed, keys));
+      if (found) return found;
+    }
+    return find_reused_by(Identity::kAllValues, values, keys);
+  }
+
+  Result<FoundKey> find_reused_by(Identity kind, const std::vector<schema::ObjectId>& identity,
+                                  const std::vector<Values>& keys) {
+    HELIUM_ASSIGN(const auto tables, describe_tables(identity));
     const auto& [in_base, in_target] = tables;
-    if (in_base.identity.empty() || in_base.key.size() < use_.key.size()) return false;
+    if (in_base.identity.empty() || in_base.key.size() < use_.key.size()) return std::nullopt;
     HELIUM_ASSIGN(const IdentityHashes before, look_up_identities(in_base, keys));
     HELIUM_ASSIGN(const IdentityHashes now, look_up_identities(in_target, keys));
-    if (!before || !now) return true;
-    std::vector<std::string> replaced;
+    if (!before || !now) return keys.front();
+    std::map<std::string, Values> replaced;
+    std::vector<std::string> hashes;
     for (const auto& [key, hash] : *before)
-      if (now->contains(key) && now->at(key) != hash) replaced.push_back(hash);
-    if (replaced.empty() || !exact_identity.empty()) return !replaced.empty();
+      if (now->contains(key) && now->at(key) != hash && replaced.emplace(hash, key).second) hashes.push_back(hash);
+    if (replaced.empty()) return std::nullopt;
+    if (kind == Identity::kPrimaryKey) return replaced.begin()->second;
 
     // Those rows were only updated, unless their old values have appeared under another key.
     HELIUM_ASSIGN(const std::string written,
                   base_.describe_changed_blocks(target_, in_target_, table_, in_target.name));
-    HELIUM_ASSIGN(const IdentityHashes equal,
-                  read_identities(in_target, written,
-                                  fmt::format("{} = ANY ({}::bigint[])", in_target.identity_hash(),
-                                              quote_literal(array_text(replaced)))));
-    if (!equal || equal->size() == kKeysPerBatch) return true;
+    std::string has_old_values =
+        fmt::format("{} = ANY ({}::bigint[])", in_target.identity_hash(), quote_literal(array_text(hashes)));
+    if (kind == Identity::kUniqueIndex)
+      has_old_values += fmt::format(" AND num_nulls({}) = 0", schema::join(in_target.identity));
+    HELIUM_ASSIGN(const IdentityHashes equal, read_identities(in_target, written, has_old_values, in_target.key));
+    if (!equal || equal->size() == kKeysPerBatch) return replaced.begin()->second;
     std::vector<Values> other_keys;
     for (const auto& [key, hash] : *equal) other_keys.push_back(key);
-    HELIUM_ASSIGN(const IdentityHashes equal_before, look_up_identities(in_base, other_keys));
-    return equal_before != equal;
+    HELIUM_ASSIGN(const IdentityHashes old, look_up_identities(in_base, other_keys));
+    // Existing rows often exchange unique values, such as their positions in a list.
+    for (const auto& [key, hash] : *equal)
+      if (!old || !old->contains(key) || (kind == Identity::kAllValues && old->at(key) != hash)) return replaced[hash];
+    return std::nullopt;
   }
 
   Session& target_;
@@ -187,6 +238,7 @@ class ReusedKeySearch {
   const schema::Comparison& in_target_;
   const KeyUse& use_;
   const schema::ObjectId table_;
+  UniqueIndexes indexes_of_base_;
 };
 
 // `column` and `key_column` are objects of the source. Returns false if the merge does not write the one, or the base
@@ -209,7 +261,7 @@ std::optional<KeyUse> find_use_by_updates(const schema::Comparison& diff, const 
                                           const StagedTable& changes, schema::ObjectId table) {
   const std::vector<Column>& columns = changes.layout().columns;
   // With a single other column, the changes of both sides conflict anyway.
-  if (changes.outcome().writes.updated == 0 || std::ranges::count(columns, ColumnRole::kValue, &Column::role) < 2)
+  if (changes.outcome().writes.updated == 0 || std::ranges::count_if(columns, &Column::is_written) < 2)
     return std::nullopt;
   KeyUse use{&changes};
   for (const size_t position : changes.changes().key) {
@@ -219,36 +271,48 @@ std::optional<KeyUse> find_use_by_updates(const schema::Comparison& diff, const 
   return use;
 }
 
-std::optional<KeyUse> find_use_by_foreign_key(const schema::Comparison& diff, const schema::CatalogIndex& index,
-                                              const StagedTable& changes, const schema::Object& key) {
+// Pairs each referring column of a foreign key with the referenced one, as objects of the source or kNone.
+using ColumnPairs = std::vector<std::pair<schema::ObjectId, schema::ObjectId>>;
+
+void add_foreign_keys(const schema::Catalog& catalog, const auto& to_source, std::set<ColumnPairs>& keys) {
+  const schema::CatalogIndex index(catalog);
   const auto column_of = [&](schema::ObjectId table, int number) {
     for (const schema::ObjectId id : index.parts_of(table, schema::Kind::kColumn))
-      if (diff.b[id].number == number) return id;
+      if (catalog[id].number == number) return to_source(id);
     return schema::kNone;
   };
-  std::istringstream text(key.detail("column numbers"));  // The referenced columns are the second half.
-  const std::vector<int> numbers{std::istream_iterator<int>(text), {}};
-  KeyUse use{.changes = &changes, .is_reference = true};
-  for (size_t i = 0, count = numbers.size() / 2; i < count; ++i)
-    if (!add_used_column(use, diff, column_of(key.parent, numbers[i]), column_of(key.link, numbers[count + i])))
-      return std::nullopt;
-  return use;
+  for (const schema::Object& key : catalog.objects) {
+    if (!schema::is_foreign_key(key) || key.link == schema::kNone) continue;
+    std::istringstream text(key.detail("column numbers"));  // The referenced columns are the second half.
+    const std::vector<int> numbers{std::istream_iterator<int>(text), {}};
+    ColumnPairs pairs;
+    for (size_t i = 0, count = numbers.size() / 2; i < count; ++i)
+      pairs.emplace_back(column_of(key.parent, numbers[i]), column_of(key.link, numbers[count + i]));
+    if (!pairs.empty() && pairs[0].first != schema::kNone) keys.insert(pairs);
+  }
 }
 
-std::vector<KeyUse> find_key_uses(const schema::Comparison& diff, const std::list<StagedTable>& tables) {
+std::vector<KeyUse> find_key_uses(const schema::SchemaMerge& merge, const std::list<StagedTable>& tables) {
+  const schema::Comparison& diff = merge.source();
+  const auto from_target = [&](schema::ObjectId id) {
+    const schema::ObjectId in_base = merge.target().matching.to_a[id];
+    return in_base == schema::kNone ? in_base : diff.matching.to_b[in_base];
+  };
+  std::set<ColumnPairs> foreign_keys;
+  add_foreign_keys(diff.b, std::identity(), foreign_keys);
+  add_foreign_keys(merge.target().b, from_target, foreign_keys);
   const schema::CatalogIndex index(diff.b);
   std::vector<KeyUse> uses;
-  const auto add = [&](const std::optional<KeyUse>& use) {
-    if (use && !use->key.empty()) uses.push_back(*use);
-  };
   for (const StagedTable& changes : tables) {
     const schema::ObjectId table = diff.b.find_relation(changes.changes().b->oid);
     if (table == schema::kNone || changes.outcome().writes.inserted + changes.outcome().writes.updated == 0) continue;
-    add(find_use_by_updates(diff, index, changes, table));
-    for (const schema::ObjectId part : index.partition_tree(diff.b.root_of(table))) {
-      for (const schema::ObjectId id : index.parts_of(part, schema::Kind::kConstraint))
-        if (schema::is_foreign_key(diff.b[id]) && diff.b[id].link != schema::kNone)
-          add(find_use_by_foreign_key(diff, index, changes, diff.b[id]));
+    if (const auto use = find_use_by_updates(diff, index, changes, table); use && !use->key.empty())
+      uses.push_back(*use);
+    for (const ColumnPairs& pairs : foreign_keys) {
+      KeyUse use{.changes = &changes, .is_reference = true};
+      const auto add = [&](const auto& pair) { return add_used_column(use, diff, pair.first, pair.second); };
+      if (diff.b.root_of(diff.b[pairs[0].first].parent) == diff.b.root_of(table) && std::ranges::all_of(pairs, add))
+        uses.push_back(use);
     }
   }
   return uses;
@@ -260,7 +324,7 @@ Result<std::set<ReusedKey>> find_keys_reused_in_target(Session& target, BaseRows
                                                        const schema::SchemaMerge& merge,
                                                        const std::list<StagedTable>& tables) {
   std::set<ReusedKey> found;
-  const std::vector<KeyUse> uses = find_key_uses(merge.source(), tables);
+  const std::vector<KeyUse> uses = find_key_uses(merge, tables);
   if (uses.empty()) return found;
   const schema::Comparison& in_target = merge.target();
   HELIUM_ASSIGN(const auto written, base.find_tables_with_changed_blocks(target, in_target));
@@ -268,8 +332,11 @@ Result<std::set<ReusedKey>> find_keys_reused_in_target(Session& target, BaseRows
     const schema::ObjectId table = in_target.a[use.key[0]].parent, counterpart = in_target.matching.to_b[table];
     const auto is_its_root = [&](const auto& each) { return each.second == in_target.a.root_of(table); };
     if (counterpart == schema::kNone || std::ranges::none_of(written, is_its_root)) continue;
-    HELIUM_ASSIGN(const bool is_reused, ReusedKeySearch(target, base, in_target, use).run());
-    if (is_reused) found.insert({in_target.b.full_name(counterpart), use.changes->layout().display_name()});
+    HELIUM_ASSIGN(const FoundKey key, ReusedKeySearch(target, base, in_target, use).run());
+    if (!key) continue;
+    std::vector<std::string> texts;
+    for (const Value& value : *key) texts.push_back(value.value_or("NULL"));
+    found.insert({in_target.b.full_name(counterpart), use.changes->layout().display_name(), schema::join(texts)});
   }
   return found;
 }

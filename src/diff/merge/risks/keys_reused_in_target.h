@@ -1,8 +1,8 @@
 // Finds keys that the target has given to another row since the base, and that the source's changes use: as the key of
 // an updated row, or in a foreign key. A merge would join those changes with an unrelated row.
 //
-// A row is recognized by its primary key if the reused key is another unique one, and otherwise by all its other
-// values.
+// A row is recognized by its primary key if the reused key is another unique one. Otherwise it is recognized by all its
+// other values, or by those of one unique index.
 
 #pragma once
 
@@ -18,6 +18,7 @@ namespace helium::diff::merge {
 struct ReusedKey {
   std::string table;          // the table that has the key
   std::string changed_table;  // the table whose changes use it
+  std::string value;          // the text of one such key
   auto operator<=>(const ReusedKey&) const = default;
 };
 

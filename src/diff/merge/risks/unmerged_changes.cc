@@ -76,8 +76,9 @@ void name_dependents(const Summary& summary, const schema::SchemaMerge& merge, O
   const schema::CatalogIndex index(source);
   for (const schema::ObjectId id : find_missing_dependents(merge.source(), merge.selection())) {
     const std::string statement = schema::create_statement(index, id);
-    outcome.not_merged.push_back({source.describe(id), "It depended on a restored table, and is not restored with it." +
-                                                           (statement.empty() ? "" : " Run: " + statement)});
+    outcome.not_merged.push_back(
+        {source.describe(id), "It depended on a restored object, and is not restored with it." +
+                                  (statement.empty() ? "" : " Run: " + statement)});
   }
   for (schema::ObjectId id = 0; id < source.size(); ++id) {
     const schema::Object& key = source[id];

@@ -152,7 +152,7 @@ std::string RowSql::find_row_with_other_key(const std::string& condition) const 
     const Column& column = table_.columns[i];
     if (column.role == ColumnRole::kKey)
       keys.push_back(target_text(column) + " = " + output_text(fmt::format("s.new_{}", i)));
-    if (column.role != ColumnRole::kValue) continue;
+    if (!column.identifies_row) continue;
     staged.push_back(fmt::format("s.old_{}", i));
     present.push_back(target_text(column));
   }
@@ -184,9 +184,21 @@ std::string RowSql::select_rows_where(const std::string& condition) const {
 }
 
 std::string RowSql::select_updates_of_reused_keys() const {
+  std::string in_inserted_row;
+  for (const std::vector<size_t>& key : table_.other_keys) {
+    std::vector<std::string> before, inserted;
+    for (const size_t i : key) {
+      before.push_back(
+          fmt::format("CASE WHEN {} THEN {} ELSE s.old_{} END", is_unchanged(i), target_text(table_.columns[i]), i));
+      inserted.push_back(output_text(fmt::format("n.new_{}", i)));
+    }
+    in_inserted_row += fmt::format(
+        " UNION ALL SELECT s.id{0} FROM {1} s JOIN {2} t ON {3} JOIN {1} n ON ({4}) = ({5}) WHERE s.op = 'u' AND n.op = 'i' AND s.old_hash <> s.new_hash",
+        all_target_values(), stage_, target(), keys_match(), fmt::join(before, ", "), fmt::join(inserted, ", "));
+  }
   return fmt::format("SELECT s.id{0} FROM {1} s JOIN {2} t ON {3} WHERE s.op = 'u' AND s.old_hash <> s.new_hash AND "
-                     "s.old_hash IN (SELECT new_hash FROM {1} WHERE op = 'i' OR old_hash <> new_hash)",
-                     all_target_values(), stage_, target(), keys_match());
+                     "s.old_hash IN (SELECT new_hash FROM {1} WHERE op = 'i' OR old_hash <> new_hash){4}",
+                     all_target_values(), stage_, target(), keys_match(), in_inserted_row);
 }
 
 std::string RowSql::select_updated_rows() const {

@@ -67,7 +67,8 @@ class RowSql {
   std::string select_updates_of_missing_rows() const;
   // Selects 0 and all columns of the target's rows. `condition` limits them as above.
   std::string select_rows_where(const std::string& condition) const;
-  // Selects the id and the target's row of each update whose old values the source has under another key.
+  // Selects the id and the target's row of each update whose old values the source has under another key. For an
+  // inserted row, those of one unique index are enough.
   std::string select_updates_of_reused_keys() const;
   // Selects old_hash and all columns of the target's row for each update.
   std::string select_updated_rows() const;

@@ -28,7 +28,7 @@ std::unexpected<Error> malformed_row(const DiffTable& changes) {
 std::string hash_of_values(const TableLayout& layout, const std::vector<std::string_view>& fields) {
   uint64_t hash = 0;
   for (const Column& column : layout.columns)
-    if (column.role == ColumnRole::kValue) hash = hash * 31 + std::hash<std::string_view>()(fields[column.position]);
+    if (column.identifies_row) hash = hash * 31 + std::hash<std::string_view>()(fields[column.position]);
   return std::to_string(static_cast<int64_t>(hash));
 }
 

@@ -43,10 +43,21 @@ constexpr const char* kReadUniqueIndexes = R"(
   JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
   WHERE indrelid = $1::oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL)";
 
+void choose_identifying_columns(TableLayout& table, const UniqueIndexes& indexes) {
+  for (Column& column : table.columns)
+    column.identifies_row = column.role == ColumnRole::kValue && !is_time_of_change(column.name, column.storage_type);
+  for (const auto& [oid, operators] : indexes) {
+    std::vector<size_t> positions;
+    for (size_t i = 0; i < table.columns.size(); ++i)
+      if (table.columns[i].role == ColumnRole::kValue && operators.contains(table.columns[i].name))
+        positions.push_back(i);
+    if (positions.size() == operators.size()) table.other_keys.push_back(positions);
+  }
+}
+
 Status read_key_operators(Session& session, TableLayout& table, size_t key_size) {
-  HELIUM_ASSIGN(const std::vector<Row> rows, session.query(kReadUniqueIndexes, {std::to_string(table.oid)}));
-  std::map<uint32_t, std::map<std::string, std::string>> indexes;  // the operator of each column
-  for (const Row& row : rows) indexes[row.oid(0)][row.text(1)] = row.text(2);
+  HELIUM_ASSIGN(const UniqueIndexes indexes, read_unique_indexes(session, table.oid));
+  choose_identifying_columns(table, indexes);
   for (const auto& [oid, operators] : indexes) {
     const auto is_indexed_key = [&operators = operators](const Column& column) {
       return column.role == ColumnRole::kKey && operators.contains(column.name);
@@ -87,6 +98,13 @@ Result<ColumnCounts> read_column_counts(Session& session) {
   ColumnCounts counts;
   for (const Row& row : rows) counts[row.oid(0)] = row.number(1);
   return counts;
+}
+
+Result<UniqueIndexes> read_unique_indexes(Session& session, uint32_t table_oid) {
+  HELIUM_ASSIGN(const std::vector<Row> rows, session.query(kReadUniqueIndexes, {std::to_string(table_oid)}));
+  UniqueIndexes indexes;
+  for (const Row& row : rows) indexes[row.oid(0)][row.text(1)] = row.text(2);
+  return indexes;
 }
 
 Result<uint32_t> find_relation(Session& session, const std::string& quoted_name) {

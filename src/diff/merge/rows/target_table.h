@@ -26,6 +26,11 @@ Result<ColumnCounts> read_column_counts(Session& session);
 // Returns the OID of the relation with this quoted name, or 0 if there is none.
 Result<uint32_t> find_relation(Session& session, const std::string& quoted_name);
 
+// For each unique index of a table, by OID, the names of its columns and their operators as in Column::equality.
+using UniqueIndexes = std::map<uint32_t, std::map<std::string, std::string>>;
+// Leaves out partial indexes and those on expressions.
+Result<UniqueIndexes> read_unique_indexes(Session& session, uint32_t table_oid);
+
 struct LayoutContext {
   const std::optional<ColumnCounts>& before_script;  // It is absent if there was no script.
   const std::set<schema::ObjectId>& text_columns;    // as in schema::Migration
