@@ -301,8 +301,7 @@ Status Safekeeper::delete_timeline(const TenantTimelineId& id) {
   if (timeline) {
     timeline->stop();
     if (backup_) backup_->remove_timeline(id);
-    // Wait for a recovery or a write that began before the stop. It would report the missing files as damage.
-    const MutexLock write_lock(timeline->wal().write_mutex);
+    timeline->wait_for_file_access();  // A recovery would report the missing files as damage.
   }
   remove_files(id);
   log::info("timeline deleted", {{"timeline", to_string(id)}});

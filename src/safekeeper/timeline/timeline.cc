@@ -87,6 +87,11 @@ void Timeline::stop() {
   listeners_.notify_all();
 }
 
+void Timeline::wait_for_file_access() {
+  const MutexLock write_lock(wal_.write_mutex);
+  const MutexLock control_lock(control_file_.mutex);
+}
+
 Status Timeline::stop_unless_generation_is_newer(uint64_t generation) {
   {
     const MutexLock write_lock(wal_.write_mutex);  // Excludes a concurrent AcceptorHost::accept().

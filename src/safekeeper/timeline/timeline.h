@@ -89,6 +89,8 @@ class Timeline {
   void stop();
   // Like stop(), but returns kFenced without stopping if this member has accepted a later membership generation.
   Status stop_unless_generation_is_newer(uint64_t generation);
+  // Waits for the recovery and the writes of WAL or of the control file that began before stop().
+  void wait_for_file_access();
   bool stopping() const { return state_.stopping(); }
 
  private:

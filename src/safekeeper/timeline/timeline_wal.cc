@@ -78,7 +78,7 @@ bool TimelineWal::run_housekeeping() {
     open_count = open_count_;
   }
   if (storage) {
-    if (Status prepared = storage->prepare_next_segment(); !prepared) {
+    if (Status prepared = storage->prepare_next_segment(); !prepared && !state_.stopping()) {
       // A warning is enough. The segment is created when WAL reaches it, and a failure at that point is reported to the
       // proposer.
       log::warn("could not prepare the next WAL segment",
@@ -87,7 +87,7 @@ bool TimelineWal::run_housekeeping() {
   }
   const MutexLock control_lock(control_file_.mutex);
   if (open_count_ != open_count) return false;  // The files were reopened, so `storage` is outdated.
-  return control_file_.save_positions_if_due(storage.get());
+  return !state_.stopping() && control_file_.save_positions_if_due(storage.get());
 }
 
 // -- opening ----------------------------------------------------------------------------------------------------------
