@@ -77,7 +77,6 @@ await runSteps(browser, {
   },
 
   async 'run the later statements of the trial as a migration'() {
-    if (process.env.FULL_SIZE === '') return;
     const migration = 'ALTER TABLE product ADD cents int;\nUPDATE product SET cents = price * 100;';
     await user.goTo('SQL editor');
     await user.sql(

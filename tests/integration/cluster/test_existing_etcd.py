@@ -64,6 +64,7 @@ def etcd(network, temp_dir):
             member.wait()
 
 
+@pytest.mark.long
 def test_control_nodes_use_an_existing_etcd(etcd, one_machine):
     cluster = one_machine
     a, b, c = cluster.host, cluster.add_host("b"), cluster.add_host("c")

@@ -31,8 +31,9 @@ def test_a_journey_through_the_console(make_cluster_of, size):
     run_script(make_cluster_of(ControlPlaneCluster), "journey.mjs", FULL_SIZE=size("", "1"))
 
 
-def test_a_merge_with_a_conflict_and_its_undo_in_the_browser(make_cluster_of, size):
-    run_script(make_cluster_of(ControlPlaneCluster), "merging.mjs", FULL_SIZE=size("", "1"))
+@pytest.mark.long
+def test_a_merge_with_a_conflict_and_its_undo_in_the_browser(make_cluster_of):
+    run_script(make_cluster_of(ControlPlaneCluster), "merging.mjs")
 
 
 @pytest.mark.long

@@ -229,6 +229,7 @@ def test_the_commands_of_a_page_with_isolation(page, s3_server, make_cluster, te
     test_the_commands_of_a_page(DOCS / f"{page}.md", s3_server, make_cluster, temp_dir, request, is_isolated=True)
 
 
+@pytest.mark.long
 def test_the_diff_and_merge_of_the_readme(make_cluster, temp_dir):
     session = re.search(r"^## Diff and merge$.*?```console\n(.*?)```", (ROOT / "README.md").read_text(), re.M | re.S)[1]
     steps = [Step(0, command, output) for command, output in re.findall(r"^\$ ((?:.*\\\n)*.*\n)((?:[^$].*\n|\n)*?)(?=\$ |\Z)", session, re.M)]
