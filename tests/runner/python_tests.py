@@ -103,7 +103,7 @@ def run(tests):
     build("release", targets(tests))
     if on_one_host := [test for test in tests if not test.startswith(SEVERAL_HOSTS)]:
         with report.step("integration tests and linters"):
-            _run_pytest(on_one_host, 2 * CORES)  # These tests often wait for timers, but each further cluster has an idle cost.
+            _run_pytest(on_one_host, (3 * CORES + 1) // 2)  # These tests often wait for timers, but each further cluster has an idle cost.
     if on_several_hosts := [test for test in tests if test.startswith(SEVERAL_HOSTS)]:
         with report.step("integration tests on several hosts"):
             _run_pytest(on_several_hosts, CORES)
