@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 
 #include <cstdio>
-#include <iostream>
 #include <new>
 #include <string_view>
 #include <utility>
@@ -34,8 +33,9 @@ constexpr std::pair<std::string_view, JobFunction> kJobs[] = {
 
 Result<nlohmann::json> run_job() try {
   // The parser's own message would quote the input, which has passwords.
-  const nlohmann::json job = try_parse_json(std::string(std::istreambuf_iterator<char>(std::cin), {}));
-  if (!job.is_object()) return fail(ErrorCode::kInvalid, "read the job: standard input is not a JSON object");
+  const nlohmann::json job = read_input_line();
+  if (!job.is_object())
+    return fail(ErrorCode::kInvalid, "read the job: the first line of standard input is not a JSON object");
   const std::string name = job.at("job");
   if (!job.value("allow_superuser", false)) Session::refuse_superusers();
   for (const auto& [known, function] : kJobs) {

@@ -20,24 +20,6 @@ constexpr auto kIngestTimeout = std::chrono::seconds(30);
 // Ingest counts as stalled after this long without progress.
 constexpr auto kIngestStallTimeout = std::chrono::seconds(60);
 
-// Waits until the pageserver has ingested WAL up to `lsn`. The pageserver needs that WAL before it can round a
-// requested branch point down to a valid LSN.
-Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
-  const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
-  const state::WaitNotice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
-  while (true) {
-    HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
-    if (timeline.readable_lsn >= lsn) return {};
-    if (std::chrono::steady_clock::now() >= deadline) {
-      return fail(ErrorCode::kTimeout,
-                  fmt::format("the pageserver has ingested WAL only up to {}, but {} is needed",
-                              to_string(timeline.readable_lsn), to_string(lsn)),
-                  "Try again later.");
-    }
-    std::this_thread::sleep_for(std::chrono::milliseconds(10));
-  }
-}
-
 Result<Lsn> lsn_at(const state::ClusterConfig& config, const TenantId& tenant, const state::TimelineConfig& timeline,
                    const std::string& text) {
   HELIUM_ASSIGN(const Timestamp time, parse_timestamp(text));
@@ -77,6 +59,22 @@ Result<BranchPoint> point_at(const state::ClusterConfig& config, const TenantId&
 }
 
 }  // namespace
+
+Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn) {
+  const auto deadline = std::chrono::steady_clock::now() + kIngestTimeout;
+  const state::WaitNotice notice(fmt::format("the pageserver to ingest WAL up to {}", to_string(lsn)));
+  while (true) {
+    HELIUM_ASSIGN(const PageserverTimeline timeline, pageserver_timeline(config, id));
+    if (timeline.readable_lsn >= lsn) return {};
+    if (std::chrono::steady_clock::now() >= deadline) {
+      return fail(ErrorCode::kTimeout,
+                  fmt::format("the pageserver has ingested WAL only up to {}, but {} is needed",
+                              to_string(timeline.readable_lsn), to_string(lsn)),
+                  "Try again later.");
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+}
 
 Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,
                                      const std::string& name, Lsn upto) {

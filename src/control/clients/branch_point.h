@@ -32,6 +32,8 @@ Result<LeasedPoint> lease_point_in_time(const state::ClusterConfig& config, cons
 Result<LeasedPoint> lease_point(const state::ClusterConfig& config, const TenantId& tenant,
                                 const state::TimelineConfig& branch, const BranchPoint& point);
 
+// Waits a limited time until the pageserver has ingested WAL up to `lsn`.
+Status wait_for_ingest(const state::ClusterConfig& config, const TenantTimelineId& id, Lsn lsn);
 // Waits until the pageserver has ingested WAL up to `upto`, and prints its progress. Returns kTimeout if ingest stalls.
 // `name` is the branch name.
 Status wait_for_ingest_with_progress(const state::ClusterConfig& config, const TenantTimelineId& id,

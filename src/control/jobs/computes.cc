@@ -140,6 +140,7 @@ Result<Connection> connect_to_primary(state::Cluster& cluster, const control::En
   }
   HELIUM_ASSIGN(Connection connection, open_connection(cluster, primary, chosen));
   HELIUM_ASSIGN(connection.password, control::decrypt_password(cluster, primary.tenant, chosen.role, encrypted));
+  connection.timeline = primary.timeline;
   return connection;
 }
 

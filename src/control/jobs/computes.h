@@ -32,6 +32,7 @@ struct Connection {
   std::string password{};
   std::shared_ptr<void> forwarder{};  // See control::SocketDir.
   bool is_for_sandbox = false;        // The program then finds the directory mounted instead.
+  TimelineId timeline{};              // It is set for a primary.
   // Returns libpq's parameters as a JSON object of strings: host, port, dbname, user and perhaps password.
   json parameters() const;
 };

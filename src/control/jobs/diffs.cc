@@ -12,7 +12,7 @@ namespace helium::jobs {
 namespace {
 
 constexpr const char* kScriptFileName = "diff.sql";
-constexpr Timeout kChangedBlocksTimeout = std::chrono::minutes(10);
+constexpr Timeout kComparisonTimeout = std::chrono::minutes(10);
 
 JobRecord diff_record(const state::Cluster& cluster, const DiffRequest& request) {
   json from = describe_state(cluster, request.from);
@@ -54,6 +54,7 @@ Result<json> compare_states(Job& job, DiffRequest request) {
   // Even a full diff needs the response, because it tells which objects existed at the fork.
   HELIUM_ASSIGN(const json blocks, find_changed_blocks(job, request.from.state, request.to.state));
   HELIUM_TRY(write_input(job, kChangedBlocksFileName, control::json_text(blocks)));
+  const auto respond = [&](const json& rows) { return match_rows(job, request.from.state, request.to.state, rows); };
   HELIUM_ASSIGN(const json summary, run_program(job,
                                                 {{"job", "diff"},
                                                  {"a", from.parameters()},
@@ -67,7 +68,7 @@ Result<json> compare_states(Job& job, DiffRequest request) {
                                                  {"for_undo", request.purpose == DiffPurpose::kUndo},
                                                  {"identities", request.identities},
                                                  {"max_file_bytes", kJobFileBytesMax}},
-                                                {&from, &to}));
+                                                {&from, &to}, respond));
   ::unlink((job.dir() / kChangedBlocksFileName).c_str());
   result["schema_change_count"] = summary.value("schema_change_count", json(0));
   return result;
@@ -80,17 +81,27 @@ Result<json> write_script(Job& job, const std::filesystem::path& file) {
   return json::object();
 }
 
+Result<json> compare_in_pageserver(Job& job, const char* route, const State& a, const State& b, json body) {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
+  body["a"].update(a);
+  body["b"].update(b);
+  return control::diagnose_outage(
+      cluster->config, job.tenant(),
+      clients::call_pageserver(cluster->config, "POST", clients::tenant_path(job.tenant()) + route, body,
+                               kComparisonTimeout));
+}
+
 }  // namespace
 
 Result<json> find_changed_blocks(Job& job, const State& from, const State& to) {
-  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job.engine().borrow_cluster());
-  const auto side = [](const State& state) {
-    return json{{"timeline_id", to_string(state.timeline)}, {"lsn", to_string(state.lsn)}};
-  };
-  return control::diagnose_outage(
-      cluster->config, job.tenant(),
-      clients::call_pageserver(cluster->config, "POST", clients::tenant_path(job.tenant()) + "/changed_blocks",
-                               {{"a", side(from)}, {"b", side(to)}}, kChangedBlocksTimeout));
+  return compare_in_pageserver(job, "/changed_blocks", from, to, json::object());
+}
+
+Result<json> match_rows(Job& job, const State& a, const State& b, const json& request) {
+  for (const char* side : {"a", "b"})
+    if (!request.contains(side) || !request[side].is_object())
+      return fail(ErrorCode::kInternal, "helium_diff sent an invalid request");
+  return compare_in_pageserver(job, "/same_rows", a, b, request);
 }
 
 json describe_state(const state::Cluster& cluster, const NamedState& named) {

@@ -43,6 +43,9 @@ struct DiffRequest {
 // Returns the pageserver's response about the fork of two states and the blocks in which they may differ
 // (docs/reference/pageserver-api.md).
 Result<json> find_changed_blocks(Job& job, const State& from, const State& to);
+// Responds to the request of helium_diff that compares rows of these states (diff/base/row_identity.h). The program
+// chooses the tuples, but not the states.
+Result<json> match_rows(Job& job, const State& a, const State& b, const json& request);
 
 // Starts a diff as a job of its own. Errors: those of start_job().
 Result<JobRecord> start_diff(control::Engine& engine, const state::Cluster& cluster, const DiffRequest& request);

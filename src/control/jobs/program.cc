@@ -4,7 +4,7 @@
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
-#include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -69,23 +69,19 @@ Status give_to_program(Job& job, const std::filesystem::path& path) {
   return {};
 }
 
-Result<pid_t> start_program(Job& job, bool is_isolated, json input, const std::vector<const Connection*>& connections,
-                            const Fd& output) {
+Result<pid_t> start_program(Job& job, bool is_isolated, const std::vector<const Connection*>& connections,
+                            const Fd& socket) {
   HELIUM_ASSIGN(const std::filesystem::path path, state::sibling_program("helium_diff"));
   HELIUM_ASSIGN(const std::optional<RunAs> user, choose_postgres_user());
   HELIUM_TRY(give_to_program(job, job.dir()));
-  if (is_isolated) input["allow_superuser"] = true;  // A superuser can reach only its own branch.
-  const Fd input_file(::memfd_create("job", MFD_CLOEXEC));
-  if (!input_file) return fail_errno("could not create an in-memory file", errno);
-  HELIUM_TRY(pwrite_all(input_file, as_bytes(control::json_text(input)), 0));
   // PostgreSQL's user may be unable to enter the directory of the program, so it executes a descriptor.
   HELIUM_ASSIGN(const Fd program, open_file(path, O_RDONLY));
   process::SpawnOptions options{.argv = {user ? fmt::format("/proc/self/fd/{}", program.get()) : path.string()},
                                 .environment = program_environment(),
                                 .working_dir = job.dir().string(),
-                                .stdin_fd = input_file.get(),
-                                .stdout_fd = output.get(),
-                                .stderr_fd = output.get(),
+                                .stdin_fd = socket.get(),
+                                .stdout_fd = socket.get(),
+                                .stderr_fd = socket.get(),
                                 .close_other_fds = true,
                                 .die_with_parent = true,
                                 .unblock_signals = true,
@@ -117,32 +113,51 @@ Status check_may_continue(const Job& job, ProgramClock::time_point deadline, uin
 }  // namespace
 
 Result<json> run_program(Job& job, const json& input, const std::vector<const Connection*>& connections,
-                         json* error_line) {
+                         const RequestHandler& respond) {
   uint64_t reserve_bytes = kFreeDiskBytesMin;
   if (const auto cluster = job.engine().borrow_cluster())
     reserve_bytes = std::max(reserve_bytes, node::disk_reserve_at(**cluster, job.dir()));
   const ProgramClock::time_point deadline = ProgramClock::now() + kProgramTimeMax;
   HELIUM_TRY(check_may_continue(job, deadline, reserve_bytes));
   int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return fail_errno("could not create a pipe", errno);
-  const Fd read_end(ends[0]);
+  if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
+    return fail_errno("could not create a socket pair", errno);
+  const Fd socket(ends[0]);
   HELIUM_ASSIGN(const bool is_isolated, needs_sandbox(job));
-  HELIUM_ASSIGN(const pid_t pid, start_program(job, is_isolated, input, connections, Fd(ends[1])));
+  HELIUM_ASSIGN(const pid_t pid, start_program(job, is_isolated, connections, Fd(ends[1])));
 
+  json first_line = input;
+  if (is_isolated) first_line["allow_superuser"] = true;  // A superuser can reach only its own branch.
+  std::string unsent = control::json_text(first_line) + "\n";
   ProgramOutput output;
+  const auto check_and_respond = [&]() -> Status {
+    HELIUM_TRY(check_may_continue(job, deadline, reserve_bytes));
+    const std::optional<json> request = unsent.empty() ? output.take_request() : std::nullopt;
+    if (!request) return {};
+    HELIUM_ASSIGN(const json response, respond ? respond(*request) : Result<json>(json()));
+    unsent = control::json_text(response) + "\n";
+    return {};
+  };
   Status stop_reason;
   ProgramClock::time_point kill_time = ProgramClock::time_point::max();
   std::string buffer(64 << 10, '\0');
   while (true) {
-    pollfd readable{.fd = read_end.get(), .events = POLLIN, .revents = 0};
-    if (::poll(&readable, 1, kProgramPollMs) > 0) {
-      const ssize_t size = ::read(read_end.get(), buffer.data(), buffer.size());
+    pollfd ready{.fd = socket.get(), .events = unsent.empty() ? short{POLLIN} : short{POLLIN | POLLOUT}, .revents = 0};
+    ::poll(&ready, 1, kProgramPollMs);
+    if ((ready.revents & POLLOUT) != 0) {
+      const ssize_t sent = ::send(socket.get(), unsent.data(), unsent.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
+      if (sent >= 0 || (errno != EAGAIN && errno != EINTR))
+        unsent.erase(0, sent < 0 ? unsent.size() : static_cast<size_t>(sent));
+    }
+    if ((ready.revents & ~POLLOUT) != 0) {
+      const ssize_t size = ::read(socket.get(), buffer.data(), buffer.size());
       if (size == 0 || (size < 0 && errno != EINTR)) break;
       if (size > 0) output.add(std::string_view(buffer).substr(0, static_cast<size_t>(size)));
       if (const std::optional<Progress> progress = output.take_progress()) job.set_progress(*progress);
     }
-    if (stop_reason && !(stop_reason = check_may_continue(job, deadline, reserve_bytes))) {
+    if (stop_reason && !(stop_reason = check_and_respond())) {
       if (!is_isolated || !sandbox::signal_program(pid, SIGTERM)) ::kill(pid, SIGTERM);
+      ::shutdown(socket.get(), SHUT_WR);
       kill_time = ProgramClock::now() + kTimeUntilKill;
     }
     if (ProgramClock::now() > kill_time) ::kill(pid, SIGKILL);
@@ -150,7 +165,6 @@ Result<json> run_program(Job& job, const json& input, const std::vector<const Co
   int status = 0;
   while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
-  if (error_line != nullptr) *error_line = output.error_line();
   Result<json> outcome = output.outcome(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
   if (!outcome) HELIUM_TRY(stop_reason);
   return outcome;

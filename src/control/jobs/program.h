@@ -3,6 +3,7 @@
 // working directory is the job's directory, and it can reach that only through relative paths. It dies with the caller.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -10,14 +11,16 @@
 
 namespace helium::jobs {
 
+// Responds to a request of the program, which may be any JSON. An error stops the program.
+using RequestHandler = std::function<Result<json>(const json& request)>;
+
 // Sends `input` to the program, passes its progress on to the job, and returns its result. `connections` are those
 // whose parameters() occur in `input`. If the job is canceled, the program gets SIGTERM, and SIGKILL after some
 // seconds. A result that it prints before it exits still counts.
 //
-// Errors: kCanceled, and the program's own error with a public code. If `error_line` is given, it receives the JSON
-// object in which the program reported its error.
+// Errors: kCanceled, and the program's own error with a public code.
 Result<json> run_program(Job& job, const json& input, const std::vector<const Connection*>& connections,
-                         json* error_line = nullptr);
+                         const RequestHandler& respond = {});
 
 // Makes a file of another job readable for this job's program, under the relative path `name`. The file stays readable
 // even if the other job is deleted. Errors: kObjectNotFound.

@@ -40,6 +40,8 @@ void ProgramOutput::add_line(const std::string& text) {
     const json& progress = line["progress"];
     progress_ = {text_field(progress, "phase"), text_field(progress, "message"), count_field(progress, "done"),
                  count_field(progress, "total")};
+  } else if (line.contains("request")) {
+    request_ = std::move(line["request"]);
   } else if (line.contains("result")) {
     result_ = std::move(line["result"]);
   } else if (line.contains("error")) {

@@ -19,7 +19,9 @@ class ProgramOutput {
   // Returns the newest progress, if some was printed since the last call.
   std::optional<Progress> take_progress() { return std::exchange(progress_, std::nullopt); }
 
-  const json& error_line() const { return error_; }
+  // Returns the request for whose response the program waits, if it has printed one since the last call.
+  std::optional<json> take_request() { return std::exchange(request_, std::nullopt); }
+
   // Returns the result, or the error. The error has a public code if it is about the tenant's databases or request.
   // Lines that are not JSON, such as those of a crash, become the detail of a private error.
   Result<json> outcome(int exit_status) const;
@@ -29,7 +31,7 @@ class ProgramOutput {
 
   std::string line_, other_text_;
   std::optional<Progress> progress_;
-  std::optional<json> result_;
+  std::optional<json> request_, result_;
   json error_;
 };
 

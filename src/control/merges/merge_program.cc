@@ -174,12 +174,23 @@ Status MergeRun::start_base() {
   return {};
 }
 
+Result<json> MergeRun::match_rows(const json& request) const {
+  HELIUM_ASSIGN(const std::shared_ptr<state::Cluster> cluster, job_->engine().borrow_cluster());
+  const state::TimelineConfig* timeline = cluster->config.find_timeline({job_->tenant(), target_->timeline});
+  if (timeline == nullptr) return fail(control::kObjectNotFound, "the target was deleted");
+  HELIUM_ASSIGN(const clients::BranchPoint now,
+                clients::choose_branch_point(cluster->config, job_->tenant(), *timeline, {}));
+  HELIUM_TRY(clients::wait_for_ingest(cluster->config, {job_->tenant(), timeline->id}, now.lsn));
+  return jobs::match_rows(*job_, base_state_, {job_->tenant(), timeline->id, now.lsn}, request);
+}
+
 Result<json> MergeRun::run(const json& more_input) {
   for (const auto& [name, file] : files_) HELIUM_TRY(jobs::link_input(*job_, file, name));
   input_.update(more_input);
   std::vector<const jobs::Connection*> connections{target_};
   if (base_) connections.push_back(&*base_);
-  Result<json> result = jobs::run_program(*job_, input_, connections);
+  Result<json> result =
+      jobs::run_program(*job_, input_, connections, [this](const json& request) { return match_rows(request); });
   for (const char* name : {jobs::kDiffFileName, kReviewedReportFileName, kUnusedReportFileName})
     ::unlink((job_->dir() / name).c_str());
   // Only the job sees the target's changes of the schema, which can also make it need the base's rows.

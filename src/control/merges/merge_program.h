@@ -52,6 +52,7 @@ class MergeRun {
   MergeRun(jobs::Job& job, const jobs::Connection& target) : job_(&job), target_(&target) {}
   Status describe_base(const MergeRequest& request);
   Status start_base();
+  Result<json> match_rows(const json& request) const;
 
   jobs::Job* job_;
   const jobs::Connection* target_;

@@ -7,9 +7,11 @@
 #include <chrono>
 #include <csignal>
 #include <cstdio>
+#include <iostream>
 #include <nlohmann/json.hpp>
 
 #include "common/base/threads/mutex.h"
+#include "common/base/text/json.h"
 
 namespace helium::diff {
 namespace {
@@ -35,6 +37,18 @@ void report_progress(std::string_view phase, std::string_view message, uint64_t 
   std::puts(json_line({{"progress", progress}}).c_str());
   // If nobody reads the output any longer, nobody needs the result either.
   if (std::fflush(stdout) != 0) set_canceled(true);
+}
+
+nlohmann::json read_input_line() {
+  std::string line;
+  std::getline(std::cin, line);
+  return try_parse_json(line);
+}
+
+nlohmann::json send_request(const nlohmann::json& request) {
+  std::puts(json_line({{"request", request}}).c_str());
+  if (std::fflush(stdout) != 0) set_canceled(true);
+  return read_input_line();
 }
 
 std::string outcome_line(const Result<nlohmann::json>& outcome) {

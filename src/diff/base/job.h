@@ -1,12 +1,14 @@
 // What all jobs of helium_diff share: their output, and cancellation (docs/internals/diff.md).
 //
-// The program reads one JSON object from standard input, whose "job" names the function to run. It prints JSON lines:
+// The program reads a line with a JSON object from standard input, whose "job" names the function to run. It prints
+// JSON lines:
 //
 //   {"progress": {"phase": "rows", "message": "comparing public.t", "done": 3, "total": 9}}   any number of times
+//   {"request": ...}                                                                          it then reads a response
 //   {"result": ...}                                                                           then status 0, or
 //   {"error": {"code": "invalid", "message": "...", "hint": "..."}}                           then status 1
 //
-// All functions are safe from any thread.
+// Unless noted, the functions are safe from any thread.
 
 #pragma once
 
@@ -25,6 +27,11 @@ using JobFunction = Result<nlohmann::json> (*)(const nlohmann::json& job);
 
 // Prints a progress line, unless one of the same phase was printed in the last 200 ms. `total` is 0 if it is unknown.
 void report_progress(std::string_view phase, std::string_view message, uint64_t done = 0, uint64_t total = 0);
+
+// Returns the next line of standard input. The result is discarded if there is none, or if it is not JSON.
+nlohmann::json read_input_line();
+// Prints a request, and returns the caller's response as read_input_line() does. Only one thread may call these two.
+nlohmann::json send_request(const nlohmann::json& request);
 
 // Returns the last line of a job's output, without a newline. The error's detail is left out.
 std::string outcome_line(const Result<nlohmann::json>& outcome);

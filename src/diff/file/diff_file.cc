@@ -109,6 +109,13 @@ Result<DiffReader> DiffReader::open(const std::filesystem::path& path) {
   HELIUM_ASSIGN(DiffReader reader, open_without_summary(path));
   HELIUM_ASSIGN(const nlohmann::json summary, reader.document("summary"));
   HELIUM_ASSIGN(reader.summary_, parse_summary(summary));
+  const Result<nlohmann::json> replaced = reader.document("replaced_rows");
+  if (!replaced && replaced.error().code != ErrorCode::kNotFound) return fail(replaced.error());
+  try {
+    if (replaced) replaced->get_to(reader.replaced_rows_);
+  } catch (const nlohmann::json::exception&) {
+    return fail(ErrorCode::kCorrupt, "open the diff: its list of replaced rows is not valid");
+  }
   return reader;
 }
 
@@ -165,11 +172,14 @@ Status DiffReader::read_rows(int64_t table_id, const RowFilter& filter,
     if (rows.number(0) < 1 || rows.number(0) > 3 || rows.number(1) < 1) {
       return fail(ErrorCode::kCorrupt, fmt::format("read the diff: row {} is not valid", rows.number(4)));
     }
+    const auto next_range = replaced_rows_.upper_bound(rows.number(4));
+    const bool is_replaced = next_range != replaced_rows_.begin() && rows.number(4) < std::prev(next_range)->second;
     HELIUM_ASSIGN(const bool wants_more, visit({.change = static_cast<Change>(rows.number(0)),
                                                 .count = static_cast<uint64_t>(rows.number(1)),
                                                 .old_line = rows.text(2),
                                                 .new_line = rows.text(3),
-                                                .id = rows.number(4)}));
+                                                .id = rows.number(4),
+                                                .is_replaced = is_replaced}));
     if (!wants_more) break;
   }
   return {};

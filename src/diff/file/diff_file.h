@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <filesystem>
 #include <functional>
+#include <map>
 #include <memory>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
@@ -34,6 +35,10 @@ struct RowChange {
   std::string_view old_line;  // empty for an insert
   std::string_view new_line;  // empty for a delete
   int64_t id = 0;             // The reader sets this. It rises through the file, and serves as a cursor.
+  // The reader sets this for an update whose new row may be another one that has reused the key.
+  bool is_replaced = false;
+  std::string_view old_address{},
+      new_address{};  // The tuples of an update, while it is being paired. They are not stored.
 };
 
 class DiffWriter {
@@ -48,6 +53,7 @@ class DiffWriter {
 
   // Adds a row to the table that the next call of end_table() describes.
   Status add_row(const RowChange& row);
+  int64_t next_row_id() const { return next_row_; }
   // Sets the id and the counts of `table` and adds it to the summary. It does nothing if the table has no rows.
   Status end_table(DiffTable table);
   // Removes the rows that were added after the last end_table().
@@ -81,7 +87,8 @@ struct RowFilter {
 class DiffReader {
  public:
   static Result<DiffReader> open(const std::filesystem::path& path);
-  // Like open(), but leaves summary() empty. Parsing it takes time in proportion to the number of tables.
+  // Like open(), but leaves summary() empty and RowChange::is_replaced false. Parsing it takes time in proportion to
+  // the number of tables.
   static Result<DiffReader> open_without_summary(const std::filesystem::path& path);
 
   const Summary& summary() const { return summary_; }
@@ -102,6 +109,7 @@ class DiffReader {
 
   std::unique_ptr<Database> database_;
   Summary summary_;
+  std::map<int64_t, int64_t> replaced_rows_;  // the end of each range of ids, by its first id
 };
 
 }  // namespace helium::diff

@@ -492,7 +492,10 @@ Status MergeAttempt::write() {
   // The sequences come first, because the defaults of the target's own columns may use them.
   HELIUM_TRY(advance());
   for (const StagedTable& table : tables_) HELIUM_TRY(suspensions_.suspend_identities(table));
-  HELIUM_ASSIGN(outcome_.problems, write_rows(session_, tables_, suspensions_));
+  HELIUM_ASSIGN(WrittenRows written, write_rows(session_, tables_, suspensions_));
+  outcome_.problems = std::move(written.problems);
+  request_.rows_xid = written.xid.value_or(0);
+  request_.replaces_rows = std::ranges::any_of(tables_, &StagedTable::has_replaced_rows);
   HELIUM_TRY(suspensions_.restore());
   HELIUM_ASSIGN(const std::vector<Row> replication_role, session_.query("SHOW session_replication_role"));
   if (replication_role.at(0).text(0) == "replica") {

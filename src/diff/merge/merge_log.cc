@@ -9,7 +9,7 @@
 #include "common/base/text/json.h"
 #include "diff/base/quote.h"
 #include "diff/merge/demotion.h"
-#include "diff/merge/rows/target_table.h"
+#include "diff/merge/rows/row_decision.h"
 
 namespace helium::diff::merge {
 namespace {
@@ -29,68 +29,21 @@ constexpr const char* kMergesColumns = R"(
   number bigint NOT NULL UNIQUE, request_id text PRIMARY KEY, kind text NOT NULL,
   source_branch_id text NOT NULL, source_timeline_id text NOT NULL, source_lsn pg_lsn NOT NULL, base_lsn pg_lsn NOT NULL,
   tables text[] NOT NULL, reverted text[] NOT NULL, migration_digest text NOT NULL,
+  rows_xid bigint NOT NULL, replaces_rows boolean NOT NULL,
   lsn pg_lsn NOT NULL, xid bigint NOT NULL, merged_at timestamptz NOT NULL, merged_by text NOT NULL)";
 
 constexpr const char* kInsertMerge = R"(
   INSERT INTO helium.merges (number, request_id, kind, source_branch_id, source_timeline_id, source_lsn, base_lsn, tables,
-                             reverted, migration_digest, lsn, xid, merged_at, merged_by)
-  VALUES ((SELECT coalesce(max(number), 0) + 1 FROM helium.merges), $1, $2, $3, $4, $5, $6, $7, $8, $9,
+                             reverted, migration_digest, rows_xid, replaces_rows, lsn, xid, merged_at, merged_by)
+  VALUES ((SELECT coalesce(max(number), 0) + 1 FROM helium.merges), $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11,
           pg_current_wal_insert_lsn(), pg_current_xact_id()::text::bigint, clock_timestamp(), current_user)
   RETURNING xid)";
-
-constexpr const char* kSelectMerges = R"(
-  SELECT request_id, kind, source_branch_id, source_timeline_id, source_lsn, base_lsn, lsn, xid, to_json(tables),
-         to_json(reverted), migration_digest FROM helium.merges ORDER BY number)";
-
-// Whoever has created the table could otherwise make a query of it run their code, with the rights of this session.
-constexpr const char* kIsPlainTable = R"(
-  SELECT relkind = 'r' AND relchecks = 0 AND NOT EXISTS (
-    SELECT FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384
-    UNION ALL SELECT FROM pg_index WHERE indrelid = c.oid AND (indexprs IS NOT NULL OR indpred IS NOT NULL)
-    UNION ALL SELECT FROM pg_statistic_ext WHERE stxrelid = c.oid
-    UNION ALL SELECT FROM pg_inherits WHERE inhparent = c.oid)
-  FROM pg_class c WHERE oid = $1)";
 
 // Every merge holds this lock until its transaction ends.
 Status lock_merges(Session& session, Deadline deadline) {
   return take_locks(session,
                     {{"the database for a merge", fmt::format("SELECT pg_advisory_xact_lock({})", kAdvisoryLockKey)}},
                     deadline);
-}
-
-uint64_t lsn_number(const std::string& text) { return parse_lsn(text).value_or(Lsn()).bytes(); }
-
-std::set<std::string> parse_texts(const std::string& array) {
-  std::set<std::string> texts;
-  for (const nlohmann::json& element : try_parse_json(array))
-    if (element.is_string()) texts.insert(element.get<std::string>());
-  return texts;
-}
-
-Result<MergeHistory> read_history(Session& session) {
-  MergeHistory history;
-  HELIUM_ASSIGN(const uint32_t oid, find_relation(session, "helium.merges"));
-  if (oid == 0) return history;
-  HELIUM_ASSIGN(const Row table, session.query_one(kIsPlainTable, {std::to_string(oid)}));
-  if (!table.boolean(0)) {
-    return fail(ErrorCode::kInvalid, "helium.merges is not the table that Helium creates",
-                "Rename it, or remove what was added to it.");
-  }
-  HELIUM_ASSIGN(const std::vector<Row> rows, session.query(kSelectMerges));
-  for (const Row& row : rows) {
-    history.push_back({.request_id = row.text(0),
-                       .kind = row.text(1),
-                       .source_branch_id = row.text(2),
-                       .source_timeline_id = row.text(3),
-                       .source_lsn = lsn_number(row.text(4)),
-                       .base_lsn = lsn_number(row.text(5)),
-                       .lsn = lsn_number(row.text(6)),
-                       .xid = static_cast<uint64_t>(row.number(7)),
-                       .tables = parse_texts(row.text(8)),
-                       .reverted = parse_texts(row.text(9)),
-                       .migration_digest = row.text(10)});
-  }
-  return history;
 }
 
 }  // namespace
@@ -180,7 +133,8 @@ Result<uint64_t> record_merge(Session& session, const LoggedMerge& row) {
       session.query_one(kInsertMerge, {row.request_id, row.kind, row.source_branch_id, row.source_timeline_id,
                                        to_string(Lsn(row.source_lsn)), to_string(Lsn(row.base_lsn)),
                                        array_text({row.tables.begin(), row.tables.end()}),
-                                       array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest}));
+                                       array_text({row.reverted.begin(), row.reverted.end()}), row.migration_digest,
+                                       std::to_string(row.rows_xid), row.replaces_rows ? "t" : "f"}));
   HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE"));
   return static_cast<uint64_t>(inserted.number(0));
 }

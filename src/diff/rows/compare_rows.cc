@@ -2,12 +2,14 @@
 
 #include <fmt/format.h>
 
+#include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
 
 #include "diff/base/job.h"
 #include "diff/base/quote.h"
 #include "diff/rows/table_reader.h"
+#include "diff/base/row_identity.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -22,11 +24,19 @@ constexpr const char* kScanSettings = R"(
 
 // The number of relations after which their locks are released, so that they do not fill the server's lock table.
 constexpr size_t kRelationsPerRollback = 16;
+constexpr size_t kBufferedUpdatesMax = 1 << 19;
 
 class RowComparison {
  public:
-  RowComparison(Session& a, Session& b, const ChangedFiles& changes, RowsBug planted_bug, DiffWriter& writer)
-      : a_(a), b_(b), changes_(changes), bug_(planted_bug), writer_(writer), summary_(writer.summary()) {}
+  RowComparison(Session& a, Session& b, const ChangedFiles& changes, bool is_for_merge, RowsBug planted_bug,
+                DiffWriter& writer)
+      : a_(a),
+        b_(b),
+        changes_(changes),
+        is_for_merge_(is_for_merge),
+        bug_(planted_bug),
+        writer_(writer),
+        summary_(writer.summary()) {}
 
   Status run(const Plan& plan) {
     for (Session* session : {&a_, &b_}) HELIUM_TRY(session->execute(kScanSettings));
@@ -39,10 +49,21 @@ class RowComparison {
     }
     for (const SequencePlan& sequence : plan.sequences) HELIUM_TRY(compare_sequence(sequence));
     summary_.not_compared.insert(summary_.not_compared.end(), plan.not_compared.begin(), plan.not_compared.end());
-    return {};
+    if (!is_for_merge_) return {};
+    HELIUM_TRY(find_replaced_rows());
+    return writer_.put_document("replaced_rows", replaced_rows_);
   }
 
  private:
+  Status find_replaced_rows() {
+    HELIUM_ASSIGN(const OtherRows others, find_other_rows(a_, b_, std::exchange(updates_, {})));
+    for (const int64_t id : others.ids) {
+      if (replaced_rows_.empty() || replaced_rows_.back().second != id) replaced_rows_.emplace_back(id, id);
+      ++replaced_rows_.back().second;
+    }
+    return {};
+  }
+
   Status compare_table(const TablePlan& plan) {
     const bool has_whole_leaves = !plan.a.whole_leaves.empty() || !plan.b.whole_leaves.empty();
     bool reads_all = changes_.all_blocks;
@@ -76,6 +97,7 @@ class RowComparison {
         .b = b_,
         .statistics = summary_.statistics,
         .fork_next_xid = changes_.fork ? static_cast<uint32_t>(changes_.fork->next_xid) : 0,
+        .reads_addresses = is_for_merge_ && plan.table.a && plan.table.b && !plan.table.key.empty(),
         .planted_bug = bug_,
         .on_progress = [&](uint64_t rows) { show_progress("rows read", rows); }};
     show_progress("", 0);
@@ -88,8 +110,12 @@ class RowComparison {
     if (reader.has_skipped_row()) return fmt::format("The text of a row is longer than {} MiB.", kMaxRowBytes >> 20);
 
     uint64_t written = 0;
-    HELIUM_TRY(pairing.finish([&](const RowChange& row) {
+    HELIUM_TRY(pairing.finish([&](const RowChange& row) -> Status {
       if (++written % 4096 == 0) show_progress("changed rows written", written);
+      if (context.reads_addresses && row.change == Change::kUpdate)
+        updates_.push_back(
+            {parse_tuple_address(row.old_address), parse_tuple_address(row.new_address), writer_.next_row_id()});
+      if (updates_.size() == kBufferedUpdatesMax) HELIUM_TRY(find_replaced_rows());
       return writer_.add_row(row);
     }));
     HELIUM_TRY(writer_.end_table(plan.table));
@@ -146,17 +172,20 @@ class RowComparison {
   Session& a_;
   Session& b_;
   const ChangedFiles& changes_;
+  const bool is_for_merge_;
   const RowsBug bug_;
   DiffWriter& writer_;
   Summary& summary_;
+  std::vector<TuplePair> updates_;
+  std::vector<std::pair<int64_t, int64_t>> replaced_rows_;  // the first id and the end of each range
   size_t table_count_ = 0, tables_done_ = 0, locked_relations_ = 0;
 };
 
 }  // namespace
 
-Status compare_rows(Session& a, Session& b, const Plan& plan, const ChangedFiles& changes, RowsBug planted_bug,
-                    DiffWriter& writer) {
-  return RowComparison(a, b, changes, planted_bug, writer).run(plan);
+Status compare_rows(Session& a, Session& b, const Plan& plan, const ChangedFiles& changes, bool is_for_merge,
+                    RowsBug planted_bug, DiffWriter& writer) {
+  return RowComparison(a, b, changes, is_for_merge, planted_bug, writer).run(plan);
 }
 
 }  // namespace helium::diff::rows

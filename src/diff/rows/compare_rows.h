@@ -8,11 +8,12 @@
 
 namespace helium::diff::rows {
 
-// Both sessions must be in a transaction. With ChangedFiles::all_blocks, this is the full comparison.
+// Both sessions must be in a transaction. With ChangedFiles::all_blocks, this is the full comparison. For a merge, it
+// also writes the document "replaced_rows".
 //
 // A table or sequence that the role may not read, or whose rows cannot be stored, is listed as not compared. Any other
 // error of the sessions or the writer is returned.
-Status compare_rows(Session& a, Session& b, const Plan& plan, const ChangedFiles& changes, RowsBug planted_bug,
-                    DiffWriter& writer);
+Status compare_rows(Session& a, Session& b, const Plan& plan, const ChangedFiles& changes, bool is_for_merge,
+                    RowsBug planted_bug, DiffWriter& writer);
 
 }  // namespace helium::diff::rows

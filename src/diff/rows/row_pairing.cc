@@ -24,7 +24,7 @@ class KeyGroup {
       : emit_(emit), cancels_equal_rows_(cancels_equal_rows) {}
 
   // `sign` is -1 for a row of A and 1 for a row of B.
-  Status add(std::string_view line, int64_t sign) {
+  Status add(std::string_view line, int64_t sign, std::string_view address) {
     if (!lines_.empty() && lines_.back().text == line && cancels_equal_rows_) {
       lines_.back().count += sign;
       return {};
@@ -32,7 +32,7 @@ class KeyGroup {
     std::erase_if(lines_, [](const Line& each) { return each.count == 0; });
     // A key has more than two different rows only if its index is corrupt, or if different values print the same text.
     if (lines_.size() == 2) HELIUM_TRY(flush());
-    lines_.push_back({std::string(line), sign});
+    lines_.push_back({std::string(line), sign, std::string(address)});
     return {};
   }
 
@@ -40,7 +40,11 @@ class KeyGroup {
     std::erase_if(lines_, [](const Line& each) { return each.count == 0; });
     std::ranges::sort(lines_, {}, &Line::count);
     if (lines_.size() == 2 && lines_[0].count == -1 && lines_[1].count == 1) {
-      HELIUM_TRY(emit_({.change = Change::kUpdate, .old_line = lines_[0].text, .new_line = lines_[1].text}));
+      HELIUM_TRY(emit_({.change = Change::kUpdate,
+                        .old_line = lines_[0].text,
+                        .new_line = lines_[1].text,
+                        .old_address = lines_[0].address,
+                        .new_address = lines_[1].address}));
     } else {
       for (const Line& line : lines_) {
         RowChange row{.change = line.count < 0 ? Change::kDelete : Change::kInsert,
@@ -57,6 +61,7 @@ class KeyGroup {
   struct Line {
     std::string text;
     int64_t count = 0;  // how many more B has than A
+    std::string address;
   };
 
   const std::function<Status(const RowChange&)>& emit_;
@@ -66,23 +71,23 @@ class KeyGroup {
 
 }  // namespace
 
-Status RowPairing::add(Side side, std::string_view line) {
+Status RowPairing::add(Side side, std::string_view line, std::string_view address) {
   const auto fields = split_copy_line(line, column_count_);
   if (!fields) return fail(ErrorCode::kInvalid, "the server sent a row with the wrong number of columns");
   if (!database_) {
     HELIUM_ASSIGN(database_, Database::create(""));
     database_->cancel_when(is_canceled);
-    HELIUM_TRY(database_->execute("CREATE TABLE rows (sort_key BLOB, line BLOB, sign INTEGER)"));
-    HELIUM_ASSIGN(insert_, database_->prepare("INSERT INTO rows VALUES (?, ?, ?)"));
+    HELIUM_TRY(database_->execute("CREATE TABLE rows (sort_key BLOB, line BLOB, sign INTEGER, address BLOB)"));
+    HELIUM_ASSIGN(insert_, database_->prepare("INSERT INTO rows VALUES (?, ?, ?, ?)"));
   }
   sort_key_.clear();
   for (const size_t position : key_) append_sort_field((*fields)[position], sort_key_);
-  return insert_.run({sort_key_, line, int64_t{side == Side::kA ? -1 : 1}});
+  return insert_.run({sort_key_, line, int64_t{side == Side::kA ? -1 : 1}, address});
 }
 
 Status RowPairing::finish(const std::function<Status(const RowChange&)>& emit) {
   if (!database_) return {};
-  HELIUM_ASSIGN(Statement sorted, database_->prepare("SELECT sort_key, line, sign FROM rows ORDER BY 1, 2"));
+  HELIUM_ASSIGN(Statement sorted, database_->prepare("SELECT sort_key, line, sign, address FROM rows ORDER BY 1, 2"));
   KeyGroup group(emit, bug_ != RowsBug::kReportsEqualRows);
   for (std::string current;;) {
     HELIUM_ASSIGN(const bool has_row, sorted.step());
@@ -92,7 +97,7 @@ Status RowPairing::finish(const std::function<Status(const RowChange&)>& emit) {
       HELIUM_TRY(group.flush());
       current = identity;
     }
-    HELIUM_TRY(group.add(sorted.text(1), sorted.number(2)));
+    HELIUM_TRY(group.add(sorted.text(1), sorted.number(2), sorted.text(3)));
   }
 }
 

@@ -28,7 +28,8 @@ class RowPairing {
   RowPairing(size_t column_count, std::vector<size_t> key, RowsBug planted_bug = RowsBug::kNone)
       : column_count_(column_count), key_(std::move(key)), bug_(planted_bug) {}
 
-  Status add(Side side, std::string_view line);  // `line` is in the format of copy_text.h.
+  // `line` is in the format of copy_text.h. `address` is only passed on.
+  Status add(Side side, std::string_view line, std::string_view address = "");
 
   // Passes each changed row to `emit`. The rows are ordered by key, with non-negative integers in numeric order. Keys
   // are compared by their text, so a key that changes from 1.0 to 1.00 gives a delete and an insert.

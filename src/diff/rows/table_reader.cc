@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "diff/base/queries.h"
+#include "diff/base/row_identity.h"
 
 namespace helium::diff::rows {
 namespace {
@@ -65,17 +66,23 @@ Status TableReader::read_changed_blocks() {
   return {};
 }
 
+std::string TableReader::select_list(Side side) const {
+  const std::string& values = (side == Side::kA ? plan_.a : plan_.b).select_list;
+  return context_.reads_addresses ? fmt::format("{}, {}", kTupleAddressSql, values) : values;
+}
+
 Status TableReader::read_rows(Side side, const std::string& from_and_where) {
-  return copy_rows(
-      side, fmt::format("SELECT {} FROM {}", (side == Side::kA ? plan_.a : plan_.b).select_list, from_and_where));
+  return copy_rows(side, fmt::format("SELECT {} FROM {}", select_list(side), from_and_where));
 }
 
 Status TableReader::copy_rows(Side side, const std::string& query) {
   return session(side).copy_out(copy_statement(query), [&](std::string_view line) -> Status {
     ++context_.statistics.rows_read;
     if (++rows_read_ % 4096 == 0) context_.on_progress(rows_read_);
+    const std::string_view address = line.substr(0, context_.reads_addresses ? line.find('\t') + 1 : 0);
+    line.remove_prefix(address.size());
     has_skipped_row_ = has_skipped_row_ || line.size() > kMaxRowBytes;
-    return has_skipped_row_ ? Status() : pairing_.add(side, line);
+    return has_skipped_row_ ? Status() : pairing_.add(side, line, address);
   });
 }
 
@@ -83,7 +90,7 @@ Status TableReader::copy_rows(Side side, const std::string& query) {
 Status TableReader::compare_blocks(const LeafBlocks& leaf, const std::vector<BlockRange>& blocks) {
   context_.on_progress(rows_read_);
   HELIUM_ASSIGN(const std::vector<TupleVersion> in_a, read_versions(Side::kA, leaf.from_a, blocks));
-  if (in_a.empty()) return copy_rows(Side::kB, range_query(plan_.b.select_list, leaf.from_b, blocks));
+  if (in_a.empty()) return copy_rows(Side::kB, range_query(select_list(Side::kB), leaf.from_b, blocks));
   HELIUM_ASSIGN(const std::vector<TupleVersion> in_b, read_versions(Side::kB, leaf.from_b, blocks));
   HELIUM_TRY(read_unshared(Side::kA, leaf.from_a, in_a, in_b));
   return read_unshared(Side::kB, leaf.from_b, in_b, in_a);

@@ -26,6 +26,7 @@ class TableReader {
     Session& b;
     DiffStatistics& statistics;
     uint32_t fork_next_xid = 0;  // Its low 32 bits. Only read_changed_blocks() needs it.
+    bool reads_addresses = false;
     RowsBug planted_bug = RowsBug::kNone;
     std::function<void(uint64_t rows_read)> on_progress;
   };
@@ -52,6 +53,7 @@ class TableReader {
   };
 
   Session& session(Side side) const { return side == Side::kA ? context_.a : context_.b; }
+  std::string select_list(Side side) const;
   Status read_rows(Side side, const std::string& from_and_where);
   Status copy_rows(Side side, const std::string& query);
   Status compare_blocks(const LeafBlocks& leaf, const std::vector<BlockRange>& blocks);

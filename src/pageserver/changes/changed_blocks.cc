@@ -13,9 +13,6 @@ using layer::Key;
 using layer::KeyKind;
 using layer::KeyRange;
 
-// A tuple has only 32 bits of its xid. Up to this distance from the fork, they show whether it was written later.
-constexpr uint64_t kMaxXidsAfterFork = uint64_t{1} << 30;
-
 class ChangedBlocksSearch {
  public:
   ChangedBlocksSearch(const TimelineState& a, const TimelineState& b, const ChangedBlocksOptions& options)
@@ -65,7 +62,7 @@ class ChangedBlocksSearch {
     result_.late_transactions = late.count;
     result_.floor_lsn = fork.lsn;
     if (late.count > 0 && !has_bug(ChangedBlocksBug::kIgnoresLateTransactions)) {
-      HELIUM_ASSIGN(const std::optional<Lsn> floor_lsn, last_lsn_before(late.oldest_full_xid));
+      HELIUM_ASSIGN(const std::optional<Lsn> floor_lsn, last_lsn_before(result_.fork->state, late.oldest_full_xid));
       if (floor_lsn) {
         result_.floor_lsn = *floor_lsn;
       } else if (!has_bug(ChangedBlocksBug::kIgnoresExpiredFloor)) {
@@ -78,20 +75,6 @@ class ChangedBlocksSearch {
     for (const pg::RelTag& rel : resized_) HELIUM_TRY(compare_sizes(rel));
     for (auto& [rel, file] : result_.files) file.blocks.normalize(max_gap_);
     return {};
-  }
-
-  // Returns the last position before the fork at which the transaction had written nothing, if one is retained.
-  Result<std::optional<Lsn>> last_lsn_before(uint64_t full_xid) const {
-    const auto has_begun = [&](const TimelineState& state) -> Result<bool> {
-      HELIUM_ASSIGN(const PositionVersion position, last_position(state));
-      return position.value.next_full_xid > full_xid;
-    };
-    const auto boundary = find_boundary(result_.fork->state, has_begun);
-    if (boundary && !*boundary) return std::nullopt;
-    const auto position = boundary ? last_position((*boundary)->before) : fail(boundary.error());
-    if (position) return position->lsn;
-    if (position.error().code == ErrorCode::kLsnTooOld) return std::nullopt;  // The GC cutoff has just advanced.
-    return fail(position.error());
   }
 
   // Collects what changed between the floor and one state.

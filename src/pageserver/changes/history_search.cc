@@ -6,14 +6,10 @@
 #include "pageserver/format.h"
 
 namespace helium::pageserver {
-namespace {
 
-// Returns the last state of the ancestor that `state` includes. Its timeline is null if there is no ancestor.
 TimelineState inherited_state(const TimelineState& state) {
   return {state.timeline->ancestor().get(), std::min(state.lsn, state.timeline->start_lsn())};
 }
-
-}  // namespace
 
 Status check_readable(const TimelineState& state) {
   const Timeline& timeline = *state.timeline;

@@ -15,6 +15,9 @@ struct TimelineState {
   Lsn lsn;
 };
 
+// Returns the last state of the ancestor that `state` includes. Its timeline is null if there is no ancestor.
+TimelineState inherited_state(const TimelineState& state);
+
 // Errors: kUnavailable while an ancestor lags, and kLsnInFuture if the LSN is not ingested.
 Status check_readable(const TimelineState& state);
 

@@ -76,6 +76,19 @@ Result<LateTransactions> find_late_transactions(const TimelineState& a, const Ti
   return late;
 }
 
+Result<std::optional<Lsn>> last_lsn_before(const TimelineState& last, uint64_t full_xid) {
+  const auto has_begun = [&](const TimelineState& state) -> Result<bool> {
+    HELIUM_ASSIGN(const PositionVersion position, last_position(state));
+    return position.value.next_full_xid > full_xid;
+  };
+  const auto boundary = find_boundary(last, has_begun);
+  if (boundary && !*boundary) return std::nullopt;
+  const auto position = boundary ? last_position((*boundary)->before) : fail(boundary.error());
+  if (position) return position->lsn;
+  if (position.error().code == ErrorCode::kLsnTooOld) return std::nullopt;  // The GC cutoff has just advanced.
+  return fail(position.error());
+}
+
 Result<TransactionOutcome> find_transaction(const TimelineState& state, uint64_t xid) {
   using Kind = TransactionOutcome::Kind;
   HELIUM_TRY(check_readable(state));

@@ -13,6 +13,9 @@
 
 namespace helium::pageserver {
 
+// A tuple has only 32 bits of its xid. Up to this distance from the fork, they show whether it was written later.
+inline constexpr uint64_t kMaxXidsAfterFork = uint64_t{1} << 30;
+
 // A late transaction was open or prepared at the fork of two states, and is committed in only one of them. Its commit
 // changes which rows are visible without changing a heap page. Subtransactions count separately.
 struct LateTransactions {
@@ -27,6 +30,9 @@ struct LateTransactions {
 // Errors: kTimeout after the deadline, and those of reading.
 Result<LateTransactions> find_late_transactions(const TimelineState& a, const TimelineState& b,
                                                 const PositionVersion& fork, Clock::time_point deadline);
+
+// Returns the last position before `last` at which the transaction had written nothing, if one is retained.
+Result<std::optional<Lsn>> last_lsn_before(const TimelineState& last, uint64_t full_xid);
 
 struct TransactionOutcome {
   enum class Kind {

@@ -3,6 +3,7 @@
 #include "pageserver/layer/read_tier.h"
 #include "pageserver/format.h"
 #include "common/redo/side_effects.h"
+#include "pageserver/changes/new_tuples.h"
 
 namespace helium::pageserver {
 
@@ -108,8 +109,9 @@ Status Ingest::ingest(const pg::WalRecordView& view, bool store_position) {
 
 // Stores an image of each page that has had many WAL records since its last image, so that reads replay fewer records.
 // Each image replaces the record at the same LSN, which is safe because readers cannot see that LSN yet.
-Status Ingest::put_hot_images(Lsn lsn) {
+Status Ingest::put_hot_images(const pg::DecodedRecord& record, Lsn lsn) {
   for (const layer::Key& key : hot_pages_.count_puts(writer_.puts())) {
+    if (key.kind() == layer::KeyKind::kRelBlock && moves_row_into(record, key.blkno())) continue;
     // Readers are waiting for the WAL that is being ingested, so do not delay it with reads from the object store.
     const layer::ReadTierLimit limit(layer::ReadTier::kDisk);
     const auto page = reader_.reconstruct_page(key, lsn);
@@ -153,7 +155,7 @@ Status Ingest::apply(const RecordContext& context, bool store_position) {
   rel_sizes_.flush(writer_);
   if (store_position || context.view.end_lsn - stored_position_lsn_ >= kPositionDistanceBytes) put_position(context);
   HELIUM_TRY(writer_.write(*store_, context.view.end_lsn));
-  HELIUM_TRY(put_hot_images(context.view.end_lsn));
+  HELIUM_TRY(put_hot_images(context.record, context.view.end_lsn));
   store_->writer().settle(context.view.end_lsn);
 
   state_.last_record_start = context.view.start_lsn;

@@ -97,7 +97,7 @@ class Ingest {
          pg::ControlFile control);
 
   Status apply(const RecordContext& context, bool store_position);
-  Status put_hot_images(Lsn lsn);
+  Status put_hot_images(const pg::DecodedRecord& record, Lsn lsn);
   void roll_back();
 
   // Defined in ingest_blocks.cc:

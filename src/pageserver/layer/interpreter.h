@@ -40,6 +40,8 @@ class Interpreter {
   // Reconstructs the page of a block at `at`. After an error the store keeps the block's versions unchanged, so a page
   // that fails redo continues to fail.
   virtual Result<Bytes> page(const Key& key, Lsn at) const = 0;
+  // Returns false if a record says more about a block than the page after it does. It then stays while it is retained.
+  virtual bool can_replace_by_image(const Key&, ByteView /*record*/) const { return true; }
   virtual Result<LiveBlocks> live_blocks(Lsn at) const = 0;
   // Returns the earlier LSNs that reads at `point` depend on. A database created by file copy reads its unchanged
   // blocks from the source database at the LSN of the copy.

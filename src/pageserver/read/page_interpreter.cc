@@ -1,4 +1,5 @@
 #include "pageserver/read/page_interpreter.h"
+#include "pageserver/changes/new_tuples.h"
 
 namespace helium::pageserver {
 
@@ -25,6 +26,11 @@ Result<std::vector<layer::RetainedPoint>> PageInterpreter::copy_source_points(co
     if (sources.empty() || sources.back() != source) sources.push_back(source);
   }
   return sources;
+}
+
+bool PageInterpreter::can_replace_by_image(const layer::Key& key, ByteView record) const {
+  const Result<pg::DecodedRecord> decoded = pg::decode_record(record, reader_.pg_version());
+  return !decoded || key.kind() != layer::KeyKind::kRelBlock || !moves_row_into(*decoded, key.blkno());
 }
 
 }  // namespace helium::pageserver

@@ -3,20 +3,32 @@
 #include <atomic>
 #include <charconv>
 #include <cstdlib>
+#include <sstream>
 
 #include "pageserver/changes/changed_blocks.h"
 #include "pageserver/changes/transactions.h"
 #include "pageserver/server/api_support.h"
 #include "common/base/failpoint.h"
+#include "pageserver/changes/same_rows.h"
 
 namespace helium::pageserver {
 namespace {
 
-// A search occupies one of the API's few threads. One that takes longer than this reports that all blocks count.
-constexpr auto kChangedBlocksTimeout = std::chrono::seconds(20);
+// A search occupies one of the API's few threads. One that takes longer than this reports that all blocks count, or
+// that the remaining rows differ.
+constexpr auto kSearchTimeout = std::chrono::seconds(20);
 // While this many searches run, another one gets the shorter time, so that other requests still find a thread.
 constexpr int kLongSearchesMax = 2;
-constexpr auto kBusyChangedBlocksTimeout = std::chrono::seconds(1);
+constexpr auto kBusySearchTimeout = std::chrono::seconds(1);
+
+struct RunningSearch {
+  RunningSearch() = default;
+  RunningSearch(const RunningSearch&) = delete;
+  ~RunningSearch() { --count; }
+
+  static inline std::atomic<int> count = 0;
+  const Clock::time_point deadline = Clock::now() + (++count <= kLongSearchesMax ? kSearchTimeout : kBusySearchTimeout);
+};
 
 // A request can plant a bug only in a pageserver that a test has started with Failpoint::kPlantedBugs.
 Result<ChangedBlocksBug> parse_planted_bug(const json& body) {
@@ -91,14 +103,38 @@ Result<json> show_changed_blocks(Tenants& tenants, const http::Request& request)
   HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, tenant, body, "b"));
   ChangedBlocksOptions options;
   HELIUM_ASSIGN(options.planted_bug, parse_planted_bug(body));
-  static std::atomic<int> searches = 0;
-  options.deadline =
-      Clock::now() + (++searches <= kLongSearchesMax ? kChangedBlocksTimeout : kBusyChangedBlocksTimeout);
-  const Result<ChangedBlocks> changes =
-      find_changed_blocks({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, options);
-  --searches;
-  if (!changes) return fail(changes.error());
-  return changed_blocks_json(*changes);
+  const RunningSearch search;
+  options.deadline = search.deadline;
+  HELIUM_ASSIGN(const ChangedBlocks changes,
+                find_changed_blocks({a.timeline.get(), a.lsn}, {b.timeline.get(), b.lsn}, options));
+  return changed_blocks_json(changes);
+}
+
+Result<TuplesOfState> parse_tuples(const RequestedState& state, const json& fields) try {
+  TuplesOfState side{{state.timeline.get(), state.lsn}, fields.at("merges").get<std::vector<CopiedRows>>(), {}};
+  std::istringstream text(fields.at("tuples").get<std::string>());
+  while (!(text >> std::ws).eof()) {
+    auto& [rel, tid, xmin] = side.tuples.emplace_back();
+    if (!(text >> rel.spcnode >> rel.dbnode >> rel.relnode >> tid.block >> tid.offset >> xmin))
+      return fail(ErrorCode::kInvalid, "the field 'tuples' must have six numbers for each tuple");
+  }
+  return side;
+} catch (const json::exception& error) {
+  return fail(ErrorCode::kInvalid, fmt::format("each state needs valid 'merges' and 'tuples': {}", error.what()));
+}
+
+Result<json> show_same_rows(Tenants& tenants, const http::Request& request) {
+  HELIUM_ASSIGN(const TenantId tenant, parse_tenant_id(request.params.at("tenant_id")));
+  HELIUM_ASSIGN(const json body, parse_body(request));
+  HELIUM_ASSIGN(const RequestedState a, parse_requested_state(tenants, tenant, body, "a"));
+  HELIUM_ASSIGN(const RequestedState b, parse_requested_state(tenants, tenant, body, "b"));
+  HELIUM_ASSIGN(const TuplesOfState in_a, parse_tuples(a, body.at("a")));
+  HELIUM_ASSIGN(const TuplesOfState in_b, parse_tuples(b, body.at("b")));
+  const RunningSearch search;
+  HELIUM_ASSIGN(const std::vector<RowMatch> matches, match_rows(in_a, in_b, search.deadline));
+  std::string letters;
+  for (const RowMatch match : matches) letters += static_cast<char>(match);
+  return json{{"matches", letters}};
 }
 
 const char* outcome_name(TransactionOutcome::Kind kind) {
@@ -140,6 +176,8 @@ void add_change_routes(http::Server& server, Tenants& tenants) {
   server.route("POST", "/v1/tenant/:tenant_id/changed_blocks", [&tenants](const http::Request& request) {
     return json_response(show_changed_blocks(tenants, request));
   });
+  server.route("POST", "/v1/tenant/:tenant_id/same_rows",
+               [&tenants](const http::Request& request) { return json_response(show_same_rows(tenants, request)); });
   server.route("GET", "/v1/tenant/:tenant_id/timeline/:timeline_id/transaction/:xid",
                [&tenants](const http::Request& request) { return json_response(show_transaction(tenants, request)); });
 }

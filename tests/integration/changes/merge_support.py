@@ -7,6 +7,7 @@ import os
 import re
 import sqlite3
 import subprocess
+import threading
 
 import psycopg
 import pytest
@@ -20,12 +21,13 @@ ROLE = "app"  # an ordinary role, which owns the databases
 VERSIONS = [pytest.param(version, marks=[] if version == 17 else [pytest.mark.long]) for version in range(14, 20)
             if (PG_DISTRIB_DIR / f"v{version}").exists()]
 _numbers = itertools.count()
+_wal_by_diff_file = {}
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def merge_server(request):
     with cluster_directory() as path:
-        server = StockServer(path / "data", free_port_block(), request.param, autovacuum="off")
+        server = StockServer(path / "data", free_port_block(), request.param, autovacuum="off", wal_keep_size="128MB")
         with server.initdb():
             server.sql(f"CREATE ROLE {ROLE} LOGIN CREATEDB")
             yield server
@@ -48,16 +50,48 @@ def fork(merge_server, tmp_path):
 def start_job(job, env=None):
     process = subprocess.Popen([BIN / "helium_diff"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
                                env=os.environ | (env or {}))
-    process.stdin.write(json.dumps(job))
-    process.stdin.close()
+    wal, process.lines = _wal_by_diff_file.get(job.get("diff_file") or job.get("output")), []
+
+    def serve():
+        with contextlib.suppress(BrokenPipeError), process.stdin:
+            print(json.dumps(job), file=process.stdin, flush=True)
+            for line in process.stdout:
+                process.lines.append(line)
+                if line.startswith('{"request"'):
+                    print(json.dumps(wal and wal.same_rows(json.loads(line)["request"])), file=process.stdin, flush=True)
+
+    process.thread = threading.Thread(target=serve)
+    process.thread.start()
     return process
 
 
 def finish_job(process):
     """Returns the job's last line, which has a result or an error, or None if the job was killed."""
     with process:
-        lines = process.stdout.read().splitlines()
-    return None if process.returncode == -9 else json.loads(lines[-1])
+        process.thread.join()
+    return None if process.returncode == -9 else json.loads(process.lines[-1])
+
+
+class StockWal:
+    """Stands in for the pageserver's route same_rows, by reading the updates from pg_waldump."""
+
+    UPDATE = re.compile(r"tx: +(\d+),.*UPDATE.*?off:? (\d+).*new.off:? (\d+).*?blkref #0: rel \d+/(\d+)/(\d+) blk (\d+)(?:.*#1.* blk (\d+))?")
+
+    def __init__(self, server):
+        self.server, self.origins, self.newest = server, {}, {}
+        self.lsn = server.value("SELECT pg_current_wal_insert_lsn()::text")
+
+    def same_rows(self, request):
+        start, self.lsn = self.lsn, self.server.value("SELECT pg_logical_emit_message(true, '', '')::text")
+        # Without their names, pg_waldump may read the segment size from a file that is not in use yet.
+        files, = self.server.sql(f"SELECT pg_walfile_name('{start}'::pg_lsn + 1), pg_walfile_name('{self.lsn}')")
+        dump = subprocess.run([PG_DISTRIB_DIR / f"v{self.server.version}" / "bin" / "pg_waldump", "--rmgr=Heap", "-p", self.server.data,
+                               "-s", start, "-e", self.lsn, *files], check=True, stdout=subprocess.PIPE, text=True).stdout
+        for xid, old, new, database, file, block, old_block in self.UPDATE.findall(dump):
+            before = (file, old_block or block, old)
+            self.origins[file, block, new, xid] = self.newest[database, file, block, new] = self.newest.get((database, *before), before)
+        a, b = ([tuple(line.split()[2:]) for line in request[side]["tuples"].splitlines()] for side in "ab")
+        return {"matches": "".join("s" if self.origins.get(x, x[:3]) == self.origins.get(y, y[:3]) else "o" for x, y in zip(a, b))}
 
 
 def run_job(job, env=None):
@@ -106,6 +140,7 @@ class Fork:
         self.base = self.target
         self.diff_file = directory / f"{self.target.name}.diff"
         self.report_file = directory / f"{self.target.name}.report"
+        _wal_by_diff_file[str(self.diff_file)] = StockWal(server)
         with server.connect() as connection:
             connection.execute("CREATE TEMPORARY TABLE marker ()")
             next_oid, next_xid = connection.execute(
@@ -177,6 +212,7 @@ class Fork:
             return [json.loads(entry) for entry, in connection.execute(f"SELECT entry FROM {entries} ORDER BY number")]
 
     def drop(self):
+        del _wal_by_diff_file[str(self.diff_file)]
         for database in {self.source, self.base, self.target}:
             database.drop()
 

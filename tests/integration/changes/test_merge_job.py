@@ -11,6 +11,7 @@ ORDERS = """CREATE TABLE customer (id int PRIMARY KEY, email text UNIQUE);
             CREATE TABLE orders (id int PRIMARY KEY, customer int REFERENCES customer {});
             INSERT INTO customer VALUES (1, 'a'), (2, 'b'); INSERT INTO orders VALUES (1, 1);"""
 NEW_DATA = {"accept": ["missed_rows"]}  # for a merge that fills a table or a column while the other side writes
+REWRITTEN = {"accept": ["missed_rows", "changed_key"]}  # The WAL cannot follow a row through a rewrite of its table.
 
 
 def rows(database, table):
@@ -258,9 +259,9 @@ def test_schema_changes_and_rows_of_both_sides_are_merged(fork):
             UPDATE item SET mood = 'fine', stock = 1.5 WHERE id = 1; DELETE FROM item WHERE id = 6;
             CREATE TABLE review (id serial PRIMARY KEY, item int REFERENCES item); INSERT INTO review (item) VALUES (1)"""],
         "ALTER TABLE product RENAME name TO title; ALTER TABLE product ADD own int DEFAULT 4; UPDATE product SET stock = 3 WHERE id = 2")
-    rehearsal = f.merge(mode="rehearse", **NEW_DATA)
+    rehearsal = f.merge(mode="rehearse", **REWRITTEN)
     assert len(rehearsal["enum_values"]) == 1
-    f.merge(scripts=rehearsal["scripts"], locks=rehearsal["locks"], **NEW_DATA)
+    f.merge(scripts=rehearsal["scripts"], locks=rehearsal["locks"], **REWRITTEN)
     assert f.target.sql("SELECT title, stock::text, mood::text, own FROM item WHERE id IN (1, 2, 3, 6) ORDER BY id") == [
         ("p1", "1.5", "fine", 4), ("p2", "3.0", None, 4), ("p3", "10.0", None, 4)]
     assert f.target.sql("SELECT code FROM item ORDER BY id") == f.source.sql("SELECT code FROM item ORDER BY id")
@@ -270,7 +271,8 @@ def test_schema_changes_and_rows_of_both_sides_are_merged(fork):
 def test_a_migration_that_ran_on_both_sides_needs_no_script(fork):
     migration = "ALTER TABLE product ALTER name TYPE int USING substr(name, 2)::int; ALTER TABLE product ADD note text DEFAULT 'none';"
     f = fork(PRODUCTS).change(migration + "UPDATE product SET note = 'new' WHERE id = 1", migration + "UPDATE product SET stock = 0")
-    result = f.merge(rules=rules(name="once"), **NEW_DATA)
+    f.blocked("changed_key", rules=rules(name="once"), **NEW_DATA)
+    result = f.merge(rules=rules(name="once"), **REWRITTEN)
     assert result["scripts"]["before"] == result["scripts"]["after"] == "" and totals(result) == {"updated": 1, "equal": 6}
     assert rows(f.target, "product")[:2] == [(1, 1, 1, 0, "new"), (2, 2, 2, 0, "none")]
 

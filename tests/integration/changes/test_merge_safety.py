@@ -177,9 +177,11 @@ def test_a_change_of_the_source_is_not_joined_with_the_row_to_which_the_target_h
                 INSERT INTO ticket VALUES (1, 3, 7)""")
     f.change("""ALTER TABLE kind RENAME code TO letter; CREATE TABLE item (code text REFERENCES kind); INSERT INTO item VALUES ('a');
                 UPDATE kind SET note = 'red' WHERE letter = 'a'; UPDATE ticket SET p = 1""",
-             "UPDATE kind SET name = 'axes' WHERE code = 'a'; UPDATE seat SET price = 5; UPDATE seat SET id = 4 WHERE id = 2")
+             "UPDATE kind SET name = 'axes' WHERE code = 'a'; INSERT INTO kind VALUES ('d', 'apples');"
+             "UPDATE seat SET price = 5; UPDATE seat SET id = 4 WHERE id = 2")
     f.merge(mode="rehearse", accept=["missed_rows"])
-    f.target.sql("INSERT INTO kind VALUES ('b', 'apples'); UPDATE seat SET place = 9 WHERE id = 1; INSERT INTO seat VALUES (5, 7, 1)")
+    f.target.sql("UPDATE kind SET code = 'b' WHERE code = 'a'; INSERT INTO kind VALUES ('a', 'axes');"
+                 "UPDATE seat SET place = 9 WHERE id = 1; INSERT INTO seat VALUES (5, 7, 1)")
     problems = f.problems("changed_key", accept=["missed_rows"])
     assert [(each["kind"], *re.findall(r"public\.(\w+)", each["message"])) for each in problems] == [
         ("changed_key", "kind", "item"), ("changed_key", "kind", "kind"), ("changed_key", "seat", "ticket")]
@@ -187,7 +189,7 @@ def test_a_change_of_the_source_is_not_joined_with_the_row_to_which_the_target_h
 
 
 @pytest.mark.parametrize("side", ["source", "target"])
-def test_a_row_with_a_new_key_is_recognized_by_a_unique_value_or_despite_its_time_of_change(fork, side):
+def test_a_reused_key_is_found_although_its_references_have_another_text_or_type(fork, side):
     f = fork("""CREATE EXTENSION citext;
                 CREATE TABLE a (id citext PRIMARY KEY, name text UNIQUE, n int); INSERT INTO a VALUES ('x', 'ann');
                 CREATE TABLE b (id numeric PRIMARY KEY, name text, "updatedAt" timestamptz); INSERT INTO b VALUES (1, 'ann');

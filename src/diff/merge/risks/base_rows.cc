@@ -23,14 +23,6 @@ constexpr const char* kTableSizes = R"(
          (SELECT oid FROM pg_database WHERE datname = current_database())
   FROM pg_class WHERE relkind = 'r' AND oid >= 16384 GROUP BY 1)";
 
-constexpr const char* kFilesOfTable = R"(
-  SELECT coalesce(nullif(reltablespace, 0), dattablespace), d.oid, relfilenode FROM pg_class c, pg_database d
-  WHERE datname = current_database() AND relkind = 'r'
-    AND c.oid IN (SELECT $1::oid UNION SELECT relid FROM pg_partition_tree($1::oid)))";
-constexpr const char* kScanOfBlocks = R"(
-  (SELECT found.* FROM unnest('{}'::tid[], '{}'::tid[]) blocks (low, high),
-    LATERAL (SELECT * FROM {} t WHERE ctid >= blocks.low AND ctid < blocks.high OFFSET 0) found))";
-
 // The arguments are a query of hashed_rows(), and the sample's size or else the two arrays that the first has returned,
 // and whether a missing row counts as changed.
 constexpr const char* kReadSample = "SELECT array_agg(key), array_agg(whole) FROM ({} ORDER BY key LIMIT {}) sample";
@@ -99,6 +91,7 @@ std::vector<schema::ObjectId> counterparts(const schema::Comparison& in_target, 
 Result<BaseRows> BaseRows::create(const nlohmann::json& job) {
   BaseRows base;
   base.connection_ = job.value("base", nlohmann::json());
+  base.target_connection_ = job.at("target");
   HELIUM_ASSIGN(base.changes_, rows::read_changed_files(job));
   return base;
 }
@@ -110,23 +103,22 @@ Result<Session*> BaseRows::session() {
   return session_.get();
 }
 
-Result<std::string> BaseRows::describe_changed_blocks(Session& target, const schema::Comparison& in_target,
-                                                      schema::ObjectId table, const std::string& name) const {
-  std::set<std::string> files_of_base;
-  for (const schema::ObjectId id : schema::CatalogIndex(in_target.a).partition_tree(table))
-    files_of_base.insert(in_target.a[id].detail("file"));
-  HELIUM_ASSIGN(const std::vector<Row> files,
-                target.query(kFilesOfTable, {std::to_string(in_target.b[in_target.matching.to_b[table]].oid)}));
-  std::vector<std::string> firsts, ends;
-  for (const Row& file : files) {
-    const auto* blocks = changes_.blocks_of({file.oid(0), file.oid(1), file.oid(2)});
-    if (!blocks || !files_of_base.contains(file.text(2))) return name;
-    for (const rows::BlockRange& range : *blocks) {
-      firsts.push_back(fmt::format("({},0)", range.first));
-      ends.push_back(fmt::format("({},0)", range.end));
-    }
+Result<OtherRows> BaseRows::find_other_rows(Session& target, const std::vector<TuplePair>& pairs) {
+  HELIUM_TRY(session());
+  HELIUM_ASSIGN(OtherRows found, diff::find_other_rows(*session_, target, pairs));
+  if (!found.has_missing_tuple) return found;
+  // The merge's own SQL or an asynchronous commit has written that tuple. Any later commit makes the WAL writer flush
+  // it.
+  HELIUM_ASSIGN(const std::unique_ptr<Session> other, Session::connect(target_connection_));
+  HELIUM_TRY(other->execute("BEGIN READ WRITE"));
+  HELIUM_ASSIGN(const Row end, other->query_one("SELECT pg_current_wal_insert_lsn(), pg_current_xact_id()"));
+  HELIUM_TRY(other->execute("COMMIT"));
+  for (bool is_flushed = false; !is_flushed;) {
+    HELIUM_ASSIGN(const Row row,
+                  other->query_one("SELECT pg_current_wal_flush_lsn() >= $1 FROM pg_sleep(0.005)", {end.text(0)}));
+    is_flushed = row.boolean(0);
   }
-  return fmt::format(kScanOfBlocks, array_text(firsts), array_text(ends), name);
+  return diff::find_other_rows(*session_, target, pairs);
 }
 
 Result<std::optional<std::string>> BaseRows::read_in_base(const std::string& query) {

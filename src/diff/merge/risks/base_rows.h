@@ -16,13 +16,14 @@
 #include "diff/base/session.h"
 #include "diff/rows/changed_files.h"
 #include "diff/schema/matching.h"
+#include "diff/base/row_identity.h"
 
 namespace helium::diff::merge {
 
 // In all functions, `in_target` compares the base with the target, and an ObjectId is one of the base.
 class BaseRows {
  public:
-  // Takes the job's fields "base" and "changed_blocks". Errors: those of rows::read_changed_files().
+  // Takes the job's fields "base", "target" and "changed_blocks". Errors: those of rows::read_changed_files().
   static Result<BaseRows> create(const nlohmann::json& job);
 
   // Returns them by their size in bytes, and reads no rows. The blocks are those from before the job started.
@@ -58,10 +59,8 @@ class BaseRows {
   Result<std::string> describe_new_rows(Session& target, const std::string& table,
                                         const std::optional<schema::Fork>& fork);
 
-  // Returns SQL for a FROM clause that has at least the rows that the target had written to a table when the job
-  // started. `name` is its present name there. It reads only the changed blocks if they are known.
-  Result<std::string> describe_changed_blocks(Session& target, const schema::Comparison& in_target,
-                                              schema::ObjectId table, const std::string& name) const;
+  // Compares tuples of the base with tuples of the target. require_base() must have returned true.
+  Result<OtherRows> find_other_rows(Session& target, const std::vector<TuplePair>& pairs);
 
   // Connects on the first call. require_base() must have returned true.
   Result<Session*> session();
@@ -77,7 +76,7 @@ class BaseRows {
  private:
   Result<std::optional<std::string>> read_in_base(const std::string& query);
 
-  nlohmann::json connection_;
+  nlohmann::json connection_, target_connection_;
   bool is_missed_ = false;
   rows::ChangedFiles changes_;
   std::unique_ptr<Session> session_;

@@ -79,14 +79,42 @@ Status check_rows_deleted_by_both(Session& session, BaseRows& base, const MergeI
   return {};
 }
 
+void add_reused_key(const MergeInput& input, const std::string& table, const char* side, const std::string& key,
+                    const std::string& consequence, Outcome& outcome) {
+  add_risk(
+      input, outcome,
+      {.kind = "changed_key",
+       .message =
+           fmt::format("the {} may have given {} of table {} to another row, so {}", side, key, table, consequence),
+       .hint =
+           "A key was deleted or changed and then used again. Helium must also assume that if the table was rewritten, "
+           "or if the row's change has left the restore window. Compare the rows with 'helium diff'.",
+       .object = table,
+       .causes = {fmt::format("of table {} to another row, so {}", table, consequence)}});
+}
+
+// Takes the id of an update, or 0.
+Result<std::string> describe_key(const StagedTable& table, int64_t id) {
+  if (id == 0) return "a key";
+  HELIUM_ASSIGN(const RowVersions row, table.read_change(id));
+  std::vector<std::string> texts;
+  for (size_t i = 0; i < table.layout().columns.size(); ++i)
+    if (table.layout().columns[i].role == ColumnRole::kKey) texts.push_back(row.any()[i].value_or(""));
+  return fmt::format("the key ({})", fmt::join(texts, ", "));
+}
+
+// Returns the referring table, the referenced columns, and the condition that joins a row p with a referring row t.
 constexpr const char* kReferences = R"(
-  SELECT conrelid::regclass, json_agg(attname)
-  FROM pg_constraint JOIN pg_attribute ON attrelid = confrelid AND attnum = ANY (confkey)
+  SELECT conrelid::regclass, json_agg(p.attname),
+         string_agg(format('p.%I OPERATOR(%s.%s) t.%I', p.attname, oprnamespace::regnamespace, oprname, t.attname), ' AND ')
+  FROM pg_constraint CROSS JOIN unnest(conkey, confkey, conpfeqop) pair (own, other, equality)
+  JOIN pg_attribute t ON (t.attrelid, t.attnum) = (conrelid, own)
+  JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, other) JOIN pg_operator o ON o.oid = equality
   WHERE (confrelid = $1::oid OR pg_partition_root(confrelid) = $1::oid) AND conparentid = 0
   GROUP BY conname, 1 ORDER BY conname)";
 
-// Takes a row of kReferences. Another unique column shows exactly whether a value has moved, unlike the diff's own key.
-Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table, const Row& reference) {
+// Takes a row of kReferences. Returns true if the source has moved a referenced value to a row with another key.
+Result<bool> is_referenced_value_moved(Session& session, const StagedTable& table, const Row& reference) {
   const std::vector<Column>& columns = table.layout().columns;
   const auto names = parse_json(reference.text(1)).get<std::set<std::string>>();
   std::vector<size_t> referenced;
@@ -95,59 +123,59 @@ Result<bool> is_referenced_key_reused(Session& session, const StagedTable& table
     if (names.contains(columns[i].name) && columns[i].role != ColumnRole::kTargetOnly) referenced.push_back(i);
     has_whole_key &= columns[i].role != ColumnRole::kKey || names.contains(columns[i].name);
   }
-  const bool is_value = !has_whole_key && !referenced.empty();
-  if (!is_value && table.outcome().writes.updated == 0) return false;
-  HELIUM_ASSIGN(const std::vector<Row> reused,
-                session.query(is_value ? table.sql().find_values_that_changed_rows(referenced)
-                                       : table.sql().select_updates_of_reused_keys() + " LIMIT 1"));
-  return !reused.empty();
+  if (has_whole_key || referenced.empty()) return false;
+  HELIUM_ASSIGN(const std::vector<Row> moved, session.query(table.sql().find_values_that_changed_rows(referenced)));
+  return !moved.empty();
 }
 
 // The target's new rows would have followed or prevented a changed key. Instead they would refer to the row that has
 // reused it.
 Status check_references_to_reused_keys(Session& session, BaseRows& base, const MergeInput& input,
                                        const StagedTable& table, Outcome& outcome) {
-  HELIUM_ASSIGN(const std::vector<Row> referring,
-                session.query(kReferences, {std::to_string(table.layout().root_oid)}));
-  std::set<std::string> checked;
+  const TableLayout& layout = table.layout();
+  HELIUM_ASSIGN(const std::vector<Row> referring, session.query(kReferences, {std::to_string(layout.root_oid)}));
+  std::set<std::string> reported;
   for (const Row& reference : referring) {
-    HELIUM_ASSIGN(const bool is_reused, is_referenced_key_reused(session, table, reference));
-    if (!is_reused || !checked.insert(reference.text(0)).second) continue;
-    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, reference.text(0), input.fork));
+    const std::string& other = reference.text(0);
+    HELIUM_ASSIGN(const bool is_moved, is_referenced_value_moved(session, table, reference));
+    if (!(is_moved || table.has_replaced_rows()) || reported.contains(other)) continue;
+    HELIUM_ASSIGN(const std::string is_new, base.describe_new_rows(session, other, input.fork));
     if (base.is_missed()) return {};
-    HELIUM_ASSIGN(
-        const std::optional<std::string> has_new_rows,
-        try_read_line(session, fmt::format("SELECT EXISTS (SELECT FROM {} t WHERE {})", reference.text(0), is_new)));
-    if (has_new_rows == "f") continue;
-    add_changed_key(
-        input, table.layout().display_name(),
-        fmt::format("the source may have given a row of table {} another key and used the old key again, so "
-                    "the target's rows in {} could refer to an unrelated one",
-                    table.layout().display_name(), reference.text(0)),
-        outcome);
+    const std::string query = is_moved
+                                  ? fmt::format("SELECT 0 FROM {} t WHERE {}", other, is_new)
+                                  : fmt::format("SELECT p.ctid FROM ({}) p JOIN {} t ON {} WHERE {}",
+                                                table.sql().select_replaced_rows(), other, reference.text(2), is_new);
+    // The result is the id of a change, or 0 if that is not known.
+    HELIUM_ASSIGN(const std::optional<std::string> found, try_read_line(session, "SELECT (" + query + " LIMIT 1)"));
+    if (found && !decode_copy_field(*found)) continue;
+    HELIUM_ASSIGN(const std::string key, describe_key(table, found ? std::atoll(found->c_str()) : 0));
+    reported.insert(other);
+    add_reused_key(input, layout.display_name(), "source", key,
+                   fmt::format("the target's rows in {} could refer to an unrelated one", other), outcome);
   }
   return {};
 }
 
-// If the source has moved a row's values to another key, the target's change of that row would stay with the old key.
-Status check_reused_keys(Session& session, const MergeInput& input, const StagedTable& table, Outcome& outcome) {
+// If the source has given a key to another row, the target's change of the first row would stay with the key.
+Status check_changes_of_replaced_rows(Session& session, const MergeInput& input, const StagedTable& table,
+                                      Outcome& outcome) {
   const TableLayout& layout = table.layout();
-  bool is_found = false;
-  HELIUM_TRY(session.for_each_row(table.sql().select_updates_of_reused_keys(), {}, [&](Row& target) -> Status {
-    if (is_found) return {};
+  int64_t found = 0;
+  HELIUM_TRY(session.for_each_row(table.sql().select_replaced_rows(), {}, [&](Row& target) -> Status {
+    if (found != 0) return {};
     HELIUM_ASSIGN(const RowVersions row, table.read_change(target.number(0)));
     for (size_t i = 0; i < layout.columns.size() && row.base && row.source; ++i) {
-      is_found |= layout.columns[i].role == ColumnRole::kValue && layout.columns[i].converted_from.empty() &&
-                  (*row.base)[i] == (*row.source)[i] && (*row.base)[i] != target.value(1 + i);
+      const Column& column = layout.columns[i];
+      const Value value = target.value(1 + i);
+      if (column.role == ColumnRole::kKey || column.role == ColumnRole::kNew) continue;
+      if (value != (*row.base)[i] && (value != (*row.source)[i] || column.rule == Rule::kSum)) found = target.number(0);
     }
     return {};
   }));
-  if (!is_found) return {};
-  add_changed_key(input, layout.display_name(),
-                  fmt::format("the source may have given a row of table {} another key and used the old key again, so "
-                              "the target's change of that row could end up in an unrelated one",
-                              layout.display_name()),
-                  outcome);
+  if (found == 0) return {};
+  HELIUM_ASSIGN(const std::string key, describe_key(table, found));
+  add_reused_key(input, layout.display_name(), "source", key,
+                 "the target's change of that row could end up in an unrelated one", outcome);
   return {};
 }
 
@@ -170,20 +198,15 @@ Status check_changed_keys(Session& session, BaseRows& base, const MergeInput& in
       if (!moved.empty()) add_moved_row(input, layout, "source", outcome);
     }
     if (writes.updated > 0) HELIUM_TRY(check_rows_moved_in_target(session, base, input, table, outcome));
-    if (writes.updated + writes.deleted > 0 && writes.updated + writes.deleted + writes.inserted > 1)
+    if (writes.updated + writes.deleted > 0)
       HELIUM_TRY(check_references_to_reused_keys(session, base, input, table, outcome));
-    if (writes.updated > 0 && writes.updated + writes.inserted > 1 &&
-        std::ranges::count(layout.columns, ColumnRole::kValue, &Column::role) > 1)
-      HELIUM_TRY(check_reused_keys(session, input, table, outcome));
+    if (table.has_replaced_rows()) HELIUM_TRY(check_changes_of_replaced_rows(session, input, table, outcome));
   }
   HELIUM_ASSIGN(const std::set<ReusedKey> reused, find_keys_reused_in_target(session, base, merge, tables));
   for (const ReusedKey& key : reused) {
-    add_changed_key(
-        input, key.table,
-        fmt::format(
-            "the target may have given the key ({}) of table {} to another row, so the source's changes in {} could be joined with an unrelated one",
-            key.value, key.table, key.changed_table),
-        outcome);
+    add_reused_key(input, key.table, "target", fmt::format("the key ({})", key.value),
+                   fmt::format("the source's changes in {} could be joined with an unrelated one", key.changed_table),
+                   outcome);
   }
   return {};
 }

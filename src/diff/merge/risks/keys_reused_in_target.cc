@@ -30,42 +30,40 @@ struct KeyUse {
 struct KeyedTable {
   Session* session;
   std::string name{};
-  std::vector<std::string> key{}, identity{};
+  std::vector<std::string> key{}, values{};
   std::vector<std::string> operators{};  // the equality of each column of the key
-
-  std::string identity_hash() const {
-    return fmt::format("hashtextextended(concat(ROW({})) COLLATE \"C\", 0)", schema::join(identity));
-  }
 };
 
-// The hash of each row's identity by its key. It is absent if the table cannot be read.
-using IdentityHashes = std::optional<std::map<Values, std::string>>;
+struct FoundRow {
+  std::string hash;  // of KeyedTable::values
+  TupleAddress address;
+};
+// It is absent if the table cannot be read.
+using RowsByKey = std::optional<std::map<Values, FoundRow>>;
 
-Result<IdentityHashes> read_identities(const KeyedTable& table, const std::string& from, const std::string& condition,
-                                       const std::vector<std::string>& key_columns) {
-  std::vector<std::string> texts;
-  for (const std::string& column : key_columns) texts.push_back(output_text(column));
+Result<RowsByKey> read_keyed_rows(const KeyedTable& table, const std::string& from, const std::string& condition,
+                                  const std::vector<std::string>& texts) {
   HELIUM_ASSIGN(
       const auto line,
       try_read_line(
           *table.session,
           fmt::format(
-              "SELECT json_agg(v) FROM (SELECT DISTINCT ARRAY[{}::text, {}] v FROM {} t WHERE {} LIMIT {}) found",
-              table.identity_hash(), schema::join(texts), from, condition, kKeysPerBatch)));
+              "SELECT json_agg(ARRAY[hashtextextended(concat(ROW({})) COLLATE \"C\", 0)::text, {}, {}]) FROM {} t WHERE {}",
+              schema::join(table.values), schema::join(texts), kTupleAddressSql, from, condition)));
   if (!line) return std::nullopt;
-  std::map<Values, std::string> found;
+  std::map<Values, FoundRow> found;
   for (const nlohmann::json& row : parse_json(decode_copy_field(*line).value_or("[]"))) {
     Values key;
     for (size_t i = 1; i <= table.key.size(); ++i)
       key.push_back(row.at(i).is_null() ? Value() : Value(row.at(i).get<std::string>()));
-    found[key] = row.at(0);
+    found[key] = {row.at(0), parse_tuple_address(row.back().get<std::string>())};
   }
   return found;
 }
 
 // Compares as the key's index does. If that is not possible, it compares the text. The result has the keys as they were
 // given.
-Result<IdentityHashes> look_up_identities(const KeyedTable& table, const std::vector<Values>& keys) {
+Result<RowsByKey> look_up_rows(const KeyedTable& table, const std::vector<Values>& keys) {
   std::vector<std::string> arrays, given, by_index, by_text;
   std::string typed_arrays, names, typed_names;
   for (size_t i = 0; i < table.key.size(); ++i) {
@@ -83,12 +81,12 @@ Result<IdentityHashes> look_up_identities(const KeyedTable& table, const std::ve
     by_text.push_back(output_text(table.key[i]) + " = " + given.back());
   }
   const auto read = [&](const std::string& more_arrays, const std::string& more_names, const auto& conditions) {
-    return read_identities(
+    return read_keyed_rows(
         table,
         fmt::format("unnest({}{}) k ({}{}), {}", schema::join(arrays), more_arrays, names, more_names, table.name),
         fmt::format("{}", fmt::join(conditions, " AND ")), given);
   };
-  HELIUM_ASSIGN(IdentityHashes found, read(typed_arrays, typed_names, by_index));
+  HELIUM_ASSIGN(RowsByKey found, read(typed_arrays, typed_names, by_index));
   if (found) return found;
   return read("", "", by_text);
 }
@@ -100,8 +98,6 @@ std::string equality_of(const UniqueIndexes& indexes, const std::string& column)
 }
 
 using FoundKey = std::optional<Values>;
-// The columns by which a row is recognized.
-enum class Identity { kPrimaryKey, kUniqueIndex, kAllValues };
 
 class ReusedKeySearch {
  public:
@@ -135,17 +131,6 @@ class ReusedKeySearch {
   }
 
  private:
-  // Returns the columns of the primary key that are not in the used key.
-  std::vector<schema::ObjectId> rest_of_primary_key() const {
-    std::vector<schema::ObjectId> columns;
-    for (const schema::Object& key : in_target_.a.objects) {
-      if (key.parent != table_ || key.kind != schema::Kind::kConstraint || key.detail("type") != "p") continue;
-      std::ranges::copy_if(key.dependencies, std::back_inserter(columns),
-                           [&](schema::ObjectId id) { return is_other_column(id); });
-    }
-    return columns;
-  }
-
   bool is_other_column(schema::ObjectId id) const {
     const schema::Object& column = in_target_.a[id];
     return column.kind == schema::Kind::kColumn && column.parent == table_ && !column.has("generated") &&
@@ -153,7 +138,7 @@ class ReusedKeySearch {
   }
 
   // Reads the target's names again, because the first script may have renamed or dropped some.
-  Result<std::pair<KeyedTable, KeyedTable>> describe_tables(const std::vector<schema::ObjectId>& identity) {
+  Result<std::pair<KeyedTable, KeyedTable>> describe_tables() {
     const auto& [base, target, matching] = in_target_;
     HELIUM_ASSIGN(
         const std::vector<Row> present,
@@ -162,6 +147,7 @@ class ReusedKeySearch {
             {std::to_string(target[matching.to_b[table_]].oid)}));
     HELIUM_ASSIGN(Session* const of_base, base_.session());
     HELIUM_ASSIGN(const UniqueIndexes indexes, read_unique_indexes(target_, target[matching.to_b[table_]].oid));
+    HELIUM_ASSIGN(const UniqueIndexes indexes_of_base, read_unique_indexes(*of_base, base[table_].oid));
     const std::string only = base[table_].has("partition key") ? "" : "ONLY ";
     KeyedTable before{of_base, only + base.full_name(table_)}, now{&target_};
     const auto add = [&](auto list, schema::ObjectId id) {
@@ -170,67 +156,33 @@ class ReusedKeySearch {
         (before.*list).push_back("t." + quote_identifier(base[id].name));
         (now.*list).push_back("t." + quote_identifier(row.text(1)));
         if (list == &KeyedTable::key) {
-          before.operators.push_back(equality_of(indexes_of_base_, base[id].name));
+          before.operators.push_back(equality_of(indexes_of_base, base[id].name));
           now.operators.push_back(equality_of(indexes, row.text(1)));
         }
         now.name = only + row.text(2);
       }
     };
     for (const schema::ObjectId id : use_.key) add(&KeyedTable::key, id);
-    for (const schema::ObjectId id : identity) add(&KeyedTable::identity, id);
+    for (schema::ObjectId id = 0; id < base.size(); ++id)
+      if (is_other_column(id)) add(&KeyedTable::values, id);
     return std::pair(before, now);
   }
 
   Result<FoundKey> find_reused(const std::vector<Values>& keys) {
-    const schema::Catalog& base = in_target_.a;
-    HELIUM_ASSIGN(Session* const of_base, base_.session());
-    HELIUM_ASSIGN(indexes_of_base_, read_unique_indexes(*of_base, base[table_].oid));
-    if (const auto primary = rest_of_primary_key(); !primary.empty())
-      return find_reused_by(Identity::kPrimaryKey, primary, keys);
-    std::vector<schema::ObjectId> values;
-    for (schema::ObjectId id = 0; id < base.size(); ++id)
-      if (is_other_column(id) && !is_time_of_change(base[id].name, base[id].get("type"))) values.push_back(id);
-    for (const auto& [oid, operators] : indexes_of_base_) {
-      std::vector<schema::ObjectId> indexed = values;
-      std::erase_if(indexed, [&](schema::ObjectId id) { return !operators.contains(base[id].name); });
-      if (indexed.size() < operators.size()) continue;
-      HELIUM_ASSIGN(const FoundKey found, find_reused_by(Identity::kUniqueIndex, indexed, keys));
-      if (found) return found;
-    }
-    return find_reused_by(Identity::kAllValues, values, keys);
-  }
-
-  Result<FoundKey> find_reused_by(Identity kind, const std::vector<schema::ObjectId>& identity,
-                                  const std::vector<Values>& keys) {
-    HELIUM_ASSIGN(const auto tables, describe_tables(identity));
+    HELIUM_ASSIGN(const auto tables, describe_tables());
     const auto& [in_base, in_target] = tables;
-    if (in_base.identity.empty() || in_base.key.size() < use_.key.size()) return std::nullopt;
-    HELIUM_ASSIGN(const IdentityHashes before, look_up_identities(in_base, keys));
-    HELIUM_ASSIGN(const IdentityHashes now, look_up_identities(in_target, keys));
+    if (in_base.values.empty() || in_base.key.size() < use_.key.size()) return std::nullopt;
+    HELIUM_ASSIGN(const RowsByKey before, look_up_rows(in_base, keys));
+    HELIUM_ASSIGN(const RowsByKey now, look_up_rows(in_target, keys));
     if (!before || !now) return keys.front();
-    std::map<std::string, Values> replaced;
-    std::vector<std::string> hashes;
-    for (const auto& [key, hash] : *before)
-      if (now->contains(key) && now->at(key) != hash && replaced.emplace(hash, key).second) hashes.push_back(hash);
-    if (replaced.empty()) return std::nullopt;
-    if (kind == Identity::kPrimaryKey) return replaced.begin()->second;
-
-    // Those rows were only updated, unless their old values have appeared under another key.
-    HELIUM_ASSIGN(const std::string written,
-                  base_.describe_changed_blocks(target_, in_target_, table_, in_target.name));
-    std::string has_old_values =
-        fmt::format("{} = ANY ({}::bigint[])", in_target.identity_hash(), quote_literal(array_text(hashes)));
-    if (kind == Identity::kUniqueIndex)
-      has_old_values += fmt::format(" AND num_nulls({}) = 0", schema::join(in_target.identity));
-    HELIUM_ASSIGN(const IdentityHashes equal, read_identities(in_target, written, has_old_values, in_target.key));
-    if (!equal || equal->size() == kKeysPerBatch) return replaced.begin()->second;
-    std::vector<Values> other_keys;
-    for (const auto& [key, hash] : *equal) other_keys.push_back(key);
-    HELIUM_ASSIGN(const IdentityHashes old, look_up_identities(in_base, other_keys));
-    // Existing rows often exchange unique values, such as their positions in a list.
-    for (const auto& [key, hash] : *equal)
-      if (!old || !old->contains(key) || (kind == Identity::kAllValues && old->at(key) != hash)) return replaced[hash];
-    return std::nullopt;
+    std::vector<TuplePair> changed;
+    for (int64_t i = 0; i < std::ssize(keys); ++i) {
+      const auto old = before->find(keys[i]), present = now->find(keys[i]);
+      if (old != before->end() && present != now->end() && old->second.hash != present->second.hash)
+        changed.push_back({old->second.address, present->second.address, i});
+    }
+    HELIUM_ASSIGN(const OtherRows others, base_.find_other_rows(target_, changed));
+    return others.ids.empty() ? FoundKey() : keys[others.ids[0]];
   }
 
   Session& target_;
@@ -238,7 +190,6 @@ class ReusedKeySearch {
   const schema::Comparison& in_target_;
   const KeyUse& use_;
   const schema::ObjectId table_;
-  UniqueIndexes indexes_of_base_;
 };
 
 // `column` and `key_column` are objects of the source. Returns false if the merge does not write the one, or the base
@@ -260,9 +211,10 @@ bool add_used_column(KeyUse& use, const schema::Comparison& diff, schema::Object
 std::optional<KeyUse> find_use_by_updates(const schema::Comparison& diff, const schema::CatalogIndex& index,
                                           const StagedTable& changes, schema::ObjectId table) {
   const std::vector<Column>& columns = changes.layout().columns;
-  // With a single other column, the changes of both sides conflict anyway.
-  if (changes.outcome().writes.updated == 0 || std::ranges::count_if(columns, &Column::is_written) < 2)
-    return std::nullopt;
+  // With a single other column and no rule, the changes of both sides conflict anyway.
+  const bool can_combine = columns.size() > changes.changes().key.size() + 1 ||
+                           std::ranges::any_of(columns, [](const Column& each) { return each.rule != Rule::kNone; });
+  if (changes.outcome().writes.updated == 0 || !can_combine) return std::nullopt;
   KeyUse use{&changes};
   for (const size_t position : changes.changes().key) {
     const schema::ObjectId id = index.find_part(table, schema::Kind::kColumn, changes.changes().columns[position].name);

@@ -1,8 +1,7 @@
 // Finds keys that the target has given to another row since the base, and that the source's changes use: as the key of
 // an updated row, or in a foreign key. A merge would join those changes with an unrelated row.
 //
-// A row is recognized by its primary key if the reused key is another unique one. Otherwise it is recognized by all its
-// other values, or by those of one unique index.
+// A row that has all values of the base's row counts as that row. For the others, diff/base/row_identity.h decides.
 
 #pragma once
 

@@ -54,7 +54,7 @@ std::string RowSql::target() const {
 }
 
 std::string RowSql::create_stage() const {
-  std::string columns = table_.has_key ? ", old_hash bigint, new_hash bigint" : ", copies bigint";
+  std::string columns = table_.has_key ? ", old_hash bigint, new_hash bigint, is_replaced boolean" : ", copies bigint";
   for (size_t i = 0; i < table_.columns.size(); ++i) {
     const Column& column = table_.columns[i];
     if (column.is_written()) columns += fmt::format(", old_{} text COLLATE \"C\"", i);
@@ -183,22 +183,9 @@ std::string RowSql::select_rows_where(const std::string& condition) const {
   return fmt::format("SELECT 0{} FROM {} t WHERE {}", all_target_values(), target(), condition);
 }
 
-std::string RowSql::select_updates_of_reused_keys() const {
-  std::string in_inserted_row;
-  for (const std::vector<size_t>& key : table_.other_keys) {
-    std::vector<std::string> before, inserted;
-    for (const size_t i : key) {
-      before.push_back(
-          fmt::format("CASE WHEN {} THEN {} ELSE s.old_{} END", is_unchanged(i), target_text(table_.columns[i]), i));
-      inserted.push_back(output_text(fmt::format("n.new_{}", i)));
-    }
-    in_inserted_row += fmt::format(
-        " UNION ALL SELECT s.id{0} FROM {1} s JOIN {2} t ON {3} JOIN {1} n ON ({4}) = ({5}) WHERE s.op = 'u' AND n.op = 'i' AND s.old_hash <> s.new_hash",
-        all_target_values(), stage_, target(), keys_match(), fmt::join(before, ", "), fmt::join(inserted, ", "));
-  }
-  return fmt::format("SELECT s.id{0} FROM {1} s JOIN {2} t ON {3} WHERE s.op = 'u' AND s.old_hash <> s.new_hash AND "
-                     "s.old_hash IN (SELECT new_hash FROM {1} WHERE op = 'i' OR old_hash <> new_hash){4}",
-                     all_target_values(), stage_, target(), keys_match(), in_inserted_row);
+std::string RowSql::select_replaced_rows() const {
+  return fmt::format("SELECT s.id AS ctid{} FROM {} s JOIN {} t ON {} WHERE s.is_replaced", all_target_values(), stage_,
+                     target(), keys_match());
 }
 
 std::string RowSql::select_updated_rows() const {

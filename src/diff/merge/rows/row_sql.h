@@ -8,6 +8,7 @@
 // | op | 'i' for an insert, 'u' for an update, or 'd' for a delete |
 // | copies | the number of equal rows. Only a table without a key has this column. |
 // | old_hash, new_hash | hashes of the row's values without its key. Only a table with a key has these columns. |
+// | is_replaced | RowChange::is_replaced, also only with a key |
 // | old_i | the base's value as text. A key column does not have it. |
 // | new_i | the source's value, or the key, in the target's type |
 //
@@ -67,9 +68,9 @@ class RowSql {
   std::string select_updates_of_missing_rows() const;
   // Selects 0 and all columns of the target's rows. `condition` limits them as above.
   std::string select_rows_where(const std::string& condition) const;
-  // Selects the id and the target's row of each update whose old values the source has under another key. For an
-  // inserted row, those of one unique index are enough.
-  std::string select_updates_of_reused_keys() const;
+  // Selects the id and all columns of the target's row for each update that is_replaced. The id has the name ctid,
+  // which no column can have.
+  std::string select_replaced_rows() const;
   // Selects old_hash and all columns of the target's row for each update.
   std::string select_updated_rows() const;
   // Selects the distinct values that these columns get in the changes that write any of them. It leaves out those with

@@ -148,6 +148,7 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
   if (layout_.has_key) {
     append(has_old ? hash_of_values(layout_, *old_fields) : kNullField);
     append(has_new ? hash_of_values(layout_, *new_fields) : kNullField);
+    append(change.is_replaced ? "t" : "f");
   } else {
     append(std::to_string(change.count));
   }
@@ -171,6 +172,7 @@ Status StagedTable::stage_change(const RowChange& change, std::string& line) {
     }
   }
   if (!has_effect) return {};
+  has_replaced_rows_ |= change.is_replaced;
   count_of(outcome_.writes, has_old, has_new) += static_cast<int64_t>(change.count);
   return session_.copy_line(line);
 }
@@ -364,7 +366,7 @@ Result<RowVersion> StagedTable::decide_row(const RowVersions& row, ConflictLog& 
 // columns change, so an empty string serves as the old value.
 std::string StagedTable::replacement_line(int64_t id, const RowVersion& target, const RowVersion& merged) {
   ++count_of(outcome_.writes, target.has_value(), merged.has_value());
-  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d", Value(), Value()};
+  Values line = {std::to_string(id), !target ? "i" : merged ? "u" : "d", Value(), Value(), "f"};
   for (size_t i = 0; i < layout_.columns.size(); ++i) {
     if (layout_.columns[i].role == ColumnRole::kKey) line.push_back((merged ? *merged : *target)[i]);
     if (!layout_.columns[i].is_written()) continue;

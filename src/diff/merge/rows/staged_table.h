@@ -48,6 +48,8 @@ class StagedTable {
   // Takes a row of RowSql::select_updated_rows(). A value whose type has changed may count as different.
   bool differs_from_base(const Row& updated) const;
 
+  bool has_replaced_rows() const { return has_replaced_rows_; }  // See RowChange::is_replaced.
+
   const DiffTable& changes() const { return changes_; }
   const TableLayout& layout() const { return layout_; }
   const RowSql& sql() const { return sql_; }
@@ -77,7 +79,7 @@ class StagedTable {
   std::map<std::string, int64_t> lost_values_;  // how many values the source wrote to each of those columns
   int64_t locked_rows_ = 0;
   size_t longest_line_bytes_ = 1;
-  bool has_repeated_key_ = false;
+  bool has_repeated_key_ = false, has_replaced_rows_ = false;
 };
 
 }  // namespace helium::diff::merge

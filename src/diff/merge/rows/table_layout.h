@@ -3,7 +3,6 @@
 
 #pragma once
 
-#include <cctype>
 #include <cstddef>
 #include <cstdint>
 #include <map>
@@ -25,14 +24,6 @@ enum class ColumnRole {
 
 // Decides a column that both sides have changed (docs/guides/merge.md).
 enum class Rule { kNone, kOnce, kSum, kGreatest, kSource, kTarget };
-
-// Returns true for a column such as updated_at. It changes together with a row's key, so it cannot help to recognize
-// the row.
-inline bool is_time_of_change(std::string name, const std::string& type) {
-  for (char& letter : name) letter = static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
-  return type.starts_with("timestamp") &&
-         (name.contains("update") || name.contains("modif") || name.contains("change"));
-}
 
 struct Column {
   std::string name;  // in the target
@@ -65,8 +56,6 @@ struct TableLayout {
   std::vector<Column> columns;  // in the target's order
   bool has_key = false;
   bool has_unique_index = false;  // The target has a unique index on exactly the key columns.
-  std::vector<std::vector<size_t>>
-      other_keys;  // the positions of the columns of each unique index that has only values
   // A sequence or a function generates the key, so two rows that both sides inserted with the same key are unrelated.
   bool has_serial_key = false;
 

@@ -43,21 +43,18 @@ constexpr const char* kReadUniqueIndexes = R"(
   JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[i]
   WHERE indrelid = $1::oid AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL)";
 
-void choose_identifying_columns(TableLayout& table, const UniqueIndexes& indexes) {
-  for (Column& column : table.columns)
-    column.identifies_row = column.role == ColumnRole::kValue && !is_time_of_change(column.name, column.storage_type);
-  for (const auto& [oid, operators] : indexes) {
-    std::vector<size_t> positions;
-    for (size_t i = 0; i < table.columns.size(); ++i)
-      if (table.columns[i].role == ColumnRole::kValue && operators.contains(table.columns[i].name))
-        positions.push_back(i);
-    if (positions.size() == operators.size()) table.other_keys.push_back(positions);
-  }
+// Returns true for a column such as updated_at. It changes together with a row's key, so it cannot help to recognize
+// the row.
+bool is_time_of_change(std::string name, const std::string& type) {
+  for (char& letter : name) letter = static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
+  return type.starts_with("timestamp") &&
+         (name.contains("update") || name.contains("modif") || name.contains("change"));
 }
 
 Status read_key_operators(Session& session, TableLayout& table, size_t key_size) {
   HELIUM_ASSIGN(const UniqueIndexes indexes, read_unique_indexes(session, table.oid));
-  choose_identifying_columns(table, indexes);
+  for (Column& column : table.columns)
+    column.identifies_row = column.role == ColumnRole::kValue && !is_time_of_change(column.name, column.storage_type);
   for (const auto& [oid, operators] : indexes) {
     const auto is_indexed_key = [&operators = operators](const Column& column) {
       return column.role == ColumnRole::kKey && operators.contains(column.name);

@@ -90,6 +90,11 @@ constexpr const char* kFindCascades = R"(
     AND (c.attrelid, c.attnum, p.attrelid, p.attnum) = (conrelid, own, confrelid, other)
   GROUP BY k.oid, conrelid, confrelid)";
 
+// A subtransaction that has written holds a lock on its own xid.
+constexpr const char* kCurrentSubtransaction = R"(
+  SELECT transactionid FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'
+  ORDER BY age(transactionid) LIMIT 1)";
+
 // Returns true if the merge itself writes every reference that those foreign keys would have changed.
 Result<bool> writes_all_references(Session& session, const std::list<StagedTable>& tables, const std::string& index) {
   HELIUM_ASSIGN(const std::vector<Row> cascades, session.query(kFindCascades, {index}));
@@ -148,16 +153,18 @@ std::string write_statement(const std::list<StagedTable>& tables) {
 }
 
 // PostgreSQL checks a unique index after each row, so an update fails if it moves a value from one row to another. This
-// then defers that index and returns false. Deleting and inserting the rows instead would lose the update of a session
-// that is waiting for one of them.
-Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, std::set<std::string>& deferred,
-                       Suspensions& suspensions) {
+// then defers that index and returns nothing, instead of the xid of its subtransaction. Deleting and inserting the rows
+// instead would lose the update of a session that is waiting for one of them.
+Result<std::optional<uint32_t>> try_write(Session& session, const std::list<StagedTable>& tables,
+                                          std::set<std::string>& deferred, Suspensions& suspensions) {
   HELIUM_TRY(session.execute(std::string("SAVEPOINT write; ") + kUseApplicationSettings));
   const Result<uint64_t> written = session.execute(write_statement(tables));
   if (written) {
-    HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE; RELEASE write"));
+    HELIUM_TRY(session.execute("SET CONSTRAINTS ALL IMMEDIATE"));
     HELIUM_TRY(session.execute("SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL TimeZone = 'UTC'"));
-    return true;
+    HELIUM_ASSIGN(const Row xid, session.query_one(kCurrentSubtransaction));
+    HELIUM_TRY(session.execute("RELEASE write"));
+    return xid.oid(0);
   }
   const SqlError error = session.last_error();
   const bool has_updates = std::ranges::any_of(tables, [&](const StagedTable& each) {
@@ -171,7 +178,7 @@ Result<bool> try_write(Session& session, const std::list<StagedTable>& tables, s
   HELIUM_TRY(session.execute("ROLLBACK TO write; RELEASE write"));
   HELIUM_ASSIGN(const bool may_defer, writes_all_references(session, tables, index));
   if (may_defer) HELIUM_TRY(suspensions.defer_index(index));  // Otherwise the next attempt reports the same error.
-  return false;
+  return std::nullopt;
 }
 
 Result<Problem> describe_unplanned(Session& session, uint32_t oid, const WriteCounts& excess,
@@ -248,10 +255,9 @@ Result<CountsByTable> read_write_counts(Session& session, const CountsByTable& e
   return counts;
 }
 
-Result<std::vector<Problem>> write_rows(Session& session, const std::list<StagedTable>& tables,
-                                        Suspensions& suspensions) {
-  std::vector<Problem> problems;
-  if (write_statement(tables).empty()) return problems;
+Result<WrittenRows> write_rows(Session& session, const std::list<StagedTable>& tables, Suspensions& suspensions) {
+  WrittenRows written;
+  if (write_statement(tables).empty()) return written;
   HELIUM_ASSIGN(const Row tracking, session.query_one("SELECT current_setting('track_counts')::boolean"));
   if (!tracking.boolean(0)) {
     return fail(ErrorCode::kInvalid, "check the written rows: the target has track_counts = off",
@@ -260,9 +266,9 @@ Result<std::vector<Problem>> write_rows(Session& session, const std::list<Staged
 
   std::set<std::string> deferred;
   CountsByTable before;
-  for (bool is_written = false; !is_written;) {
+  while (!written.xid) {
     HELIUM_ASSIGN(before, read_write_counts(session));
-    HELIUM_ASSIGN(is_written, try_write(session, tables, deferred, suspensions));
+    HELIUM_ASSIGN(written.xid, try_write(session, tables, deferred, suspensions));
   }
   HELIUM_ASSIGN(CountsByTable excess, read_write_counts(session, before));
   std::vector<std::string> written_oids;
@@ -272,9 +278,9 @@ Result<std::vector<Problem>> write_rows(Session& session, const std::list<Staged
   }
   for (const auto& [oid, counts] : excess) {
     if (counts == WriteCounts()) continue;
-    HELIUM_ASSIGN(problems.emplace_back(), describe_unplanned(session, oid, counts, written_oids));
+    HELIUM_ASSIGN(written.problems.emplace_back(), describe_unplanned(session, oid, counts, written_oids));
   }
-  return problems;
+  return written;
 }
 
 }  // namespace helium::diff::merge

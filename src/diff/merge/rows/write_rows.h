@@ -45,11 +45,15 @@ using CountsByTable = std::map<uint32_t, WriteCounts>;
 // Returns the numbers of rows that the session has written since it read `earlier`.
 Result<CountsByTable> read_write_counts(Session& session, const CountsByTable& earlier = {});
 
+struct WrittenRows {
+  std::optional<uint32_t> xid;  // their xmin, if there are any
+  std::vector<Problem> problems;
+};
+
 // Runs one statement that deletes, then updates, then inserts in all tables, and then all deferred checks. PostgreSQL
 // checks foreign keys at the end of a statement, so the order of the tables does not matter. Returns a problem for each
 // table in which the numbers of written rows differ from the plan, which happens if a foreign key's action reaches rows
 // that only the target has.
-Result<std::vector<Problem>> write_rows(Session& session, const std::list<StagedTable>& tables,
-                                        Suspensions& suspensions);
+Result<WrittenRows> write_rows(Session& session, const std::list<StagedTable>& tables, Suspensions& suspensions);
 
 }  // namespace helium::diff::merge

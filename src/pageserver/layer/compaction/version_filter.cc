@@ -20,7 +20,8 @@ Status VersionFilter::flush_buffer(bool ends_key) {
   for (const auto& [version, share_id] : buffered_) bytes += kEntryHeaderSize + version.bytes.size();
   const bool needs_image = (buffered_.size() > 1 && bytes > kPageBytes) ||
                            (ends_key && !buffered_.empty() && chain_length_ >= options_.max_chain_records);
-  if (needs_image && key_.is_block() && visible_at_ <= options_.last_lsn && options_.interpreter != nullptr) {
+  if (needs_image && key_.is_block() && visible_at_ <= options_.last_lsn && options_.interpreter != nullptr &&
+      (buffered_.size() > 1 || options_.interpreter->can_replace_by_image(key_, buffered_[0].first.bytes))) {
     if (const Result<Bytes> page = options_.interpreter->page(key_, visible_at_)) {
       buffered_ = {{Version{buffered_.back().first.lsn, ValueKind::kImage, true, SharedBytes::copy_of(*page)}, 0}};
       chain_length_ = 0;

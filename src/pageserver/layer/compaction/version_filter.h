@@ -2,7 +2,8 @@
 //
 // - A version that is not visible at any retained LSN is dropped.
 // - Several records that no retained LSN separates are replaced by an image, if that is smaller.
-// - If a block has max_chain_records or more records since its last image, the last one is replaced by an image.
+// - If a block has max_chain_records or more records since its last image, the last one is replaced by an image,
+//   if the interpreter allows that.
 //
 // An image gets the LSN of the newest record that it includes. If the interpreter cannot produce the image, the records
 // are kept.
